@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::fs::{self, File};
 use std::io::{self, Read, Write as _};
+use std::os::fd::AsFd as _;
 use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::process::{ChildStdin, ChildStdout, Command};
@@ -74,7 +75,7 @@ pub struct Program {
 pub struct Instance {
     /// The supervisor, which stands for all of them in [`signals`].
     pub process: Process,
-    _lifeline: ChildStdin,
+    lifeline: ChildStdin,
     copiers: Vec<JoinHandle<()>>,
 }
 
@@ -100,6 +101,19 @@ impl Program {
         Ok(instance)
     }
 
+    /// Like [`Program::start`], with standard input and output left to the caller. The program is
+    /// killed once both the instance and the input are dropped.
+    pub fn start_with_input(
+        &self,
+        variables: &[(String, String)],
+    ) -> io::Result<(Instance, ChildStdin, ChildStdout)> {
+        let shares_input = (supervisor::SHARES_INPUT.to_owned(), "1".to_owned());
+        let variables = [variables, &[shares_input]].concat();
+        let (instance, output) = self.start_piped(&[], &variables)?;
+        let input = instance.lifeline.as_fd().try_clone_to_owned()?;
+        Ok((instance, input.into(), output))
+    }
+
     /// Like [`Program::start`], with further arguments, and standard output left to the caller.
     pub fn start_piped(
         &self,
@@ -121,7 +135,7 @@ impl Program {
         let (process, lifeline, output) = self.spawner.spawn_piped(command)?;
         let instance = Instance {
             process: process.supervising(),
-            _lifeline: lifeline,
+            lifeline,
             copiers: vec![self.log.copy(errors)],
         };
         Ok((instance, output))
@@ -215,7 +229,8 @@ impl Log {
     }
 
     /// Its last lines that are not blank, the last one first.
-    fn last_lines(&self, lines: usize) -> Vec<String> {
+    #[must_use]
+    pub fn last_lines(&self, lines: usize) -> Vec<String> {
         self.flush();
         let text = fs::read(&self.state().path).unwrap_or_default();
         let text = String::from_utf8_lossy(&text);

@@ -11,6 +11,7 @@ use std::process::{Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
+use nix::libc;
 use nix::sys::prctl;
 use nix::sys::signal::{Signal, kill};
 use nix::sys::wait::{WaitStatus, wait};
@@ -18,6 +19,8 @@ use nix::unistd::Pid;
 
 /// The first argument of the harness in this role.
 pub const ROLE: &str = "supervise";
+/// With this variable, the program reads the pipe from the harness as its standard input.
+pub(crate) const SHARES_INPUT: &str = "HARNESS_INTERNAL_SHARES_INPUT";
 /// The time between SIGTERM and SIGKILL for processes that the program left behind. It is longer
 /// than that of a graceful shutdown, in which a shell exits before the service that it started.
 const GRACE: Duration = Duration::from_secs(11);
@@ -54,6 +57,23 @@ pub(crate) fn status(pid: u32) -> Option<(char, u32)> {
     Some((fields.next()?.chars().next()?, fields.next()?.parse().ok()?))
 }
 
+/// The CPU time that the living descendants of a process have used.
+#[must_use]
+pub fn cpu_time(root: u32) -> Duration {
+    /// The position of `utime` after the name. `stime` follows it.
+    const USER_TIME: usize = 11;
+    const TICK_MS: u64 = 10;
+    let ticks = |(pid, _): (u32, char)| {
+        let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+        let times = stat.rsplit_once(") ")?.1.split(' ').skip(USER_TIME).take(2);
+        times
+            .map(|time| time.parse::<u64>().ok())
+            .sum::<Option<u64>>()
+    };
+    let total: u64 = descendants(root).into_iter().filter_map(ticks).sum();
+    Duration::from_millis(total * TICK_MS)
+}
+
 /// Sends a signal to the descendants of a process, and returns how many there were.
 pub fn signal_descendants(root: u32, signal: Option<Signal>) -> usize {
     let all = descendants(root);
@@ -82,15 +102,33 @@ pub fn main(mut words: impl Iterator<Item = OsString>) -> ExitCode {
     }))
 }
 
+/// Waits until the harness has closed the pipe, without reading what is meant for the program.
+fn await_end_of_input() {
+    // A hang-up is reported even if no event is asked for.
+    let mut input = libc::pollfd {
+        fd: libc::STDIN_FILENO,
+        events: 0,
+        revents: 0,
+    };
+    // SAFETY: the pointer is to one valid entry.
+    while unsafe { libc::poll(&raw mut input, 1, -1) } < 1 {
+        thread::sleep(POLL);
+    }
+}
+
 fn supervise(command: &mut Command) -> io::Result<u8> {
     use std::os::unix::process::CommandExt as _;
     prctl::set_pdeathsig(None)?;
     prctl::set_child_subreaper(true)?;
     // In a group of its own, a script's `kill 0` spares the supervisor.
-    let child = command.stdin(Stdio::null()).process_group(0).spawn()?;
+    command.process_group(0).env_remove(SHARES_INPUT);
+    if std::env::var_os(SHARES_INPUT).is_none() {
+        command.stdin(Stdio::null());
+    }
+    let child = command.spawn()?;
     let program = Pid::from_raw(child.id().cast_signed());
     thread::spawn(|| {
-        let _ = io::copy(&mut io::stdin(), &mut io::sink());
+        await_end_of_input();
         signal_until_gone(Some(Signal::SIGKILL));
     });
     let code = loop {

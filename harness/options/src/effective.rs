@@ -8,6 +8,7 @@ use harness_cluster::runtime::driver::pods::{Purpose, Selection};
 use harness_kafka::wire::odd::Oddity;
 use harness_run::MIN_ISR;
 use harness_workload::clients::Acks;
+use harness_workload::clients::Feature;
 use nemesis_core::{FaultKind, Platform};
 
 use super::values::Broker;
@@ -114,7 +115,10 @@ impl RunOptions {
     #[must_use]
     pub fn members(&self) -> u32 {
         // A schedule file sets `members` itself if its run had any.
-        let usual = self.is_our_broker()
+        let is_only_role =
+            self.adapter_lacks(Feature::Produce) && self.adapter_lacks(Feature::Assign);
+        let usual = (self.is_our_broker() || is_only_role)
+            && !self.adapter_lacks(Feature::Groups)
             && !self.groupless
             && self.get(&flags::SUB_VIA) == SubVia::Assign
             && self.get(&flags::WORKLOAD) != Workload::LargeBatch
@@ -244,7 +248,9 @@ impl RunOptions {
     /// Whether producers are idempotent, which librdkafka allows only with acks=all.
     #[must_use]
     pub fn idempotence(&self) -> bool {
-        self.get(&flags::ACKS) == Acks::All && !self.get(&flags::NO_IDEMPOTENCE)
+        self.get(&flags::ACKS) == Acks::All
+            && !self.get(&flags::NO_IDEMPOTENCE)
+            && !self.adapter_lacks_idempotence()
     }
 
     /// Whether the harness can control the broker processes of an external cluster.

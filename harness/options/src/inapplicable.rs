@@ -120,6 +120,9 @@ impl RunOptions {
             "in-order" | "input-rate" if !has_pipeline => {
                 "it needs --guarantee, or an application file with [input] or [output]"
             }
+            "client-features" if self.text(&flags::CLIENT_COMMAND).is_none() => {
+                "it needs --client-command"
+            }
             "size" if self.protocols().has_verifiable_clients() => {
                 "verifiable clients have payloads of a few bytes"
             }

@@ -15,6 +15,7 @@ pub mod availability;
 mod broker_config_file;
 mod changes;
 mod client_args;
+mod client_library;
 mod compaction;
 pub mod driven;
 mod effective;
@@ -44,6 +45,7 @@ mod workloads_test;
 
 pub use broker_config_file::{BrokerConfigFile, conceal_unless_harmless};
 pub use client_args::{ClientArgs, read_broker_config};
+pub use client_library::{Unsupported, learn_client_features, unsupported_by};
 pub use flags::Form;
 pub use harness_cluster::runtime::RuntimeName;
 pub use harness_cluster::runtime::sim::Ambush;

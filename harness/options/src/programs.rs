@@ -11,8 +11,8 @@ use harness_base::source::SourceError;
 use harness_run::Config;
 use harness_security::secrets;
 use harness_workload::workloads::{
-    APPLICATION, ApplicationFile, ApplicationTopics, DELETE_RECORDS, EXEC, GUARANTEE, IN_ORDER,
-    INPUT_RATE, VERIFIABLE_CONSUMER, VERIFIABLE_PRODUCER,
+    APPLICATION, ApplicationFile, ApplicationTopics, CLIENT_COMMAND, DELETE_RECORDS, EXEC,
+    GUARANTEE, IN_ORDER, INPUT_RATE, VERIFIABLE_CONSUMER, VERIFIABLE_PRODUCER,
 };
 use nemesis_core::{Fault, FaultKind};
 
@@ -28,6 +28,15 @@ const LIGHT: [(&str, &str); 6] = [
     ("producers", "2"),
     ("trickles", "3"),
     ("partitions", "3"),
+];
+
+/// Each client of an adapter is a process, and each of its records crosses a pipe as JSON.
+const OF_ADAPTERS: [(&str, &str); 5] = [
+    ("messages", "1000"),
+    ("batch", "20"),
+    ("producers", "2"),
+    ("trickles", "1"),
+    ("consumers", "1"),
 ];
 
 /// The defaults that these settings bring.
@@ -89,7 +98,12 @@ fn defaults(value: impl Fn(&str) -> Option<String>) -> Vec<(&'static str, &'stat
         defaults.extend([("transactions", "true"), ("processors", "1")]);
     }
     if is_set(VERIFIABLE_PRODUCER.name) {
-        defaults.extend([("producers", "2"), ("trickles", "0")]);
+        defaults.extend([("producers", "2"), ("trickles", "1")]);
+    }
+    if is_set(CLIENT_COMMAND.name) {
+        defaults.extend(OF_ADAPTERS);
+        // Otherwise the rate follows from the number of messages.
+        defaults.extend((!is_set("messages")).then_some(("rate", "400")));
     }
     if is_set(VERIFIABLE_CONSUMER.name) && !is_set("members") {
         defaults.push(("sub-via", "subscribe"));
@@ -128,6 +142,10 @@ impl RunOptions {
 
     pub(super) fn resolve_programs(&self, config: &mut Config) {
         config.workload.application = Arc::new(self.read_application().unwrap_or_default());
+        // Without a producer of its own, the harness could not tell who is to blame.
+        if config.workload.has_client_library() {
+            config.workload.trickles = config.workload.trickles.max(1);
+        }
         // Applications expect topics on demand, as with Kafka's defaults.
         if self.is_our_broker() && config.workload.flags.text(&EXEC).is_some() {
             add_missing(
@@ -146,7 +164,12 @@ impl RunOptions {
                 "--nemesis {kind} needs an application: harness exec -- COMMAND"
             ));
         }
-        for flag in [&EXEC, &VERIFIABLE_PRODUCER, &VERIFIABLE_CONSUMER] {
+        for flag in [
+            &EXEC,
+            &CLIENT_COMMAND,
+            &VERIFIABLE_PRODUCER,
+            &VERIFIABLE_CONSUMER,
+        ] {
             let Some(line) = spec.flags.text(flag) else {
                 continue;
             };
@@ -160,7 +183,8 @@ impl RunOptions {
                 program::check_exists(line).map_err(|why| format!("{name}: {why}"))?;
             }
             remember_secrets(line);
-            let has_numbers = is_client || spec.flags.text(&GUARANTEE).is_some();
+            let is_verifiable = is_client && flag.name != CLIENT_COMMAND.name;
+            let has_numbers = is_verifiable || spec.flags.text(&GUARANTEE).is_some();
             let other = match () {
                 () if self.runtime() == RuntimeName::Sim => "--runtime sim, which has no sockets",
                 () if self.get(&flags::WORKLOAD) == Workload::LargeBatch => {
@@ -169,8 +193,8 @@ impl RunOptions {
                 () if has_numbers && self.has_existing_topic() => "--topic",
                 () if has_numbers && self.compacts() => "--compaction",
                 () if has_numbers && !self.odd().is_empty() => "--odd",
-                () if is_client && self.get(&flags::TRANSACTIONS) => "transactions",
-                () if is_client && spec.flags.get(&DELETE_RECORDS) => "--delete-records",
+                () if is_verifiable && self.get(&flags::TRANSACTIONS) => "transactions",
+                () if is_verifiable && spec.flags.get(&DELETE_RECORDS) => "--delete-records",
                 () if is_client && spec.asks_for_own_client() => "--client-library own",
                 () if flag.name == VERIFIABLE_PRODUCER.name && self.rate() == 0.0 => "--rate 0",
                 () => continue,

@@ -218,6 +218,7 @@ impl RunOptions {
     pub fn validate(&self) -> Result<(), String> {
         check_image(self.target(), self.get(&flags::IMAGE).is_some())?;
         self.validate_kubernetes()?;
+        self.validate_adapter()?;
         self.validate_target_file()?;
         self.validate_broker_binary()?;
         self.validate_changes()?;

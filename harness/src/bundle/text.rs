@@ -8,13 +8,19 @@ use serde_json::Value as Json;
 use harness_hunt::investigation::ShrinkFile;
 
 /// The settings that are command lines.
-pub(super) const PROGRAMS: [&str; 3] = ["exec", "verifiable-producer", "verifiable-consumer"];
+pub(super) const PROGRAMS: [&str; 4] = [
+    "exec",
+    "client-command",
+    "verifiable-producer",
+    "verifiable-consumer",
+];
 
 /// The settings that decide what a cluster has promised.
-const SETTINGS: [&str; 17] = [
+const SETTINGS: [&str; 18] = [
     "exec",
     "application",
     "guarantee",
+    "client-command",
     "verifiable-producer",
     "verifiable-consumer",
     "target",
@@ -171,7 +177,11 @@ fn client(run: &Json) -> Option<String> {
     }
     let version = run["environment"]["librdkafka"].as_str()?;
     let is_given = |name: &&str| config[name].as_str() > Some("");
-    let others = ["verifiable-producer", "verifiable-consumer"];
+    let others = [
+        "client-command",
+        "verifiable-producer",
+        "verifiable-consumer",
+    ];
     let others = others.into_iter().filter(is_given);
     let others: String = others.map(|name| format!(", --{name}")).collect();
     Some(format!("librdkafka {version}{others}"))

@@ -330,7 +330,11 @@ impl<'a> Footprint<'a> {
         if let Some(command) = workload.command() {
             steps.push(format!("run `{command}`, and leave whatever that creates"));
         }
-        for flag in [&flags::VERIFIABLE_PRODUCER, &flags::VERIFIABLE_CONSUMER] {
+        for flag in [
+            &flags::CLIENT_COMMAND,
+            &flags::VERIFIABLE_PRODUCER,
+            &flags::VERIFIABLE_CONSUMER,
+        ] {
             if let Some(command) = workload.flags.text(flag) {
                 steps.push(format!("run `{command}` as a client (--{})", flag.name));
             }

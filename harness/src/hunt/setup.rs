@@ -8,7 +8,7 @@ use harness_base::program::quoted;
 use harness_base::seed;
 use harness_cluster::runtime::namespaces;
 use harness_hunt::hunt::survey::{self, Choices};
-use harness_hunt::hunt::{Limits, Setup, application};
+use harness_hunt::hunt::{Limits, Setup, application, client_library};
 use harness_hunt::ledger::Ledger;
 use harness_hunt::{Accepted, Refusal, Subject};
 use harness_kafka::secure::concealed;
@@ -44,6 +44,8 @@ pub(super) fn of(
         add_defaults_of_programs(&mut shared).map_err(usage)?;
         shared.retain(|setting| !origins.is_turned_off(setting.flag.name));
     }
+    harness_options::learn_client_features(&mut shared)?;
+    client_library::add_defaults(&mut shared);
     let job = applicable(&shared, &given, origins)?;
     keep_flags_of_runs(&mut given, &job, origins);
     keep_flags_of_runs(&mut shared, &job, origins);
@@ -244,7 +246,9 @@ fn workloads_per_run(args: &HuntArgs, job: &RunOptions) -> Result<Option<u64>, R
                    leave it out";
         return Err(usage(why.to_owned()));
     }
-    Ok(can_share.then(|| args.workloads_per_run.unwrap_or(WORKLOADS_PER_RUN)))
+    // Each client of a library is a process.
+    let usual = flags::library_features(job).map_or(WORKLOADS_PER_RUN, |_| 1);
+    Ok(can_share.then(|| args.workloads_per_run.unwrap_or(usual)))
 }
 
 /// Drawing `--fast-aging` would cost a real cluster a restart, and no log would age without it.

@@ -46,6 +46,7 @@ fn print_error((exit, why): (Exit, String)) -> Exit {
 
 pub(super) fn try_carry_out(mut args: RunOptions) -> Result<Exit, (Exit, String)> {
     let usage = |why| (Exit::Usage, why);
+    harness_options::learn_client_features(&mut args)?;
     args.validate().map_err(usage)?;
     args.read_secrets().map_err(usage)?;
     args.resolve(0).check_broker_config().map_err(usage)?;

@@ -37,6 +37,11 @@ impl Flags {
         self.1.get(flag)
     }
 
+    #[must_use]
+    pub fn settings(&self) -> &Settings {
+        &self.1
+    }
+
     /// [`Flags::get`] without a copy.
     #[must_use]
     pub fn text(&self, flag: &Optional<String>) -> Option<&str> {

@@ -5,6 +5,7 @@
 //! run, and `record` and `summary` keep the accounts.
 
 pub mod application;
+pub mod client_library;
 mod clients;
 mod conformance;
 mod overlap;
@@ -84,6 +85,7 @@ impl Setup {
         let args = &self.subject.args;
         self.limits.runs_cases
             && !args.is_given(&flags::TOPIC)
+            && !client_library::is_sole_subject(args)
             && args.odd().is_empty()
             && self.choices.application.is_none()
     }

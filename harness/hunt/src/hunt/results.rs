@@ -13,7 +13,7 @@ use harness_run::Summary;
 use nemesis_core::{Capability, FaultKind};
 
 use super::record::Known;
-use super::{Group, Hunt, Suspected, application, suspicions, unsupported};
+use super::{Group, Hunt, Suspected, application, client_library, suspicions, unsupported};
 use crate::draw::Exclusion;
 use crate::groups::{self, Symptoms};
 use crate::{Event, Ran, situations};
@@ -155,7 +155,8 @@ impl Hunt {
             }
         }
 
-        let is_hopeless = application::is_hopeless(&ran) && !self.summary.has_checked_anything();
+        let is_hopeless = (application::is_hopeless(&ran) || client_library::is_hopeless(&ran))
+            && !self.summary.has_checked_anything();
         let is_early_testbed_failure = conclusion == Conclusion::Infrastructure
             && self.summary.of(conclusion) <= TESTBED_FAILURES_STORED;
         let is_news = new_symptoms.is_some() || !new_suspicions.is_empty();

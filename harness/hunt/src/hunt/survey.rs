@@ -11,6 +11,7 @@ use nemesis_core::{
     Action, Capability, Chain, FaultKind, HuntedCluster, Listener, Replica, Shape, Target, Trigger,
 };
 
+use super::client_library;
 use crate::draw::Capabilities;
 use crate::draw::application::Application;
 use crate::ledger::Ledger;
@@ -57,6 +58,9 @@ pub fn kinds(subject: &Subject) -> Result<Vec<FaultKind>, Refusal> {
             || availability::why_not(&args, driver, *kind).is_none()
     };
     let is_hunted = |kind: &FaultKind| match *kind {
+        _ if client_library::is_sole_subject(&args) && !client_library::concerns_clients(*kind) => {
+            false
+        }
         FaultKind::NewDisk if args.has_shared_storage() => true,
         // These act on leaders and replicas.
         FaultKind::ElectLeaders
@@ -141,7 +145,7 @@ impl Choices {
             seeds_per_cluster: if is_simulated { 1 } else { SEEDS_PER_CLUSTER },
             speed: Speed::default(),
             first_seed: self.workloads_per_run.map(|_| self.first_seed),
-            excluded: Vec::new(),
+            excluded: client_library::exclusions(args),
             least_time_ms: given_time.map(|time| time.as_millis() as u64),
             secondaries: self.workloads_per_run.map_or(0, |workloads| workloads - 1),
             application: self.application.clone(),
@@ -268,6 +272,8 @@ fn is_met(need: Need, args: &RunOptions, features: Option<Features>) -> bool {
 /// with a partition that is measured.
 pub fn calibration(cluster: &Capabilities, brokers: u32, seed: u64) -> Trial {
     let mut plan = Plan::default();
+    // A library gets at least as many partitions in every plan.
+    let partitions = flags::library_features(&cluster.given).map_or(1, |_| 3);
     let light_and_brief = [
         Setting::of(&flags::MESSAGES, 1),
         Setting::of(&flags::BATCH, 8),
@@ -275,7 +281,7 @@ pub fn calibration(cluster: &Capabilities, brokers: u32, seed: u64) -> Trial {
         Setting::of(&flags::SIZE, 100..=100),
         Setting::of(&flags::TRICKLES, 0),
         Setting::of(&flags::PRODUCERS, 1),
-        Setting::of(&flags::PARTITIONS, 1),
+        Setting::of(&flags::PARTITIONS, partitions),
         Setting::of(&flags::MEMBERS, 0),
         Setting::of(&flags::NO_RESTART, true),
         Setting::of(&flags::COMPARE_REPLICAS, "off".to_owned()),

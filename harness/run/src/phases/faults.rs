@@ -286,6 +286,15 @@ impl Run<'_> {
         let found_down = self.testbed.driven.iter().any(|it| it.found_down());
         let is_managed = !self.config.is_external();
         let an_exit_explains_it = match error {
+            // The wait for the library's clients reports a replacement that does not work.
+            NemesisError::NotHealed { id, .. }
+                if self.config.workload.has_client_library()
+                    && faults.iter().any(|one| {
+                        one.fault.id == *id && one.fault.action.kind().is_of_clients()
+                    }) =>
+            {
+                return self.session.recorder.observe(NOTE, error);
+            }
             NemesisError::NotHealed { id, why, .. } => {
                 if let Some(failed) = faults.iter().find(|one| one.fault.id == *id)
                     && let Some(node) = failed.unavailable()

@@ -41,7 +41,8 @@ impl Run<'_> {
         let consumers = workload.start_consumers()?;
         // A fault proves nothing before the first acknowledgement. Simulated clients have no
         // start-up time, so their clock starts at once.
-        if !self.config.is_simulated() && !self.await_first_acks(clients).await {
+        if !self.config.is_simulated() && !self.await_first_acks(workload).await {
+            workload.dismiss_library();
             workload.producers.abandon();
             workload.consumers.stop();
             self.join(producers, &workload.producers).await;
@@ -60,15 +61,20 @@ impl Run<'_> {
         self.reach(Stage::Start, workload).await?;
         let nemesis = self.start_nemesis(clients, start, secondaries);
         let manual = self.start_manual_faults(clients, start);
-        self.await_end_of_main(clients, &nemesis, start).await;
+        self.await_end_of_main(workload, &nemesis, start).await;
         // The harness's clients must meet every fault, or they cannot tell who is to blame.
         let mut waited = Ok(());
         if let Some(manual) = manual {
             waited = self.reach(Stage::ManualFaults, workload).await;
             self.end_manual_faults(manual).await;
         }
-        workload.producers.stop();
+        // A library must show that it works after the faults, so its producers go on.
+        if !workload.spec.has_client_library() {
+            workload.producers.stop();
+        }
         self.end_nemesis(nemesis).await;
+        workload.await_library_recovery().await;
+        workload.producers.stop();
         waited?;
         self.enter("healed")?;
         self.join(producers, &workload.producers).await;
@@ -99,12 +105,14 @@ impl Run<'_> {
         self.topics.iter().all(none) && !self.is_interrupted()
     }
 
-    /// Waits until every producer has had an acknowledgement. Returns false if none had any.
-    async fn await_first_acks(&self, clients: &Clients) -> bool {
+    /// Waits until every producer has had an acknowledgement. Returns false if none had any, or if
+    /// a client of the library under test does not work.
+    async fn await_first_acks(&self, workload: &Context) -> bool {
+        let clients = &workload.clients;
         let (began, spec) = (Instant::now(), &self.config.workload);
         let all = spec.producers + spec.trickles;
         let begun = || clients.stats.begun.load(Ordering::Relaxed);
-        while begun() < all && !self.is_interrupted() {
+        while begun() < all && !workload.is_ready_for_library() && !self.is_interrupted() {
             let refused = clients.failed_sends.load(Ordering::Relaxed) >= FAILED_ROUNDS * all
                 && began.elapsed() >= REFUSED_FOR
                 && self.is_fruitless();
@@ -118,12 +126,13 @@ impl Run<'_> {
             }
             sleep(TICK / 2).await;
         }
-        !self.is_fruitless()
+        !self.is_fruitless() && workload.await_library_start().await
     }
 
     /// Waits until the faults are over, the time is up and enough messages are acknowledged, or
     /// until there is no hope of that.
-    async fn await_end_of_main(&self, clients: &Clients, nemesis: &Nemesis, start: Instant) {
+    async fn await_end_of_main(&self, workload: &Context, nemesis: &Nemesis, start: Instant) {
+        let clients = &workload.clients;
         let spec = &self.config.workload;
         // Without this allowance a broker that is slow to start would never see the last faults.
         let per_fault = self.backend.cluster().map(|it| it.healing_limit());
@@ -173,6 +182,7 @@ impl Run<'_> {
                 || start.elapsed() >= latest
                 // A fault that is cut short may not have had its effect.
                 || self.activities.iter().any(|it| it.ends_main_phase()) && nemesis.is_idle()
+                || workload.has_library_failed() && nemesis.is_idle()
                 || self.is_interrupted()
                 || self.session.recorder.failure().is_some()
             {

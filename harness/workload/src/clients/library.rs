@@ -64,6 +64,12 @@ impl Producer {
         matches!(self, Self::Apart(producer) if producer.is_gone())
     }
 
+    /// Whether it is to go on after a failed send. Another library's producer does, as it would in
+    /// an application, unless it reports the error as fatal.
+    pub(crate) fn survives_failure(&self) -> bool {
+        matches!(self, Self::Apart(producer) if producer.is_usable())
+    }
+
     #[doc(hidden)]
     #[deprecated = "use `TransactionalProducer`"]
     pub fn begin(&mut self) -> Result<(), String> {

@@ -11,8 +11,11 @@
 //! and paused, or our [`own`] clients.
 
 pub mod crash;
+mod features;
 mod group;
+mod health;
 mod library;
+pub(crate) mod library_client;
 mod native;
 mod options;
 mod outcome;
@@ -30,6 +33,7 @@ mod transaction_log;
 mod transaction_outcome;
 mod transactional;
 
+pub use features::{Feature, Features};
 pub use group::{AssignmentChange, GroupReader, NotCommitted};
 pub use library::{Member, Producer, Reader, expect_ready, run_concurrently};
 pub use options::{ClientOptions, OffsetReset, ProtocolViolation, ProtocolViolations};

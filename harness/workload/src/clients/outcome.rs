@@ -4,6 +4,7 @@
 //! definitely not persisted only if no attempt can have stored it ([`super::proof`]). Anything else
 //! short of an acknowledgement is indeterminate, which is `info`, never `fail`.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ffi::CStr;
 
@@ -26,7 +27,7 @@ pub enum DeliveryOutcome {
 /// The errors of a batch, counted by name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ErrorSummary {
-    counts: BTreeMap<&'static str, (u64, String)>,
+    counts: BTreeMap<Cow<'static, str>, (u64, String)>,
 }
 
 impl ErrorSummary {
@@ -34,15 +35,24 @@ impl ErrorSummary {
     pub fn add(&mut self, code: RDKafkaErrorCode) {
         let entry = self
             .counts
-            .entry(code_name(code))
+            .entry(code_name(code).into())
             .or_insert_with(|| (0, code_text(code)));
         entry.0 += 1;
+    }
+
+    /// The same for an error of any library.
+    pub(super) fn add_named(&mut self, code: &str, message: &str) {
+        let entry = self.counts.entry(code.to_owned().into());
+        entry.or_insert_with(|| (0, message.to_owned())).0 += 1;
     }
 
     /// Counts messages that were in flight when their client was killed.
     pub fn add_crash(&mut self, messages: usize) {
         let why = "the client's process was killed".to_owned();
-        let entry = self.counts.entry("_CLIENT_CRASHED").or_insert((0, why));
+        let entry = self
+            .counts
+            .entry("_CLIENT_CRASHED".into())
+            .or_insert((0, why));
         entry.0 += messages as u64;
     }
 
@@ -53,7 +63,7 @@ impl ErrorSummary {
         let counts: BTreeMap<&str, u64> = self
             .counts
             .iter()
-            .map(|(code, (n, _))| (*code, *n))
+            .map(|(code, (n, _))| (&**code, *n))
             .collect();
         Some(json!({"code": code, "message": message, "messages": counts}))
     }

@@ -92,9 +92,19 @@ pub struct Received {
 
 impl Received {
     /// Adds a record, decoding its payload for `run`.
-    pub(super) fn take(&mut self, message: Message<'_>, (run, format): (u64, &Format)) {
-        let (record, partition) = (message.record(), message.partition());
-        let payload = format.payload_of(&record).unwrap_or_default();
+    pub(super) fn take(&mut self, message: Message<'_>, expected: (u64, &Format)) {
+        let position = (message.partition(), message.offset());
+        self.add(&message.record(), position, expected);
+    }
+
+    /// The same for a record of any library.
+    pub(super) fn add(
+        &mut self,
+        record: &Record<&[u8]>,
+        (partition, offset): (i32, i64),
+        (run, format): (u64, &Format),
+    ) {
+        let payload = format.payload_of(record).unwrap_or_default();
         self.bytes += payload.len() as u64;
         let explained = |why| match payload::is_of_run(payload, run) {
             true => why,
@@ -102,8 +112,8 @@ impl Received {
         };
         self.records.push(Polled {
             partition,
-            offset: message.offset(),
-            value: format.identify(&record, run, partition).map_err(explained),
+            offset,
+            value: format.identify(record, run, partition).map_err(explained),
         });
     }
 

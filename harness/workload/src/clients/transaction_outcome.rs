@@ -31,6 +31,10 @@ impl TransactionError {
         Self { code, message }
     }
 
+    pub(super) fn code(&self) -> &str {
+        &self.code
+    }
+
     /// Whether the group's coordinator refused the offsets because of a rebalance.
     pub(crate) fn is_of_rebalance(&self) -> bool {
         REBALANCED.map(code_name).contains(&self.code.as_str())

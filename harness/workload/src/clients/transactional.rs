@@ -62,9 +62,7 @@ impl TransactionalProducer {
     pub fn begin(&mut self) -> Result<(), TransactionError> {
         match &mut self.inner {
             Inner::InProcess(it) => it.begin().map_err(TransactionError::of_librdkafka),
-            Inner::Subprocess(it) => {
-                (it.begin_transaction()).map_err(TransactionError::of_librdkafka)
-            }
+            Inner::Subprocess(it) => it.begin(),
             Inner::Own(_) => Ok(()),
         }
     }
@@ -103,12 +101,12 @@ impl TransactionalProducer {
                 let (outcome, aborted) = it.send_and_abort(to, batch, after);
                 (outcome, aborted.map_err(|error| error.to_string()))
             }
-            Inner::Subprocess(it) => it.send_and_abort(to, batch, after),
+            Inner::Subprocess(it) => return it.send_and_abort(to, batch, after),
         };
         (outcome, aborted.map_err(TransactionError::of_librdkafka))
     }
 
-    /// Adds the next offsets of a member, which is of the same library and in this process.
+    /// Adds the next offsets of a member, which is of the same library and in the same process.
     pub(crate) async fn send_offsets(
         &mut self,
         member: &mut Member,
@@ -125,6 +123,7 @@ impl TransactionalProducer {
                 let sent = (member.list(next)).and_then(|it| producer.send_offsets(&it, &metadata));
                 sent.map_err(TransactionError::of_librdkafka)
             }
+            (Inner::Subprocess(producer), Member::Apart(_)) => producer.send_offsets(next),
             _ => unreachable!("a processor's clients share their library and process"),
         }
     }
@@ -136,7 +135,7 @@ impl TransactionalProducer {
                 return ended.unwrap_or_else(|| Ended::new(Kind::Info, false, Some(was_killed())));
             }
             Inner::InProcess(producer) => producer.commit(),
-            Inner::Subprocess(producer) => producer.commit(),
+            Inner::Subprocess(producer) => return producer.commit_transaction(),
         };
         Ended::new(kind, is_usable, why.map(TransactionError::of_librdkafka))
     }
@@ -149,7 +148,7 @@ impl TransactionalProducer {
                 aborted.unwrap_or_else(|| Err(was_killed()))
             }
             Inner::InProcess(it) => it.abort().map_err(TransactionError::of_librdkafka),
-            Inner::Subprocess(it) => it.abort().map_err(TransactionError::of_librdkafka),
+            Inner::Subprocess(it) => it.abort_transaction(),
         }
     }
 

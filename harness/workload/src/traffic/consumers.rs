@@ -106,7 +106,8 @@ pub(super) fn record_start<T>(
     let started = start();
     let kind = started.as_ref().map_or(Kind::Fail, |_| Kind::Ok);
     let error = started.as_ref().err();
-    let error = error.map(|why| json!({"code": "_INVALID_CLIENT", "message": why}));
+    let code = clients.code_of_failed_creation();
+    let error = error.map(|why| json!({"code": code, "message": why}));
     clients.recorder.record(event(kind).with_error(error));
     started.ok()
 }

@@ -22,6 +22,7 @@ use super::consumers::{POLL, polled, record_start};
 use super::{Clients, threads};
 use crate::clients::own::SESSION;
 use crate::clients::{AssignmentChange, Member, ReadProblem, code_name, code_text, expect_ready};
+use checker_history::client_library::UNKNOWN;
 use checker_history::transactions::{UNANSWERED, UNANSWERED_COUNTS};
 use harness_base::history::{Event, Kind, Process, Value};
 use harness_kafka::kafka::Membership;
@@ -267,7 +268,9 @@ async fn commit(
         Kind::Ok => reader.unanswered_commits(),
         _ => Some(0),
     };
-    if unanswered != Some(0) {
+    if kind == Kind::Ok && !clients.knows_unanswered_requests() {
+        (completion.beside).insert(UNANSWERED.to_owned(), json!(UNKNOWN));
+    } else if unanswered != Some(0) {
         let beside = &mut completion.beside;
         beside.insert(UNANSWERED.to_owned(), json!(["OffsetCommit"]));
         if let Some(count) = unanswered {

@@ -16,6 +16,7 @@ pub mod committed;
 pub mod consumers;
 pub mod drain;
 pub mod large_batch;
+mod library;
 pub mod members;
 pub(crate) mod multi_topic;
 pub mod pace;

@@ -90,10 +90,13 @@ impl Processor {
             .map(|it| (it.partition, it.offset + 1));
         let offsets = Vec::from_iter(BTreeMap::from_iter(ends));
         let mut next = Next::Continue;
+        // Other libraries return a partition's first records in the poll that assigns it.
+        let has_only_gained =
+            self.input.library_client.is_some() && moved.iter().all(|change| change.assigned);
         if offsets.is_empty() {
             transaction.send_no_more();
             transaction.commit().await;
-        } else if moved.is_empty() {
+        } else if moved.is_empty() || has_only_gained {
             next = self.process(&mut transaction, member, &offsets).await;
         } else {
             // The member's new generation would let it commit offsets of partitions that it lost.

@@ -102,7 +102,7 @@ async fn resume(clients: &Clients, task: &Task) {
         } else {
             task.until_due()
         };
-        if clients.wait(until_due).await {
+        if clients.wait_until_due(until_due).await {
             return;
         }
         let batch = task.next_batch();
@@ -118,7 +118,7 @@ async fn resume(clients: &Clients, task: &Task) {
         if kind != Kind::Ok {
             clients.failed_sends.fetch_add(1, Ordering::Relaxed);
             // An idempotent producer that gave up on a message has lost its sequence: replace it.
-            producer = None;
+            producer = producer.filter(Producer::survives_failure);
             if kind == Kind::Info {
                 process = clients.new_process();
             }
@@ -289,7 +289,7 @@ fn ack_times(recorder: &Recorder, acked_at: &[Option<Instant>]) -> Json {
 
 fn never_sent(clients: &Clients, process: Process, batch: &[Outgoing], why: &str) -> Kind {
     let value = Value::Sent(clients.topic.clone(), offsets(batch, &[]));
-    let error = json!({"code": "_INVALID_CLIENT", "message": why});
+    let error = json!({"code": clients.code_of_failed_creation(), "message": why});
     let event = Event::new(process, Kind::Fail, "send", value);
     clients.recorder.record(event.with_error(Some(error)));
     let failed = batch.len() as u64;

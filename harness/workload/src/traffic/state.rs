@@ -9,6 +9,7 @@ use serde_json::Value as Json;
 use tokio::sync::Notify;
 
 use super::throttling::{Api, Throttling};
+use crate::clients::library_client::LibraryClient;
 use crate::clients::subprocess::SlotOccupant;
 use crate::clients::{ClientSettings, ClientSlots, ClientTask, Library, TaskSlots};
 use harness_base::history::{Event, Kind, Process, Recorder, Value};
@@ -62,6 +63,8 @@ pub struct Clients {
     pub places: Option<Arc<ClientSlots>>,
     /// The same for the harness's own clients, which are tasks.
     task_slots: Option<Arc<TaskSlots>>,
+    /// Set if this is one client of the library under test.
+    pub(crate) library_client: Option<Arc<LibraryClient>>,
     /// Until when brokers throttle them.
     pub throttling: Arc<Throttling>,
     /// Operations of the main phase's producers that failed or are indeterminate.
@@ -146,6 +149,7 @@ impl Clients {
             stats: Arc::new(Stats::default()),
             places: None,
             task_slots: None,
+            library_client: None,
             trusts_acked_offsets: true,
             throttling: Arc::default(),
             failed_sends: Arc::default(),
@@ -295,6 +299,7 @@ impl Clients {
         let mut one = self.clone();
         one.settings.who = other.settings.who.clone();
         one.retired = other.retired.clone();
+        one.library_client = other.library_client.clone();
         one
     }
 
@@ -307,7 +312,11 @@ impl Clients {
     /// A process number that was never used.
     #[must_use]
     pub fn new_process(&self) -> Process {
-        Process::Client(self.next_process.fetch_add(1, Ordering::Relaxed))
+        let number = self.next_process.fetch_add(1, Ordering::Relaxed);
+        if let Some(client) = &self.library_client {
+            client.record_process(number);
+        }
+        Process::Client(number)
     }
 
     /// The key of a partition in the history.
@@ -350,7 +359,11 @@ impl Clients {
     #[must_use]
     pub fn stopping(&self) -> bool {
         let stopped = self.control.stop.load(Ordering::Acquire) || self.retired();
-        stopped || self.recorder.failure().is_some()
+        let is_dismissed = self
+            .library_client
+            .iter()
+            .any(|client| client.is_dismissed());
+        stopped || is_dismissed || self.recorder.failure().is_some()
     }
 
     /// Whether operations in flight are to be abandoned.

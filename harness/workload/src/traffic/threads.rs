@@ -21,6 +21,9 @@ pub fn spawn(
     let Some(slot) = clients.places.as_ref().map(|places| places.open(client)) else {
         return thread.spawn(move || work(&clients));
     };
+    if let Some(client) = &clients.library_client {
+        slot.reserve_for(client.clone());
+    }
     thread.spawn(move || {
         scope(|scope| {
             while let Some(occupant) = slot.next_occupant() {

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use checker_history::client_library::UNKNOWN;
 use checker_history::transactions::{UNANSWERED, UNANSWERED_COUNTS};
 use serde_json::{Value as Json, json};
 
@@ -315,8 +316,10 @@ impl Transaction<'_> {
             *counts.entry(api).or_default() += 1;
         }
         (event.beside).insert(UNANSWERED.to_owned(), counts.keys().cloned().collect());
-        // Of a producer that was killed, the numbers are not known.
-        if !counts.is_empty() && !is_gone {
+        if !clients.knows_unanswered_requests() && session.producer.is_some() && !is_gone {
+            (event.beside).insert(UNANSWERED.to_owned(), json!(UNKNOWN));
+        } else if !counts.is_empty() && !is_gone {
+            // Of a producer that was killed, the numbers are not known.
             (event.beside).insert(UNANSWERED_COUNTS.to_owned(), json!(counts));
         }
         clients.recorder.record(amend(event));

@@ -201,6 +201,7 @@ fn new_session(clients: &Clients, writer: &Mutex<Writer>) -> Session {
 fn outside_the_slot(clients: &Clients) -> Clients {
     let mut clients = clients.clone();
     clients.settings.who.place = None;
+    clients.library_client = None;
     clients
 }
 
@@ -230,7 +231,7 @@ impl<'a> Occupant<'a> {
         let mut at_once = lock(writer).next > 0;
         loop {
             let until_due = lock(writer).until_due(start, at_once);
-            if clients.wait(until_due).await {
+            if clients.wait_until_due(until_due).await {
                 break;
             }
             let is_in_slot = self.session.clients.settings.who.place.is_some();
@@ -276,7 +277,7 @@ impl<'a> Occupant<'a> {
         let (batch, abort) = lock(self.writer).next_transaction();
         let timeout = self.clients.settings.transaction_timeout();
         let variant = lock(self.writer).next_variant(timeout);
-        match variant {
+        match variant.filter(|_| !self.clients.owes_success()) {
             None => end(self.session.invoke(false, batch).await, abort).await,
             Some(Variant::Poll) => self.poll_and_send(batch, abort).await,
             Some(Variant::Fence) => self.fence(batch).await,

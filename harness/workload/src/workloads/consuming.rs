@@ -6,7 +6,7 @@ use checker_base::duration::Limits;
 use harness_base::flag::{Flag, InHunts, Need, Optional, Shrink, Theme};
 
 use super::producing::waits_for_all;
-use super::spec::one_of;
+use super::spec::{has_library, one_of};
 use super::transactional::{PROCESSORS, TRANSACTIONS, has_own_client};
 use super::{SubVia, WorkloadSpec};
 use crate::clients::OffsetReset;
@@ -29,7 +29,8 @@ harness_base::flags! {
         .shrunk(Shrink::To("0"))
         .drawn("0 or 2", |draw, rng| {
             let needs_group = draw.theme == Theme::Coordinators && !draw.is_on(&TRANSACTIONS);
-            draw.set(&MEMBERS, if rng.percent(18) || needs_group { 2 } else { 0 });
+            let share = if has_library(draw) { 50 } else { 18 };
+            draw.set(&MEMBERS, if rng.percent(share) || needs_group { 2 } else { 0 });
         });
 
     /// The members' group.protocol: classic, or consumer (KIP-848) [default: classic].

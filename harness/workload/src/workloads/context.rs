@@ -2,7 +2,8 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use harness_base::seed::{self, Use};
 use harness_base::threads::on_thread;
@@ -14,7 +15,8 @@ use super::{
     GROUP_CHURN, NEW_PRODUCER_EVERY, SLOW_CONSUMERS, STATIC_MEMBERS, SubVia, VERIFIABLE_CONSUMER,
     VERIFIABLE_PRODUCER, WorkloadSpec,
 };
-use crate::clients::Library;
+use crate::clients::library_client::LibraryClient;
+use crate::clients::{Feature, Library};
 use crate::sampler::Sampler;
 use crate::traffic::shared::SharedTopic;
 use crate::traffic::tasks::spawn as spawn_task;
@@ -44,6 +46,8 @@ pub struct Context {
     of_application: Vec<Clients>,
     folder: Option<PathBuf>,
     pub(super) interrupted: InterruptCheck,
+    /// The clients that an adapter or a verifiable client runs.
+    pub(super) library_clients: Mutex<Vec<Arc<LibraryClient>>>,
 }
 
 /// Running clients: threads for librdkafka, which blocks, and tasks for our own client.
@@ -90,6 +94,7 @@ impl Context {
             of_application: Vec::new(),
             folder: None,
             interrupted: Arc::new(interrupted),
+            library_clients: Mutex::default(),
         }
     }
 
@@ -188,7 +193,13 @@ impl Context {
                 continue;
             }
             let lifetime = self.spec.flags.get(&NEW_PRODUCER_EVERY);
-            let clients = self.producers.with_producer_lifetime(lifetime);
+            let mut clients = self.producers.with_producer_lifetime(lifetime);
+            if number >= self.spec.producers && self.spec.has_client_library() {
+                // Client faults are meant for the library.
+                clients.places = None;
+            } else if let Some(command) = self.spec.adapter_with(Feature::Produce) {
+                clients = self.of_library(&clients, Client::Producer { number }, command)?;
+            }
             let Workers { threads, tasks } = &mut started;
             let is_own = clients.settings.library == Library::Own;
             if self.spec.transactions {
@@ -218,13 +229,24 @@ impl Context {
                 continue;
             }
             let Workers { threads, tasks } = &mut started;
-            let clients = match is_member {
+            let mut clients = match is_member {
                 true => self.member(&self.consumers),
                 false => self.consumers.clone(),
             };
             let pause = consumers::pause(number, spec.flags.get(&SLOW_CONSUMERS));
             let share = consumers::share(clients.partitions, spec.consumers, number);
             let client = Client::Consumer { number };
+            let role = if is_member {
+                Feature::Groups
+            } else {
+                Feature::Assign
+            };
+            if let Some(command) = spec
+                .adapter_with(role)
+                .filter(|_| is_member || !share.is_empty())
+            {
+                clients = self.of_library(&clients, client, command)?;
+            }
             match (is_member, clients.settings.library) {
                 (true, Library::Own) => {
                     let rng = seed::stream(self.seed, Use::Whims, number);
@@ -249,6 +271,20 @@ impl Context {
                 }
                 (false, _) => threads.push(consumers::spawn(&clients, number, share, pause)?),
             }
+        }
+        let reads_all =
+            spec.sub_via == SubVia::Assign && spec.adapter_with(Feature::Assign).is_none();
+        if spec.has_client_library() && !reads_all {
+            // librdkafka reads every partition beside the library.
+            let clients = self.consumers.clone().in_subprocesses(None);
+            let number = spec.consumers + spec.members;
+            let partitions = (0..clients.partitions).collect();
+            started.threads.push(consumers::spawn(
+                &clients,
+                number,
+                partitions,
+                Duration::ZERO,
+            )?);
         }
         Ok(started)
     }

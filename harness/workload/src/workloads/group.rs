@@ -116,7 +116,10 @@ async fn catch_up(context: &Context) -> Option<String> {
     let (mut ends, began) = (clients.acknowledged_to(), Instant::now());
     let (mut seen, mut moved_at) = (clients.group_seen_to(), began);
     // Slow members that keep moving need not hold up the run.
-    while !context.is_interrupted() && (is_verifiable || moved_at < began + limit) {
+    while !context.is_interrupted()
+        && !context.has_library_failed()
+        && (is_verifiable || moved_at < began + limit)
+    {
         let mut each = (0..).zip(seen.iter().zip(&mut ends));
         let (partition, (&at, end)) = each.find(|(_, (at, end))| **at < **end)?;
         let key = clients.key(partition);
@@ -137,9 +140,8 @@ async fn catch_up(context: &Context) -> Option<String> {
                     true => "the verifiable consumers".to_owned(),
                     false => format!("the members of group {}", clients.group_name()),
                 };
-                return Some(format!(
-                    "{who} stayed at offset {at} of {key} for {limit:?}"
-                ));
+                let what = format!("{who} stayed at offset {at} of {key} for {limit:?}");
+                return context.attribute_stall(clients, what).await;
             }
             *end = at;
         }

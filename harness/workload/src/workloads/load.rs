@@ -7,6 +7,8 @@ use checker_base::duration::Limits;
 use harness_base::flag::{Flag, InHunts, Need, Optional, Shrink, Theme};
 use harness_base::payload::MIN_BYTES;
 
+use super::spec::has_library;
+
 harness_base::flags! {
     Workload;
 
@@ -25,6 +27,8 @@ harness_base::flags! {
         .shrunk(Shrink::To("1"))
         .drawn("1 to 9", |draw, rng| {
             let partitions = match draw.theme {
+                // A library goes wrong where partitions share a leader, and then part.
+                _ if has_library(draw) => rng.pick(&[3, 6, 6, 9]),
                 Theme::Outage => 1,
                 Theme::Calm => rng.pick(&[2, 3, 9]),
                 // Each further partition is another order of replicas, at almost no cost.
@@ -44,13 +48,18 @@ harness_base::flags! {
     CONSUMERS: Flag<u32> = Flag::number("consumers", "N", 1, 256)
         .default("2")
         .shrunk(Shrink::To("1"))
-        .drawn("1 or 2", |draw, rng| draw.set(&CONSUMERS, rng.pick(&[1, 1, 2])));
+        .drawn("1 or 2", |draw, rng| {
+            let consumers = rng.pick(&[1, 1, 2]);
+            draw.set(&CONSUMERS, if has_library(draw) { 1 } else { consumers });
+        });
 
     /// Number of producers. Each has its own thread and librdkafka client.
     PRODUCERS: Flag<u32> = Flag::number("producers", "N", 1, 256)
         .default("4")
         .shrunk(Shrink::To("1"))
         .drawn("1 to 8", |draw, rng| match draw.theme {
+            // Each is a process, which may be a JVM.
+            _ if has_library(draw) => draw.set(&PRODUCERS, rng.pick(&[1, 2])),
             Theme::Requests | Theme::Calm | Theme::Services => {
                 draw.set(&PRODUCERS, rng.pick(&[4, 8]));
             }
@@ -66,6 +75,8 @@ harness_base::flags! {
                 Theme::Calm if draw.is_simulated => (rng.pick(&[1, 2, 8]), rng.log_uniform(2, 60)),
                 _ if draw.is_simulated => (rng.pick(&[1, 2, 8]), rng.log_uniform(5, 30)),
                 _ if draw.is_secondary => (rng.pick(&[2, 8, 20]), rng.log_uniform(3, 10)),
+                _ if has_library(draw) && rng.percent(15) => (300, 2),
+                _ if has_library(draw) => (rng.pick(&[2, 8, 20]), rng.log_uniform(8, 30)),
                 // The brokers need the processors to restart.
                 Theme::DiskPoints => (rng.pick(&[8, 20, 200]), rng.log_uniform(5, 15)),
                 Theme::Requests | Theme::Services => (rng.pick(&[4, 8]), rng.log_uniform(40, 100)),
@@ -111,7 +122,8 @@ harness_base::flags! {
             let partitions = draw.drawn.get(&PARTITIONS).unwrap_or(1).unsigned_abs();
             let suits_theme = !matches!(draw.theme, Theme::Requests | Theme::DiskPoints);
             let is_useful = !draw.is_simulated && suits_theme && partitions > 1;
-            draw.set(&TRICKLES, if is_useful && !draw.is_secondary { partitions } else { 0 });
+            let trickles = if is_useful && !draw.is_secondary { partitions } else { 0 };
+            draw.set(&TRICKLES, if has_library(draw) { 1 } else { trickles });
         });
 
     /// The fraction of the messages in large batches that goes to one partition, which the seed

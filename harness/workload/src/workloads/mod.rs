@@ -8,6 +8,7 @@ mod administration;
 mod application;
 mod application_file;
 mod builtin;
+mod client_library;
 mod compaction;
 mod consuming;
 mod context;
@@ -47,7 +48,10 @@ pub use idle::{FAST_AGING, IDLE_CLIENTS};
 pub use random_reads::RANDOM_READS;
 pub use retention::has_retention;
 pub use setting_changes::{CHANGE_SETTINGS, SettingKind};
-pub use spec::{SubVia, VERIFIABLE_CONSUMER, VERIFIABLE_PRODUCER, WorkloadSpec};
+pub use spec::{
+    CLIENT_COMMAND, CLIENT_FEATURES, SubVia, VERIFIABLE_CONSUMER, VERIFIABLE_PRODUCER,
+    WorkloadSpec, library_features,
+};
 pub use {consuming::*, formats::*, load::*, producing::*, transactional::*};
 
 /// Everything that the harness knows about a workload.

@@ -13,11 +13,11 @@ use nemesis_core::Client;
 use tokio::time::{Instant, sleep};
 
 use super::{Activity, Context, PROCESSORS, Stage, Workers, compaction};
-use crate::clients::{Library, expect_ready};
+use crate::clients::{Feature, Library, expect_ready};
 use crate::traffic::members::MemberChurn;
 use crate::traffic::plan::{Plan, PlanSpec};
 use crate::traffic::processors::{self, Processor};
-use crate::traffic::{Clients, committed, tasks};
+use crate::traffic::{Clients, committed, tasks, threads};
 
 /// The messages that one transaction writes, however many it has read.
 const OUTPUT_BATCH: usize = 4;
@@ -102,8 +102,12 @@ impl Processing {
                 is_overtaken: is_overtaken.clone(),
             };
             let member = context.member(&input);
-            if input.settings.library == Library::Own {
-                let client = Client::Producer { number: writer };
+            let client = Client::Producer { number: writer };
+            if let Some(command) = spec.adapter_with(Feature::SendOffsets) {
+                let member = context.of_library(&member, client, command)?;
+                let work = move |input: &Clients| expect_ready(new_processor(input.clone()).run());
+                workers.threads.push(threads::spawn(&member, client, work)?);
+            } else if input.settings.library == Library::Own {
                 let work = move |input| new_processor(input).run();
                 workers.tasks.push(tasks::spawn(&member, client, work));
             } else {
@@ -122,7 +126,10 @@ impl Processing {
     async fn catch_up(&self, input: &Clients, context: &Context) -> Option<String> {
         let (mut ends, limit) = (input.acknowledged_to(), patience(context));
         let (mut committed, mut moved_at) = (Vec::new(), Instant::now());
-        while !context.is_interrupted() && !self.is_overtaken.load(Ordering::Relaxed) {
+        while !context.is_interrupted()
+            && !context.has_library_failed()
+            && !self.is_overtaken.load(Ordering::Relaxed)
+        {
             if let Ok(now) = committed::peek(input).await
                 && now != committed
             {
@@ -141,11 +148,12 @@ impl Processing {
                     *end = from;
                     continue;
                 }
-                return Some(format!(
+                let what = format!(
                     "the processors committed nothing for {limit:?} after the last fault, and \
                      have not reached offset {end} of {}",
                     input.key(partition)
-                ));
+                );
+                return context.attribute_stall(input, what).await;
             }
             sleep(AGAIN).await;
         }

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::ValueEnum;
-use harness_base::flag::{Flag, Flags, Optional};
+use harness_base::flag::{Draw, Flag, Flags, InHunts, Optional, Settings, Shrink};
 use harness_base::program;
 use serde::{Deserialize, Serialize};
 
 use super::{ApplicationFile, Workload};
-use crate::clients::Acks;
+use crate::clients::{Acks, Feature, Features};
 use crate::traffic::pace::Pace;
 use crate::traffic::plan::{Plan, PlanSpec};
 
@@ -21,15 +21,50 @@ const TRICKLE_PERIOD: Duration = Duration::from_millis(100);
 harness_base::flags! {
     Application;
 
+    /// Test a client library: run the --producers and the consumers as this program, an adapter
+    /// that speaks the JSON lines of docs/client-libraries.md.
+    CLIENT_COMMAND: Optional<String> = client_program("client-command");
+
+    /// Use only these features of the adapter, such as produce,idempotence [default: all that it
+    /// announces].
+    CLIENT_FEATURES: Optional<Features> = Flag::parsed("client-features", "FEATURE,..")
+        .in_hunts(InHunts::Anywhere)
+        .shrunk(Shrink::Keep);
+
     /// Run each of the --producers as this program, which must have the arguments and the output of
     /// kafka-verifiable-producer.sh.
-    VERIFIABLE_PRODUCER: Optional<String> =
-        Flag::text("verifiable-producer", "COMMAND", parse_command);
+    VERIFIABLE_PRODUCER: Optional<String> = client_program("verifiable-producer");
 
     /// Run each member of the consumer group as this program, which must have the arguments and the
     /// output of kafka-verifiable-consumer.sh.
-    VERIFIABLE_CONSUMER: Optional<String> =
-        Flag::text("verifiable-consumer", "COMMAND", parse_command);
+    VERIFIABLE_CONSUMER: Optional<String> = client_program("verifiable-consumer");
+}
+
+const fn client_program(name: &'static str) -> Optional<String> {
+    Flag::text(name, "COMMAND", parse_command)
+        .in_hunts(InHunts::Anywhere)
+        .shrunk(Shrink::Keep)
+}
+
+/// The features of the client library under test, if there is one. Verifiable clients announce
+/// none, so only the usual ones are assumed.
+#[must_use]
+pub fn library_features(settings: &Settings) -> Option<Features> {
+    if settings.text(&CLIENT_COMMAND).is_some() {
+        return Some(settings.get(&CLIENT_FEATURES).unwrap_or_else(Features::all));
+    }
+    let mut features = Vec::new();
+    if settings.text(&VERIFIABLE_PRODUCER).is_some() {
+        features.extend([Feature::Produce, Feature::Idempotence]);
+    }
+    if settings.text(&VERIFIABLE_CONSUMER).is_some() {
+        features.push(Feature::Groups);
+    }
+    (!features.is_empty()).then(|| Features::from_iter(features))
+}
+
+pub(super) fn has_library(draw: &Draw<'_>) -> bool {
+    library_features(draw.given).is_some()
 }
 
 pub(super) fn parse_command(line: &str) -> Result<String, String> {
@@ -123,6 +158,22 @@ impl Default for WorkloadSpec {
 }
 
 impl WorkloadSpec {
+    pub(super) fn library_features(&self) -> Option<Features> {
+        library_features(self.flags.settings())
+    }
+
+    /// Whether an adapter or verifiable clients take the place of some of the clients.
+    #[must_use]
+    pub fn has_client_library(&self) -> bool {
+        self.library_features().is_some()
+    }
+
+    /// The command of the adapter, if there is one and it has this feature.
+    pub(super) fn adapter_with(&self, feature: Feature) -> Option<&str> {
+        let command = self.flags.text(&CLIENT_COMMAND)?;
+        self.library_features()?.has(feature).then_some(command)
+    }
+
     /// Whether any consumer is a member of a group.
     #[must_use]
     pub fn has_group(&self) -> bool {
@@ -160,6 +211,10 @@ impl WorkloadSpec {
             None => {
                 let pace = Pace::new(self.rate, large.batch, self.producers, number);
                 (Plan::new(&large, number), pace)
+            }
+            // It shows whether the cluster works where the library does not.
+            Some(0) if self.has_client_library() => {
+                (Plan::new(&small, number), Pace::every(TRICKLE_PERIOD))
             }
             // One partition each, so that an unavailable partition blocks no other.
             Some(trickle) => {

@@ -10,10 +10,8 @@ mod consumer;
 mod producer;
 
 use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
-use harness_base::program::Program;
 use nemesis_core::Client;
 
 use super::spec::{VERIFIABLE_CONSUMER, VERIFIABLE_PRODUCER};
@@ -73,10 +71,10 @@ impl Context {
         work: impl Fn(&Clients, &Launcher) -> io::Result<Reports> + Send + Sync + 'static,
         started: &mut Workers,
     ) -> io::Result<()> {
-        let program = Program::new(line, &self.file(&format!("{client}.log"))?)?;
-        let settings = self.file(&format!("{client}.properties"))?;
-        let launcher = Arc::new(Launcher::new(client, program, settings));
-        let thread = threads::spawn(clients, client, move |clients| {
+        let clients = self.of_library(clients, client, line)?;
+        let library = clients.library_client.clone().expect("it was just set");
+        let launcher = Launcher::new(library, self.file(&format!("{client}.properties"))?);
+        let thread = threads::spawn(&clients, client, move |clients| {
             while launcher.may_restart(clients, work(clients, &launcher)) {
                 if expect_ready(clients.wait(BACKOFF)) {
                     return;

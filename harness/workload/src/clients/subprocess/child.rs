@@ -1,154 +1,238 @@
-//! The child process of one client. It executes commands line by line until its input is closed,
-//! and exists to be killed and paused without warning.
+//! `harness client`: librdkafka behind the client protocol. It executes commands line by line until
+//! its input is closed, and exists to be killed and paused without warning.
 
 use std::io::{self, BufRead as _, Write as _};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
-use rdkafka::error::KafkaResult;
-
-use super::protocol::{Command, Response, encode};
-use crate::clients::{BatchProducer, GroupReader, LogReader};
+use anyhow::Context as _;
 use harness_base::exit::Exit;
+use harness_base::history::Kind;
+use harness_base::record::{Described, Record};
+use harness_base::threads::lock;
+use serde::Serialize;
 
-/// The client that this process hosts.
-enum Hosted {
-    /// Before the first command.
-    Empty,
-    Producer(Box<BatchProducer>),
-    Reader(Box<LogReader>),
-    Member(Box<GroupReader>),
-}
+use super::config::{self, GROUP_ID, TRANSACTIONAL_ID};
+use super::outcomes::{encode, failure_of};
+use super::protocol::{
+    Announcement, Batch, Command, Creation, Failure, InternalBatch, InternalCreation, JsonRecord,
+    Position, Response, VERSION,
+};
+use crate::clients::{BatchProducer, Features, GroupReader, LogReader, Outgoing, TransactionError};
 
 /// Executes commands from standard input, and responds on standard output.
 #[must_use]
 pub fn serve() -> Exit {
-    let mut hosted = Hosted::Empty;
+    // Input and output fail only if the harness is gone.
+    respond_to_commands().unwrap_or(Exit::Internal)
+}
+
+fn respond_to_commands() -> io::Result<Exit> {
+    write_line(&Announcement {
+        protocol: VERSION,
+        library: format!("librdkafka {}", rdkafka::util::get_rdkafka_version().1),
+        features: Features::all()
+            .iter()
+            .map(|feature| feature.to_string())
+            .collect(),
+    })?;
+    let mut hosted = Hosted::default();
     for line in io::stdin().lock().lines() {
-        let Ok(line) = line else {
-            return Exit::Internal;
-        };
-        let command: Command = match serde_json::from_str(&line) {
+        let command = match serde_json::from_str(&line?) {
             Ok(command) => command,
             Err(error) => {
                 notice!(
-                    "error: `harness client` is internal, and expects commands from the harness: \
-                     {error}"
+                    "error: `harness client` expects commands from the harness \
+                     (docs/client-libraries.md): {error}"
                 );
-                return Exit::Usage;
+                return Ok(Exit::Usage);
             }
         };
         let response = hosted.execute(command);
-        let mut line = serde_json::to_vec(&response).expect("an answer is plain data");
-        line.push(b'\n');
-        let mut out = io::stdout().lock();
-        if out.write_all(&line).and_then(|()| out.flush()).is_err() {
-            // The harness is gone.
-            return Exit::Internal;
-        }
+        write_line(&response.unwrap_or_else(|error| Response::failed(failure(error))))?;
     }
-    Exit::Valid
+    Ok(Exit::Valid)
 }
 
-fn done<E: std::fmt::Display>(result: Result<(), E>) -> Response {
-    match result {
-        Ok(()) => Response::Done,
-        Err(error) => Response::Refused(error.to_string()),
+fn write_line(value: &impl Serialize) -> io::Result<()> {
+    let mut line = serde_json::to_vec(value)?;
+    line.push(b'\n');
+    let mut output = io::stdout().lock();
+    output.write_all(&line)?;
+    output.flush()
+}
+
+fn failure(error: impl ToString) -> Failure {
+    let error = TransactionError::of_librdkafka(error);
+    Failure::new(error.code(), &error)
+}
+
+/// The records of the current command, as they are. A message's value is its position here.
+#[derive(Debug, Default)]
+struct Verbatim {
+    to_send: Mutex<Vec<Record>>,
+    polled: Mutex<Vec<JsonRecord>>,
+}
+
+impl Described for Verbatim {
+    fn record(&self, value: i64) -> Record {
+        lock(&self.to_send)[value as usize].clone()
     }
+
+    fn identify(&self, record: &Record<&[u8]>, partition: i32) -> Option<i64> {
+        let mut polled = lock(&self.polled);
+        polled.push(JsonRecord::new(partition, record));
+        Some(polled.len() as i64 - 1)
+    }
+}
+
+/// The clients of this process.
+#[derive(Default)]
+struct Hosted {
+    producer: Option<BatchProducer>,
+    reader: Option<LogReader>,
+    member: Option<GroupReader>,
+    /// `None` if the commands have the `internal` fields.
+    verbatim: Option<Arc<Verbatim>>,
 }
 
 impl Hosted {
-    /// Installs a new client, if creating it succeeded.
-    fn install<E: std::fmt::Display>(&mut self, made: Result<Self, E>) -> Response {
-        done(made.map(|hosted| *self = hosted))
+    fn execute(&mut self, command: Command) -> anyhow::Result<Response> {
+        let mut response = Response::default();
+        match command {
+            Command::CreateProducer(creation) => {
+                let id = creation.config.get(TRANSACTIONAL_ID).cloned();
+                let settings = self.settle(creation).settings;
+                self.producer = Some(match id {
+                    Some(id) => BatchProducer::transactional(&settings, &id)?,
+                    None => BatchProducer::new(&settings)?,
+                });
+            }
+            Command::Send(batch) => return self.send(batch),
+            Command::CloseProducer => self.producer = None,
+            Command::Assign {
+                topic,
+                offsets,
+                creation,
+            } => {
+                let InternalCreation { settings, run } = self.settle(creation);
+                let from = Position::pairs(&offsets);
+                self.reader = Some(LogReader::start(&settings, &topic, run, &from)?);
+            }
+            Command::Subscribe { topic, creation } => {
+                let group = creation.config.get(GROUP_ID).cloned();
+                let group = group.context("group.id is missing")?;
+                let InternalCreation { settings, run } = self.settle(creation);
+                let member = GroupReader::new(&settings, &group, &topic, run)?;
+                member.subscribe()?;
+                self.member = Some(member);
+            }
+            Command::Poll { timeout_ms } => return self.poll(Duration::from_millis(timeout_ms)),
+            Command::CommitOffsets { offsets } => {
+                let error = self.member()?.commit(&Position::pairs(&offsets)).err();
+                response.error = error.map(|error| failure_of(error.code(), error.refused));
+            }
+            Command::CloseConsumer => {
+                self.reader = None;
+                self.member = None;
+            }
+            Command::BeginTransaction => self.producer()?.begin()?,
+            Command::SendOffsets { offsets } => {
+                let member = self.member()?;
+                let metadata = member.metadata().context("the member has no group")?;
+                let list = member.list(&Position::pairs(&offsets))?;
+                self.producer()?.send_offsets(&list, &metadata)?;
+            }
+            Command::CommitTransaction => {
+                let (kind, aborted, why) = self.producer()?.commit();
+                response.error = why.map(|why| Failure {
+                    definite: kind == Kind::Fail,
+                    aborted,
+                    ..failure(why)
+                });
+            }
+            Command::AbortTransaction => self.producer()?.abort()?,
+            Command::ProducerId => response.producer = self.producer()?.identity(),
+            Command::UnansweredRequests { closing } => {
+                response.unanswered = Some(match &self.producer {
+                    Some(producer) => producer.take_unanswered(closing),
+                    None => self.member()?.unanswered(),
+                });
+            }
+        }
+        Ok(response)
     }
 
-    fn execute(&mut self, command: Command) -> Response {
-        match (command, &mut *self) {
-            (Command::Produce { settings, id }, _) => {
-                let made = match id {
-                    Some(id) => BatchProducer::transactional(&settings, &id),
-                    None => BatchProducer::new(&settings),
-                };
-                self.install(made.map(|producer| Self::Producer(Box::new(producer))))
-            }
-            (
-                Command::Read {
-                    settings,
-                    topic,
-                    run,
-                    from,
-                },
-                _,
-            ) => {
-                let made = LogReader::start(&settings, &topic, run, &from);
-                self.install(made.map(|reader| Self::Reader(Box::new(reader))))
-            }
-            (
-                Command::Join {
-                    settings,
-                    group,
-                    topic,
-                    run,
-                },
-                _,
-            ) => {
-                let joined: KafkaResult<_> = GroupReader::new(&settings, &group, &topic, run)
-                    .and_then(|member| {
-                        member.subscribe()?;
-                        Ok(Self::Member(Box::new(member)))
-                    });
-                self.install(joined)
-            }
-            (command, Self::Producer(producer)) => produce(producer, command),
-            (Command::Poll { within }, Self::Reader(reader)) => {
-                Response::Received(reader.poll(within), Vec::new())
-            }
-            (Command::Poll { within }, Self::Member(member)) => {
-                let (received, moved) = member.poll(within);
-                Response::Received(received, moved)
-            }
-            (Command::CommitOffsets { next }, Self::Member(member)) => {
-                Response::Offsets(member.commit(&next).err())
-            }
-            (Command::Unanswered { .. }, Self::Member(member)) => {
-                Response::Unanswered(member.unanswered())
-            }
-            (command, _) => unsupported(&command),
-        }
+    fn producer(&mut self) -> anyhow::Result<&mut BatchProducer> {
+        self.producer.as_mut().context("there is no producer")
     }
-}
 
-fn produce(producer: &mut BatchProducer, command: Command) -> Response {
-    match command {
-        Command::Begin => done(producer.begin()),
-        Command::Send { topic, run, batch } => {
-            // The parent gives up by killing this process.
-            let outcome = producer.send_batch(&topic, run, &batch, &|| false);
-            Response::Sent(encode(&outcome), outcome.epoch_bumped)
-        }
-        Command::SendAndAbort {
-            topic,
-            run,
-            batch,
-            after,
-        } => {
-            let (outcome, aborted) = producer.send_and_abort((&topic, run), &batch, after);
-            Response::Aborted(encode(&outcome), aborted.err().map(|it| it.to_string()))
-        }
-        Command::Identity => Response::Identity(producer.identity()),
-        Command::Unanswered { is_discarded } => {
-            Response::Unanswered(producer.take_unanswered(is_discarded))
-        }
-        Command::Commit => {
-            let (kind, clean, why) = producer.commit();
-            Response::Committed(kind, clean, why)
-        }
-        Command::Abort => done(producer.abort()),
-        other => unsupported(&other),
+    fn member(&self) -> anyhow::Result<&GroupReader> {
+        self.member.as_ref().context("no consumer has subscribed")
     }
-}
 
-fn unsupported(command: &Command) -> Response {
-    Response::Refused(format!(
-        "this client does not support the command {command:?}"
-    ))
+    fn settle(&mut self, creation: Creation) -> InternalCreation {
+        if let Some(internal) = creation.internal {
+            return *internal;
+        }
+        let mut settings = config::for_librdkafka(&creation.config);
+        let verbatim: Arc<Verbatim> = self.verbatim.get_or_insert_default().clone();
+        settings.manners.records = Some(verbatim);
+        InternalCreation { settings, run: 0 }
+    }
+
+    fn number(&self, records: Vec<JsonRecord>) -> InternalBatch {
+        let message = |(value, record): (i64, &JsonRecord)| Outgoing {
+            partition: record.partition,
+            value,
+            bytes: 0,
+        };
+        let messages = (0..).zip(&records).map(message).collect();
+        if let Some(verbatim) = &self.verbatim {
+            *lock(&verbatim.to_send) = records.into_iter().map(JsonRecord::into_record).collect();
+        }
+        InternalBatch { run: 0, messages }
+    }
+
+    fn send(&mut self, batch: Batch) -> anyhow::Result<Response> {
+        let InternalBatch { run, messages } =
+            batch.internal.unwrap_or_else(|| self.number(batch.records));
+        let producer = self.producer()?;
+        let Some(after) = batch.abort_after_us.map(Duration::from_micros) else {
+            // The harness gives up by killing this process.
+            let outcome = producer.send_batch(&batch.topic, run, &messages, &|| false);
+            return Ok(encode(&outcome));
+        };
+        let (outcome, aborted) = producer.send_and_abort((&batch.topic, run), &messages, after);
+        Ok(Response {
+            error: aborted.err().map(failure),
+            ..encode(&outcome)
+        })
+    }
+
+    fn poll(&mut self, within: Duration) -> anyhow::Result<Response> {
+        let (received, rebalances) = match &mut self.reader {
+            Some(reader) => (reader.poll(within), Vec::new()),
+            None => self.member()?.poll(within),
+        };
+        let mut response = Response {
+            rebalances: Some(rebalances),
+            ..Response::default()
+        };
+        let Some(verbatim) = &self.verbatim else {
+            response.internal = Some(received);
+            return Ok(response);
+        };
+        let mut records = std::mem::take(&mut *lock(&verbatim.polled));
+        for (record, polled) in records.iter_mut().zip(&received.records) {
+            record.offset = Some(polled.offset);
+        }
+        response.records = Some(records);
+        response.error = received.problem().map(|problem| Failure {
+            fatal: problem.ends,
+            partition: problem.partition,
+            ..Failure::new(&problem.code, &problem.message)
+        });
+        Ok(response)
+    }
 }

@@ -1,21 +1,24 @@
-//! librdkafka clients in subprocesses, so that they can be killed and paused like real ones: with
-//! requests in flight, and without a graceful shutdown.
+//! Clients in subprocesses: the adapters of other libraries, and librdkafka when it is to be killed
+//! and paused like a real client, with requests in flight and without a graceful shutdown.
 //!
-//! * [`protocol`]: the commands and responses between parent and child
-//! * [`child`]: the subprocess (`harness client`); [`parent`]: the workload's handle of it
+//! * [`protocol`]: the commands and responses; [`config`] and [`outcomes`]: what they stand for
+//! * [`child`]: librdkafka's adapter (`harness client`)
+//! * [`connection`]: the pipes to a process; [`parent`]: the workload's handle of a client in it
 //! * [`slot`]: replacing clients, and the nemesis's faults on them
-//!
-//! The child encodes and decodes payloads; only values and offsets cross the pipe.
 
 mod child;
+mod config;
+mod connection;
+mod outcomes;
 mod parent;
 mod protocol;
 mod slot;
 mod work;
 
 pub use child::{serve, serve as obey_orders};
+pub use connection::announced_features;
+pub(super) use outcomes::killed;
 pub use parent::SubprocessClient;
-pub(super) use protocol::killed;
 pub use slot::{ClientSlot, ClientSlots, SlotOccupant};
 pub(crate) use work::Work;
 

@@ -1,35 +1,56 @@
-//! The parent's handle of a client in a subprocess. Each call sends a command and waits for the
+//! The workload's handle of a client in a subprocess. Each call sends a command and waits for the
 //! response. A paused client responds late. A killed one never does, which is not an error but an
 //! indeterminate outcome.
 
-use std::io::{BufRead as _, BufReader, Write as _};
-use std::process::{ChildStdin, ChildStdout};
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 
-use nix::sys::signal::Signal;
+use harness_base::history::Kind;
+use harness_base::payload::Identity;
+use harness_base::record::Format;
 use rdkafka::types::RDKafkaErrorCode;
 
-use super::protocol::{Command, Response, decode, killed};
-use super::slot::ClientSlot;
-use super::work::Work;
-use crate::clients::{
-    AssignmentChange, BatchOutcome, ClientSettings, NotCommitted, Outgoing, Received,
+use super::config;
+use super::connection::Connection;
+use super::outcomes::{code_named, decode, killed, read_problem};
+use super::protocol::{
+    Batch, Command, Config, Creation, Failure, InternalBatch, InternalCreation, JsonRecord,
+    Position, Response,
 };
-use harness_base::history::Kind;
-use harness_base::signals;
+use super::slot::ClientSlot;
+use crate::clients::health::Health;
+use crate::clients::{
+    AssignmentChange, BatchOutcome, ClientSettings, Ended, Feature, NotCommitted, Outgoing,
+    Received, TransactionError,
+};
 
-/// How often a waiting call checks whether to give up.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const KILLED: &str = "the client's process was killed";
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Hosted {
+    Producer,
+    TransactionalProducer,
+    Consumer,
+}
 
 /// A producer, consumer or group member in a subprocess.
 pub struct SubprocessClient {
     slot: Arc<ClientSlot>,
-    work: Arc<Work>,
-    commands: ChildStdin,
-    responses: Receiver<Response>,
-    gone: bool,
+    connection: Arc<Connection>,
+    /// `None` until the subprocess has created the client.
+    hosted: Option<Hosted>,
+    format: Format,
+    /// The run whose messages a consumer expects.
+    run: u64,
+    had_fatal_error: bool,
+}
+
+fn transaction_error(failure: Failure) -> TransactionError {
+    TransactionError::new(failure.code(), failure.message.clone())
+}
+
+fn was_killed() -> Failure {
+    Failure::new("_CLIENT_CRASHED", KILLED)
 }
 
 impl SubprocessClient {
@@ -39,9 +60,10 @@ impl SubprocessClient {
         settings: &ClientSettings,
         id: Option<&str>,
     ) -> Result<Self, String> {
-        let settings = settings.clone();
-        let id = id.map(str::to_owned);
-        Self::begin(slot, &Command::Produce { settings, id })
+        let client = Self::connect(slot, settings, 0)?;
+        let creation = client.creation(settings, config::of_producer(settings, id));
+        let hosted = id.map_or(Hosted::Producer, |_| Hosted::TransactionalProducer);
+        client.create(hosted, &Command::CreateProducer(creation))
     }
 
     /// Starts a consumer of manually assigned partitions.
@@ -52,13 +74,14 @@ impl SubprocessClient {
         run: u64,
         from: &[(i32, i64)],
     ) -> Result<Self, String> {
-        let command = Command::Read {
-            settings: settings.clone(),
+        let client = Self::connect(slot, settings, run)?;
+        let command = Command::Assign {
             topic: topic.to_owned(),
-            run,
-            from: from.to_vec(),
+            offsets: Position::list(from),
+            creation: client.creation(settings, config::of_consumer(settings, None)),
         };
-        Self::begin(slot, &command)
+        client.update_health(|health| health.assigned(from));
+        client.create(Hosted::Consumer, &command)
     }
 
     /// Starts a consumer that subscribes as a member of `group`.
@@ -69,38 +92,100 @@ impl SubprocessClient {
         topic: &str,
         run: u64,
     ) -> Result<Self, String> {
-        let command = Command::Join {
-            settings: settings.clone(),
-            group: group.to_owned(),
+        let client = Self::connect(slot, settings, run)?;
+        let command = Command::Subscribe {
             topic: topic.to_owned(),
-            run,
+            creation: client.creation(settings, config::of_consumer(settings, Some(group))),
         };
-        Self::begin(slot, &command)
+        client.create(Hosted::Consumer, &command)
     }
 
-    fn begin(slot: &Arc<ClientSlot>, command: &Command) -> Result<Self, String> {
-        let started = slot.start_process();
-        let (work, commands, output) =
-            started.map_err(|error| format!("cannot start a client's process: {error}"))?;
-        let (sender, responses) = channel();
-        let listening = std::thread::Builder::new().name("client-answers".to_owned());
-        let of = work.clone();
-        let listening = listening.spawn(move || listen(output, &sender, &of));
-        listening.map_err(|error| format!("cannot read from a client's process: {error}"))?;
-        let mut client = Self {
+    fn connect(
+        slot: &Arc<ClientSlot>,
+        settings: &ClientSettings,
+        run: u64,
+    ) -> Result<Self, String> {
+        let connection = slot.connect();
+        Ok(Self {
             slot: slot.clone(),
-            work,
-            commands,
-            responses,
-            gone: false,
+            connection: connection.map_err(|why| format!("a client's process {why}"))?,
+            hosted: None,
+            format: settings.record_format(),
+            run,
+            had_fatal_error: false,
+        })
+    }
+
+    fn creation(&self, settings: &ClientSettings, config: Config) -> Creation {
+        let internal = InternalCreation {
+            settings: settings.clone(),
+            run: self.run,
         };
-        client.done(command).map(|()| client)
+        Creation {
+            config,
+            internal: (!self.is_adapter()).then(|| Box::new(internal)),
+        }
+    }
+
+    fn create(mut self, hosted: Hosted, command: &Command) -> Result<Self, String> {
+        self.execute(command).map_err(|failure| failure.message)?;
+        self.hosted = Some(hosted);
+        Ok(self)
+    }
+
+    fn is_adapter(&self) -> bool {
+        self.slot.library().is_some()
+    }
+
+    fn has(&self, feature: Feature) -> bool {
+        let library = self.slot.library();
+        library.is_none_or(|library| library.features.has(feature))
+    }
+
+    /// A zombie says nothing about the client that has replaced it.
+    fn update_health(&self, update: impl FnOnce(&mut Health)) {
+        if let Some(library) = self.slot.library()
+            && self.slot.is_current(&self.connection.work)
+        {
+            update(&mut library.health());
+        }
     }
 
     /// Whether it was killed during an operation.
     #[must_use]
     pub fn is_gone(&self) -> bool {
-        self.gone
+        self.connection.is_gone()
+    }
+
+    /// Whether it is to be used again after an error.
+    pub(in crate::clients) fn is_usable(&self) -> bool {
+        !self.is_gone() && !self.had_fatal_error
+    }
+
+    fn batch(&self, topic: &str, run: u64, messages: &[Outgoing]) -> Batch {
+        let record = |message: &Outgoing| {
+            let identity = Identity {
+                run,
+                partition: message.partition,
+                value: message.value,
+            };
+            let now = broker::clock::unix_millis();
+            let record = self.format.record(identity, message.bytes, now);
+            JsonRecord::new(message.partition, &record.borrowed())
+        };
+        let mut batch = Batch {
+            topic: topic.to_owned(),
+            records: Vec::new(),
+            abort_after_us: None,
+            internal: None,
+        };
+        if self.is_adapter() {
+            batch.records = messages.iter().map(record).collect();
+        } else {
+            let messages = messages.to_vec();
+            batch.internal = Some(InternalBatch { run, messages });
+        }
+        batch
     }
 
     /// See [`crate::clients::BatchProducer::send_batch`]. Giving up kills the client.
@@ -111,17 +196,15 @@ impl SubprocessClient {
         batch: &[Outgoing],
         give_up: &(dyn Fn() -> bool + Send + Sync),
     ) -> BatchOutcome {
-        let command = Command::Send {
-            topic: topic.to_owned(),
-            run,
-            batch: batch.to_vec(),
+        let command = Command::Send(self.batch(topic, run, batch));
+        let Some(response) = self.call(&command, give_up) else {
+            return killed(batch);
         };
-        match self.call(&command, give_up) {
-            Some(Response::Sent(encoded, bumped)) if encoded.len() == batch.len() => {
-                decode(&encoded, bumped)
-            }
-            _ => killed(batch),
+        let outcome = decode(&response, batch.len());
+        if self.hosted == Some(Hosted::Producer) {
+            self.update_health(|health| health.sent(batch, &outcome.fates));
         }
+        outcome
     }
 
     /// Aborts the transaction `after` its messages were enqueued, without waiting for them.
@@ -130,134 +213,159 @@ impl SubprocessClient {
         (topic, run): (&str, u64),
         batch: &[Outgoing],
         after: Duration,
-    ) -> (BatchOutcome, Result<(), String>) {
-        let command = Command::SendAndAbort {
-            topic: topic.to_owned(),
-            run,
-            batch: batch.to_vec(),
-            after,
+    ) -> (BatchOutcome, Result<(), TransactionError>) {
+        let command = Command::Send(Batch {
+            abort_after_us: Some(after.as_micros() as u64),
+            ..self.batch(topic, run, batch)
+        });
+        let Some(response) = self.call(&command, &|| false) else {
+            return (killed(batch), Err(transaction_error(was_killed())));
         };
-        match self.call(&command, &|| false) {
-            Some(Response::Aborted(encoded, why)) if encoded.len() == batch.len() => {
-                (decode(&encoded, false), why.map_or(Ok(()), Err))
-            }
-            _ => (killed(batch), Err(KILLED.to_owned())),
-        }
+        let outcome = decode(&response, batch.len());
+        (
+            outcome,
+            response.error.map(transaction_error).map_or(Ok(()), Err),
+        )
     }
 
     /// The producer id and epoch, if they are known.
     pub(in crate::clients) fn identity(&mut self) -> Option<(i64, i16)> {
-        match self.call(&Command::Identity, &|| false)? {
-            Response::Identity(identity) => identity,
-            _ => None,
+        if !self.has(Feature::ProducerId) {
+            return None;
         }
+        self.call(&Command::ProducerId, &|| false)?.producer
     }
 
-    /// The APIs of the requests that went unanswered; `None` if the client was killed.
-    pub(in crate::clients) fn take_unanswered(
-        &mut self,
-        is_discarded: bool,
-    ) -> Option<Vec<String>> {
-        match self.call(&Command::Unanswered { is_discarded }, &|| false)? {
-            Response::Unanswered(apis) => Some(apis),
-            _ => None,
+    /// The APIs of the requests that went unanswered; `None` if the client cannot tell.
+    pub(in crate::clients) fn take_unanswered(&mut self, closing: bool) -> Option<Vec<String>> {
+        if !self.has(Feature::UnansweredRequests) {
+            return None;
         }
+        let command = Command::UnansweredRequests { closing };
+        self.call(&command, &|| false)?.unanswered
     }
 
     /// See [`crate::clients::BatchProducer::begin`].
     pub fn begin_transaction(&mut self) -> Result<(), String> {
-        self.done(&Command::Begin)
+        self.begin().map_err(|error| error.to_string())
     }
 
     /// See [`crate::clients::BatchProducer::abort`].
     pub fn abort(&mut self) -> Result<(), String> {
-        self.done(&Command::Abort)
+        self.abort_transaction().map_err(|error| error.to_string())
     }
 
     /// See [`crate::clients::BatchProducer::commit`].
     pub fn commit(&mut self) -> (Kind, bool, Option<String>) {
-        match self.call(&Command::Commit, &|| false) {
-            Some(Response::Committed(kind, clean, why)) => (kind, clean, why),
-            _ => (Kind::Info, false, Some(KILLED.to_owned())),
-        }
+        let ended = self.commit_transaction();
+        let why = ended.error.map(|error| error.to_string());
+        (ended.kind, ended.is_usable, why)
+    }
+
+    pub(in crate::clients) fn begin(&mut self) -> Result<(), TransactionError> {
+        self.execute(&Command::BeginTransaction)
+            .map_err(transaction_error)
+    }
+
+    pub(in crate::clients) fn abort_transaction(&mut self) -> Result<(), TransactionError> {
+        self.execute(&Command::AbortTransaction)
+            .map_err(transaction_error)
+    }
+
+    /// Adds the next offsets of the member in the same process to the transaction.
+    pub(in crate::clients) fn send_offsets(
+        &mut self,
+        next: &[(i32, i64)],
+    ) -> Result<(), TransactionError> {
+        let offsets = Position::list(next);
+        self.execute(&Command::SendOffsets { offsets })
+            .map_err(transaction_error)
+    }
+
+    pub(in crate::clients) fn commit_transaction(&mut self) -> Ended {
+        let Err(failure) = self.execute(&Command::CommitTransaction) else {
+            self.update_health(Health::succeeded);
+            return Ended::new(Kind::Ok, true, None);
+        };
+        let kind = if failure.definite {
+            Kind::Fail
+        } else {
+            Kind::Info
+        };
+        Ended::new(kind, failure.aborted, Some(transaction_error(failure)))
     }
 
     /// See [`crate::clients::GroupReader::poll`].
     pub fn poll(&mut self, within: Duration) -> (Received, Vec<AssignmentChange>) {
-        match self.call(&Command::Poll { within }, &|| false) {
-            Some(Response::Received(received, moved)) => (received, moved),
-            _ => (Received::crashed(KILLED), Vec::new()),
+        let timeout_ms = within.as_millis() as u64;
+        let began = std::time::Instant::now();
+        let Some(response) = self.call(&Command::Poll { timeout_ms }, &|| false) else {
+            return (Received::crashed(KILLED), Vec::new());
+        };
+        let mut received = response.internal.unwrap_or_default();
+        for record in response.records.into_iter().flatten() {
+            let position = (record.partition, record.offset.unwrap_or_default());
+            let record = record.into_record();
+            received.add(&record.borrowed(), position, (self.run, &self.format));
         }
+        received.problems.extend(response.error.map(read_problem));
+        self.update_health(|health| health.polled(&received));
+        // An adapter that returns at once must not flood the history with empty polls.
+        if self.is_adapter() && received.records.is_empty() {
+            std::thread::sleep(within.saturating_sub(began.elapsed()));
+        }
+        (received, response.rebalances.unwrap_or_default())
     }
 
     /// See [`crate::clients::GroupReader::commit`].
     pub fn commit_offsets(&mut self, next: &[(i32, i64)]) -> Result<(), NotCommitted> {
-        let next = next.to_vec();
-        match self.call(&Command::CommitOffsets { next }, &|| false) {
-            Some(Response::Offsets(None)) => Ok(()),
-            Some(Response::Offsets(Some(why))) => Err(why),
-            _ => Err(NotCommitted::open(RDKafkaErrorCode::BrokerDestroy)),
-        }
+        let offsets = Position::list(next);
+        let Some(response) = self.call(&Command::CommitOffsets { offsets }, &|| false) else {
+            return Err(NotCommitted::open(RDKafkaErrorCode::BrokerDestroy));
+        };
+        self.update_health(|health| health.committed_offsets(response.error.is_none()));
+        let Some(failure) = response.error else {
+            return Ok(());
+        };
+        let mut error = NotCommitted::open(code_named(&failure));
+        error.refused = failure.definite;
+        Err(error)
     }
 
-    fn done(&mut self, command: &Command) -> Result<(), String> {
-        match self.call(command, &|| false) {
-            Some(Response::Done) => Ok(()),
-            Some(Response::Refused(why)) => Err(why),
-            Some(other) => Err(format!(
-                "unexpected response from a client's process: {other:?}"
-            )),
-            None => Err(KILLED.to_owned()),
-        }
+    /// Executes a command that has no result.
+    fn execute(&mut self, command: &Command) -> Result<(), Failure> {
+        let response = self.call(command, &|| false).ok_or_else(was_killed)?;
+        response.error.map_or(Ok(()), Err)
     }
 
     /// Returns `None` if the client was killed.
     fn call(&mut self, command: &Command, give_up: &dyn Fn() -> bool) -> Option<Response> {
-        let mut line = serde_json::to_vec(command).expect("an order is plain data");
-        line.push(b'\n');
-        if command.is_operation() {
-            self.work.begin();
+        self.update_health(|health| health.began(Some(command.name())));
+        let response = self.connection.call(command, self.slot.library(), give_up);
+        self.update_health(Health::responded);
+        let response = response?;
+        if let Some(failure) = response.failures().next() {
+            self.update_health(|health| health.failed(failure.code.as_deref(), &failure.message));
         }
-        // If the process is gone, the receive below fails as well.
-        let _ = self.commands.write_all(&line);
-        loop {
-            match self.responses.recv_timeout(POLL_INTERVAL) {
-                Ok(response) => {
-                    if command.is_operation() && response.is_success() {
-                        self.slot.succeeded(&self.work);
-                    }
-                    return Some(response);
-                }
-                Err(RecvTimeoutError::Disconnected) => {
-                    self.gone = true;
-                    return None;
-                }
-                Err(RecvTimeoutError::Timeout) if give_up() => {
-                    // This fails only if the process has exited.
-                    let _ = signals::send(&self.work.process, Signal::SIGKILL);
-                }
-                Err(RecvTimeoutError::Timeout) => {}
-            }
+        self.had_fatal_error |= response.failures().any(|failure| failure.fatal);
+        if command.is_operation() && response.is_success() {
+            self.slot.succeeded(&self.connection.work);
         }
+        Some(response)
     }
 }
 
-const KILLED: &str = "the client's process was killed";
-
-/// Forwards responses until the process exits. A truncated line is discarded.
-fn listen(output: ChildStdout, sender: &Sender<Response>, work: &Work) {
-    let mut output = BufReader::new(output);
-    let mut line = Vec::new();
-    while output.read_until(b'\n', &mut line).is_ok() && line.ends_with(b"\n") {
-        let Ok(response) = serde_json::from_slice(&line) else {
-            return;
+/// An adapter may be slow to start, so its process stays for the slot's next client. The harness's
+/// own subprocess closes its client when its input ends.
+impl Drop for SubprocessClient {
+    fn drop(&mut self) {
+        let command = match self.hosted.filter(|_| self.is_adapter()) {
+            Some(Hosted::Consumer) => Command::CloseConsumer,
+            Some(_) => Command::CloseProducer,
+            None => return,
         };
-        {
-            work.end();
+        if self.execute(&command).is_err() {
+            self.connection.end();
         }
-        if sender.send(response).is_err() {
-            return;
-        }
-        line.clear();
     }
 }

@@ -1,171 +1,336 @@
-//! The protocol between the harness and a client subprocess: one line of JSON for each command, and
-//! one for its response.
+//! The client protocol of `docs/client-libraries.md`: an adapter announces itself in one line of
+//! JSON, and then responds to each command with one line.
+//!
+//! The fields named `internal` pass only between the harness and its own subprocesses. With them
+//! the subprocess makes and verifies the payloads, which spares both sides their encoding.
 
-use std::time::Duration;
+use std::collections::BTreeMap;
 
-use rdkafka::types::RDKafkaErrorCode;
-use serde::{Deserialize, Serialize};
-use tokio::time::Instant;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use harness_base::record::Record;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::clients::outcome::code_of;
-use crate::clients::{
-    AssignmentChange, BatchOutcome, ClientSettings, DeliveryOutcome, ErrorSummary, NotCommitted,
-    Outgoing, Received, conclude,
-};
-use harness_base::history::Kind;
+use crate::clients::{AssignmentChange, ClientSettings, Outgoing, Received};
 
-/// A command to the subprocess. The first one creates its client.
+pub const VERSION: u32 = 1;
+
+/// The first line of an adapter.
 #[derive(Debug, Serialize, Deserialize)]
-pub enum Command {
-    /// Create a producer, which is transactional if it has an id.
-    Produce {
-        settings: ClientSettings,
-        id: Option<String>,
-    },
-    /// Create a consumer of these partitions, starting at these offsets.
-    Read {
-        settings: ClientSettings,
-        topic: String,
-        run: u64,
-        from: Vec<(i32, i64)>,
-    },
-    /// Create a member of a group.
-    Join {
-        settings: ClientSettings,
-        group: String,
-        topic: String,
-        run: u64,
-    },
-    /// As [`crate::clients::BatchProducer::begin`].
-    Begin,
-    /// As [`crate::clients::BatchProducer::send_batch`].
-    Send {
-        topic: String,
-        run: u64,
-        batch: Vec<Outgoing>,
-    },
-    /// Like `Send`, and aborts the transaction without waiting for the messages.
-    SendAndAbort {
-        topic: String,
-        run: u64,
-        batch: Vec<Outgoing>,
-        after: Duration,
-    },
-    /// Report the producer id and epoch.
-    Identity,
-    /// Report the APIs of unanswered requests.
-    Unanswered { is_discarded: bool },
-    /// As [`crate::clients::BatchProducer::commit`].
-    Commit,
-    /// As [`crate::clients::BatchProducer::abort`].
-    Abort,
-    /// As [`crate::clients::LogReader::poll`].
-    Poll { within: Duration },
-    /// As [`crate::clients::GroupReader::commit`].
-    CommitOffsets { next: Vec<(i32, i64)> },
+#[serde(expecting = "a JSON object")]
+pub struct Announcement {
+    pub protocol: u32,
+    /// The name and the version of the library.
+    pub library: String,
+    pub features: Vec<String>,
 }
 
-impl Command {
-    /// Whether this is an operation of the client, as opposed to setup.
-    pub fn is_operation(&self) -> bool {
-        use Command::{Commit, CommitOffsets, Poll, Send};
-        matches!(
-            self,
-            Send { .. } | Commit | Poll { .. } | CommitOffsets { .. }
-        )
+/// Settings under the names of Kafka's Java client.
+pub type Config = BTreeMap<String, String>;
+
+/// What a client is created with.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Creation {
+    pub config: Config,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub internal: Option<Box<InternalCreation>>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct InternalCreation {
+    pub settings: ClientSettings,
+    pub run: u64,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct InternalBatch {
+    pub run: u64,
+    pub messages: Vec<Outgoing>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Batch {
+    pub topic: String,
+    pub records: Vec<JsonRecord>,
+    /// Abort the transaction this long after the records were handed to the library.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub abort_after_us: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub internal: Option<InternalBatch>,
+}
+
+/// The next offset to read in a partition.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Position {
+    pub partition: i32,
+    pub offset: i64,
+}
+
+impl Position {
+    pub fn list(pairs: &[(i32, i64)]) -> Vec<Self> {
+        let position = |&(partition, offset)| Self { partition, offset };
+        pairs.iter().map(position).collect()
+    }
+
+    pub fn pairs(list: &[Self]) -> Vec<(i32, i64)> {
+        let pair = |position: &Self| (position.partition, position.offset);
+        list.iter().map(pair).collect()
     }
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub enum Response {
-    Done,
-    /// It failed, for this reason.
-    Refused(String),
-    /// The outcome of each message, and whether the producer bumped its epoch.
-    Sent(Vec<EncodedOutcome>, bool),
-    /// The outcome of each message, and the error of the abort, if any.
-    Aborted(Vec<EncodedOutcome>, Option<String>),
-    Identity(Option<(i64, i16)>),
-    Unanswered(Vec<String>),
-    /// The outcome of a transaction, whether the producer is still usable, and any error.
-    Committed(Kind, bool, Option<String>),
-    /// The result of a poll, and the partitions assigned or revoked.
-    Received(Received, Vec<AssignmentChange>),
-    /// The error of an offset commit, if any.
-    Offsets(Option<NotCommitted>),
+#[serde(tag = "op", rename_all = "kebab-case")]
+pub enum Command {
+    CreateProducer(Creation),
+    Send(Batch),
+    CloseProducer,
+    Assign {
+        topic: String,
+        offsets: Vec<Position>,
+        #[serde(flatten)]
+        creation: Creation,
+    },
+    Subscribe {
+        topic: String,
+        #[serde(flatten)]
+        creation: Creation,
+    },
+    Poll {
+        timeout_ms: u64,
+    },
+    CommitOffsets {
+        offsets: Vec<Position>,
+    },
+    CloseConsumer,
+    BeginTransaction,
+    SendOffsets {
+        offsets: Vec<Position>,
+    },
+    CommitTransaction,
+    AbortTransaction,
+    ProducerId,
+    /// If the client is `closing`, its requests in flight count too.
+    UnansweredRequests {
+        closing: bool,
+    },
 }
 
-impl Response {
-    pub fn is_success(&self) -> bool {
+impl Command {
+    /// Whether client faults aim at it.
+    pub fn is_operation(&self) -> bool {
         match self {
-            Self::Done | Self::Refused(_) | Self::Aborted(..) => false,
-            Self::Identity(_) | Self::Unanswered(_) => false,
-            Self::Sent(encoded, _) => encoded
-                .iter()
-                .all(|one| matches!(one, EncodedOutcome::Acknowledged(..))),
-            Self::Committed(kind, ..) => *kind == Kind::Ok,
-            Self::Received(received, _) => received.problems.is_empty(),
-            Self::Offsets(error) => error.is_none(),
+            Self::Send(batch) => batch.abort_after_us.is_none(),
+            Self::CommitTransaction | Self::Poll { .. } | Self::CommitOffsets { .. } => true,
+            _ => false,
+        }
+    }
+
+    pub fn closes(&self) -> bool {
+        matches!(self, Self::CloseProducer | Self::CloseConsumer)
+    }
+
+    /// Its `op`.
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::CreateProducer(_) => "create-producer",
+            Self::Send(_) => "send",
+            Self::CloseProducer => "close-producer",
+            Self::Assign { .. } => "assign",
+            Self::Subscribe { .. } => "subscribe",
+            Self::Poll { .. } => "poll",
+            Self::CommitOffsets { .. } => "commit-offsets",
+            Self::CloseConsumer => "close-consumer",
+            Self::BeginTransaction => "begin-transaction",
+            Self::SendOffsets { .. } => "send-offsets",
+            Self::CommitTransaction => "commit-transaction",
+            Self::AbortTransaction => "abort-transaction",
+            Self::ProducerId => "producer-id",
+            Self::UnansweredRequests { .. } => "unanswered-requests",
         }
     }
 }
 
-/// A [`DeliveryOutcome`] in serializable form.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum EncodedOutcome {
-    /// The offset, if the broker returned one, and the acknowledgement's age in microseconds.
-    Acknowledged(Option<i64>, u64),
-    /// With librdkafka's error code.
-    NotPersisted(i32),
-    /// Likewise.
-    Unknown(i32),
+/// An error of the library.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields, expecting = "an object with a `message`")]
+pub struct Failure {
+    pub message: String,
+    /// Kafka's name of the error, or else the library's.
+    pub code: Option<String>,
+    /// No attempt can have taken effect.
+    pub definite: bool,
+    /// The library demands a new client.
+    pub fatal: bool,
+    /// After a failed commit the transaction was aborted, so the producer can begin another.
+    pub aborted: bool,
+    pub partition: Option<i32>,
 }
 
-pub fn encode(outcome: &BatchOutcome) -> Vec<EncodedOutcome> {
-    let now = Instant::now();
-    let ago = |at: usize| {
-        let acked_at = outcome.heard.get(at).copied().flatten();
-        let ago = acked_at.map_or(Duration::ZERO, |at| now.saturating_duration_since(at));
-        u64::try_from(ago.as_micros()).unwrap_or(u64::MAX)
-    };
-    let outcomes = outcome.fates.iter().enumerate();
-    let each = outcomes.map(|(at, delivery)| match *delivery {
-        DeliveryOutcome::Acknowledged(offset) => EncodedOutcome::Acknowledged(offset, ago(at)),
-        DeliveryOutcome::NotPersisted(code) => EncodedOutcome::NotPersisted(code as i32),
-        DeliveryOutcome::Unknown(code) => EncodedOutcome::Unknown(code as i32),
-    });
-    each.collect()
-}
+impl Failure {
+    pub fn new(code: &str, message: impl ToString) -> Self {
+        Self {
+            message: message.to_string(),
+            code: Some(code.to_owned()),
+            ..Self::default()
+        }
+    }
 
-/// Inverts [`encode`]. Time in the pipe makes an acknowledgement appear later, never earlier.
-pub fn decode(encoded: &[EncodedOutcome], epoch_bumped: bool) -> BatchOutcome {
-    let now = Instant::now();
-    let at = |encoded: &EncodedOutcome| match encoded {
-        EncodedOutcome::Acknowledged(_, ago) => now.checked_sub(Duration::from_micros(*ago)),
-        _ => None,
-    };
-    let delivery = |encoded: &EncodedOutcome| match *encoded {
-        EncodedOutcome::Acknowledged(offset, _) => DeliveryOutcome::Acknowledged(offset),
-        EncodedOutcome::NotPersisted(number) => DeliveryOutcome::NotPersisted(code_of(number)),
-        EncodedOutcome::Unknown(number) => DeliveryOutcome::Unknown(code_of(number)),
-    };
-    BatchOutcome {
-        heard: encoded.iter().map(at).collect(),
-        epoch_bumped,
-        ..conclude(encoded.iter().map(delivery).collect())
+    pub fn code(&self) -> &str {
+        self.code.as_deref().unwrap_or("_LIBRARY")
     }
 }
 
-/// The outcome of a batch whose client was killed: every message is indeterminate.
-pub fn killed(batch: &[Outgoing]) -> BatchOutcome {
-    let mut errors = ErrorSummary::default();
-    errors.add_crash(batch.len());
-    BatchOutcome {
-        kind: Kind::Info,
-        fates: vec![DeliveryOutcome::Unknown(RDKafkaErrorCode::BrokerDestroy); batch.len()],
-        heard: Vec::new(),
-        errors,
-        epoch_bumped: false,
+/// The outcome of one record. Without an error it was acknowledged.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(
+    deny_unknown_fields,
+    expecting = "an object with an `offset` or an `error`"
+)]
+pub struct SendResult {
+    pub offset: Option<i64>,
+    /// How long ago the acknowledgement arrived.
+    pub age_us: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error: Option<Failure>,
+}
+
+/// The response to any command. Unknown fields are refused, because a misspelt `error` or a
+/// library's log line in JSON would otherwise count as a success.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, expecting = "a JSON object")]
+pub struct Response {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error: Option<Failure>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub results: Option<Vec<SendResult>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub epoch_bumped: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub records: Option<Vec<JsonRecord>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rebalances: Option<Vec<AssignmentChange>>,
+    /// The producer id and epoch.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub producer: Option<(i64, i16)>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unanswered: Option<Vec<String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub internal: Option<Received>,
+}
+
+impl Response {
+    pub fn failed(failure: Failure) -> Self {
+        Self {
+            error: Some(failure),
+            ..Self::default()
+        }
+    }
+
+    /// Reads the response to a command, or says what is wrong with the line.
+    pub fn parse(line: &[u8], command: &Command) -> Result<Self, String> {
+        let response: Self = parse_object(line)?;
+        if let Command::Send(batch) = command {
+            let internal = batch.internal.as_ref();
+            let records = internal.map_or(batch.records.len(), |batch| batch.messages.len());
+            let results = response.results.as_ref().map_or(0, Vec::len);
+            let has_failed_as_a_whole = results == 0 && response.error.is_some();
+            if results != records && !has_failed_as_a_whole {
+                return Err(format!("it has {results} `results` for {records} records"));
+            }
+        } else if response.results.is_some() {
+            return Err("only the response to `send` has `results`".to_owned());
+        }
+        let is_placed = |record: &JsonRecord| {
+            let is_offset = |offset| (0..i64::MAX).contains(&offset);
+            record.partition >= 0 && record.offset.is_some_and(is_offset)
+        };
+        match response.records.iter().flatten().all(is_placed) {
+            true => Ok(response),
+            false => Err("each record needs a `partition` and an `offset` from 0 on".to_owned()),
+        }
+    }
+
+    /// The error of the command, and those of its records.
+    pub fn failures(&self) -> impl Iterator<Item = &Failure> {
+        let results = self.results.iter().flatten();
+        let of_records = results.filter_map(|result| result.error.as_ref());
+        self.error.iter().chain(of_records)
+    }
+
+    pub fn is_success(&self) -> bool {
+        let mut polls = self.internal.iter();
+        self.failures().next().is_none() && polls.all(|poll| poll.problems.is_empty())
+    }
+}
+
+/// Parses a line that must be a JSON object.
+pub fn parse_object<T: serde::de::DeserializeOwned>(line: &[u8]) -> Result<T, String> {
+    if !line.starts_with(b"{") {
+        return Err("it is no JSON object, and logs belong on standard error".to_owned());
+    }
+    serde_json::from_slice(line).map_err(|error| error.to_string().replace(" line 1 ", " "))
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct JsonRecord {
+    pub partition: i32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub offset: Option<i64>,
+    key: Option<Base64>,
+    value: Option<Base64>,
+    headers: Option<Vec<Header>>,
+    timestamp: Option<i64>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Header {
+    key: String,
+    value: Option<Base64>,
+}
+
+impl JsonRecord {
+    pub fn new(partition: i32, record: &Record<&[u8]>) -> Self {
+        let owned = |bytes: &[u8]| Base64(bytes.to_vec());
+        let header = |&(key, value): &(&[u8], Option<&[u8]>)| Header {
+            key: String::from_utf8_lossy(key).into_owned(),
+            value: value.map(owned),
+        };
+        Self {
+            partition,
+            offset: None,
+            key: record.key.map(owned),
+            value: record.value.map(owned),
+            headers: Some(record.headers.iter().map(header).collect()),
+            timestamp: record.timestamp,
+        }
+    }
+
+    pub fn into_record(self) -> Record {
+        let bytes = |field: Base64| field.0;
+        let header = |header: Header| (header.key.into_bytes(), header.value.map(bytes));
+        Record {
+            key: self.key.map(bytes),
+            value: self.value.map(bytes),
+            headers: self.headers.into_iter().flatten().map(header).collect(),
+            timestamp: self.timestamp,
+        }
+    }
+}
+
+#[derive(Debug)]
+struct Base64(Vec<u8>);
+
+impl Serialize for Base64 {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&STANDARD.encode(&self.0))
+    }
+}
+
+impl<'de> Deserialize<'de> for Base64 {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let decoded = STANDARD.decode(String::deserialize(deserializer)?);
+        let refusal = |_| serde::de::Error::custom("a key or a value is not in Base64");
+        decoded.map(Self).map_err(refusal)
     }
 }
 
@@ -174,47 +339,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_outcome_survives_a_round_trip() {
-        let outcomes = vec![
-            DeliveryOutcome::Acknowledged(Some(7)),
-            DeliveryOutcome::Acknowledged(None),
-            DeliveryOutcome::NotPersisted(RDKafkaErrorCode::MessageTimedOut),
-            DeliveryOutcome::Unknown(RDKafkaErrorCode::NotLeaderForPartition),
-        ];
-        let now = Instant::now();
-        let outcome = BatchOutcome {
-            heard: vec![
-                now.checked_sub(Duration::from_secs(1)),
-                Some(now),
-                None,
-                None,
-            ],
-            ..conclude(outcomes)
-        };
-        let line =
-            serde_json::to_string(&Response::Sent(encode(&outcome), true)).expect("plain data");
-        let Ok(Response::Sent(encoded, bumped)) = serde_json::from_str(&line) else {
-            panic!("{line}");
-        };
-        let again = decode(&encoded, bumped);
-        assert!(again.epoch_bumped);
-        assert_eq!(again.fates, outcome.fates);
-        assert_eq!((again.kind, &again.errors), (Kind::Info, &outcome.errors));
-        let ago = again.heard[0].expect("acknowledged").elapsed();
-        assert!(ago >= Duration::from_millis(999), "{ago:?}");
-        assert_eq!(again.heard[2], None);
-    }
-
-    #[test]
-    fn the_batch_of_a_killed_client_is_indeterminate() {
-        let message = Outgoing {
-            partition: 0,
-            value: 1,
-            bytes: 100,
-        };
-        let outcome = killed(&[message; 3]);
-        assert_eq!((outcome.kind, outcome.fates.len()), (Kind::Info, 3));
-        let error = outcome.errors.to_json().expect("an error");
-        assert_eq!(error["code"], "_CLIENT_CRASHED");
+    fn a_line_that_could_pass_for_a_success_is_refused_with_the_reason() {
+        let send = r#"{"op":"send","topic":"t","records":[{"partition":0,"value":"YQ=="}]}"#;
+        let poll = r#"{"op":"poll","timeout_ms":1}"#;
+        for (command, line, reason) in [
+            (send, "{}", "0 `results` for 1 records"),
+            (send, r#"{"results":[{"eror":{}}]}"#, "unknown field `eror`"),
+            (send, r#"{"error":"lost"}"#, "an object with a `message`"),
+            (poll, r#"{"level":"INFO"}"#, "unknown field `level`"),
+            (poll, "[]", "no JSON object"),
+            (poll, r#"{"records":[{"partition":0}]}"#, "`offset`"),
+            (poll, r#"{"records":[{"value":"?"}]}"#, "Base64"),
+        ] {
+            let command = serde_json::from_str(command).unwrap();
+            let why = Response::parse(line.as_bytes(), &command).unwrap_err();
+            assert!(why.contains(reason), "{line}: {why}");
+        }
     }
 }

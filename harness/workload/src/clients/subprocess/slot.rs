@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::path::PathBuf;
-use std::process::{ChildStdin, ChildStdout, Command};
+use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
@@ -16,7 +16,9 @@ use nemesis_core::{ApplicationControl, Blow, Client, Clientele, Struck};
 use nix::sys::signal::Signal;
 use tokio::time::{Instant, sleep};
 
+use super::connection::Connection;
 use super::work::Work;
+use crate::clients::library_client::{LibraryClient, startup_limit};
 use harness_base::process::{Process, Spawner};
 use harness_base::signals;
 use harness_base::threads::lock;
@@ -41,11 +43,14 @@ pub struct ClientSlot {
     host: Arc<Host>,
     state: Mutex<SlotState>,
     changed: Condvar,
+    library: OnceLock<Arc<LibraryClient>>,
 }
 
 struct SlotState {
     /// The occupant's process, once it has one.
     work: Option<Arc<Work>>,
+    /// The occupant's adapter, which hosts all its clients.
+    adapter: Option<Arc<Connection>>,
     /// Set when the occupant is replaced.
     retired: Arc<AtomicBool>,
     vacant: bool,
@@ -78,6 +83,7 @@ impl Drop for SlotOccupant {
         let mut state = self.slot.state();
         if !self.retired.load(Ordering::Acquire) {
             state.closed = true;
+            state.adapter = None;
         }
         drop(state);
         self.slot.changed.notify_all();
@@ -94,6 +100,7 @@ impl ClientSlot {
     fn new(host: Arc<Host>) -> Self {
         let state = SlotState {
             work: None,
+            adapter: None,
             retired: Arc::default(),
             vacant: true,
             closed: false,
@@ -103,6 +110,7 @@ impl ClientSlot {
             host,
             state: Mutex::new(state),
             changed: Condvar::new(),
+            library: OnceLock::new(),
         }
     }
 
@@ -134,17 +142,45 @@ impl ClientSlot {
         let mut state = self.state();
         state.retired.store(true, Ordering::Release);
         state.work = None;
+        state.adapter = None;
         state.vacant = true;
         drop(state);
         self.changed.notify_all();
     }
 
-    /// Spawns a process for the occupant.
-    pub(super) fn start_process(&self) -> io::Result<(Arc<Work>, ChildStdin, ChildStdout)> {
+    /// Gives the slot to a client of the library under test.
+    pub(crate) fn reserve_for(&self, client: Arc<LibraryClient>) {
+        self.library.get_or_init(|| client);
+        self.host.startup_time.get_or_init(startup_limit);
+    }
+
+    pub(super) fn library(&self) -> Option<&LibraryClient> {
+        self.library.get().map(Arc::as_ref)
+    }
+
+    /// A process for a new client of the occupant. The error says what the process did instead.
+    pub(super) fn connect(&self) -> Result<Arc<Connection>, String> {
+        let running = self.state().adapter.clone();
+        if let Some(adapter) = running.filter(|adapter| !adapter.is_gone()) {
+            return Ok(adapter);
+        }
+        let connection = Arc::new(match self.library() {
+            Some(client) => start_adapter(client).inspect_err(|why| client.report_mistake(why))?,
+            None => self.start_librdkafka()?,
+        });
+        let mut state = self.state();
+        state.work = Some(connection.work.clone());
+        state.adapter = self.library().map(|_| connection.clone());
+        Ok(connection)
+    }
+
+    fn start_librdkafka(&self) -> Result<Connection, String> {
         let mut command = Command::new(&self.host.program);
         command.arg("client");
-        let (process, commands, responses) = self.host.spawner.spawn_piped(command)?;
-        Ok((self.adopt(process), commands, responses))
+        let (process, input, output) = self.host.spawner.spawn_piped(command).map_err(unstarted)?;
+        let connection = Connection::new(process, input, output).map_err(unstarted)?;
+        connection.skip_announcement();
+        Ok(connection)
     }
 
     /// Makes a process the occupant's.
@@ -154,16 +190,20 @@ impl ClientSlot {
         work
     }
 
-    /// Tells the nemesis how long a replacement may need to start.
-    pub(crate) fn allow_startup_time(&self, limit: Duration) {
-        self.host.startup_time.get_or_init(|| limit);
+    /// Whether a process is that of the current occupant.
+    pub(crate) fn is_current(&self, work: &Arc<Work>) -> bool {
+        let state = self.state();
+        state
+            .work
+            .as_ref()
+            .is_some_and(|current| Arc::ptr_eq(current, work))
     }
 
     /// Counts a successful operation, if it is the current occupant's.
     pub(crate) fn succeeded(&self, work: &Arc<Work>) {
-        let mut state = self.state();
-        let current = state.work.as_ref().is_some_and(|it| Arc::ptr_eq(it, work));
-        state.successes += u64::from(current);
+        if self.is_current(work) {
+            self.state().successes += 1;
+        }
     }
 
     /// The occupant's process and operation number, if an operation is in flight.
@@ -172,6 +212,20 @@ impl ClientSlot {
         let operation = work.operation()?;
         (work.process.ended().is_none()).then_some((work, operation))
     }
+}
+
+fn unstarted(error: io::Error) -> String {
+    format!("cannot be started: {error}")
+}
+
+fn start_adapter(client: &LibraryClient) -> Result<Connection, String> {
+    if client.must_end() {
+        return Err("is not started again".to_owned());
+    }
+    let connection = Connection::to_adapter(&client.program).map_err(unstarted)?;
+    let announced = connection.await_announcement(&|| client.must_end())?;
+    client.started(&connection.work.process, Some(&announced.library));
+    Ok(connection)
 }
 
 /// A client that the nemesis killed or paused.
@@ -298,7 +352,7 @@ impl Clientele for ClientSlots {
         self.note(tag, hit);
         match blow {
             Blow::Crash => {
-                signals::send(&work.process, Signal::SIGKILL).map_err(refused)?;
+                work.kill().map_err(refused)?;
                 work.process.wait().await;
             }
             Blow::Freeze => slot.vacate(),

@@ -3,7 +3,9 @@
 use std::sync::{Mutex, MutexGuard};
 
 use harness_base::process::Process;
+use harness_base::signals;
 use harness_base::threads::lock;
+use nix::sys::signal::Signal;
 
 /// A client subprocess and its operation in flight, so that the nemesis can time a fault.
 pub(crate) struct Work {
@@ -16,6 +18,7 @@ struct Progress {
     /// Operations invoked, and operations completed.
     begun: u64,
     ended: u64,
+    was_killed: bool,
 }
 
 impl Work {
@@ -28,6 +31,16 @@ impl Work {
 
     fn progress(&self) -> MutexGuard<'_, Progress> {
         lock(&self.progress)
+    }
+
+    /// Kills the process on purpose, so that its exit is no crash.
+    pub fn kill(&self) -> std::io::Result<()> {
+        self.progress().was_killed = true;
+        signals::send(&self.process, Signal::SIGKILL)
+    }
+
+    pub fn was_killed(&self) -> bool {
+        self.progress().was_killed
     }
 
     /// Counts an invocation.

@@ -8,14 +8,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
-use checker_history::observation::{NOTE, TESTBED_FAILURE};
-use harness_base::program::{Instance, Log, Program};
+use checker_history::observation::NOTE;
+use harness_base::program::{Instance, Log};
 use harness_base::signals;
 use nemesis_core::{Client, NodeState};
 use nix::sys::signal::Signal;
 use serde::Deserialize;
 use serde_json::Value as Json;
 
+use crate::clients::library_client::{LibraryClient, startup_limit};
 use crate::clients::subprocess::{ClientSlot, Work};
 use crate::traffic::Clients;
 
@@ -23,11 +24,8 @@ const LINE_BYTES_MAX: u64 = 1 << 20;
 /// A program whose reports pile up beyond this is blocked.
 const REPORTS_QUEUED: usize = 100_000;
 const POLL: Duration = Duration::from_millis(100);
-/// A program must report a send or an assignment within this time.
-const STARTS_WITHIN: Duration = Duration::from_secs(45);
 /// After SIGTERM a program has this long, beyond the delivery timeout of its last messages.
 const GRACE: Duration = Duration::from_secs(10);
-const LINES_SHOWN: usize = 5;
 /// The exit code after SIGKILL.
 const KILLED: i32 = 137;
 
@@ -57,8 +55,7 @@ pub(super) struct Report {
 
 /// Starts the program of one client, again and again.
 pub(super) struct Launcher {
-    client: Client,
-    program: Program,
+    client: Arc<LibraryClient>,
     settings: PathBuf,
     /// One of its starts has reported a send or an assignment.
     works: Arc<AtomicBool>,
@@ -66,24 +63,26 @@ pub(super) struct Launcher {
 
 /// One start of it.
 pub(super) struct Reports {
+    client: Arc<LibraryClient>,
     instance: Instance,
     received: Receiver<Report>,
     /// Its place and its operations, if the nemesis may kill or pause it.
     slot: Option<(Arc<ClientSlot>, Arc<Work>)>,
     began: Instant,
+    last_report: Instant,
     kill_at: Option<Instant>,
     works: Arc<AtomicBool>,
     has_reported: bool,
+    pub has_shut_down: bool,
     /// How it breaks the protocol.
     pub defect: Option<&'static str>,
 }
 
 impl Launcher {
-    pub fn new(client: Client, program: Program, settings: PathBuf) -> Self {
+    pub fn new(client: Arc<LibraryClient>, settings: PathBuf) -> Self {
         let works = Arc::default();
         Self {
             client,
-            program,
             settings,
             works,
         }
@@ -96,7 +95,7 @@ impl Launcher {
         arguments: &[&str],
         (flag, settings): (&str, &[(&str, String)]),
     ) -> io::Result<Reports> {
-        let mut text = format!("client.id={}\n", self.client);
+        let mut text = format!("client.id={}\n", self.client.name);
         let own = settings.iter().map(|(name, value)| (*name, value.as_str()));
         let tuned = clients
             .settings
@@ -118,19 +117,21 @@ impl Launcher {
         ];
         let arguments = Vec::from_iter(common.iter().chain(arguments).map(|it| (*it).to_owned()));
         let began = Instant::now();
-        let (instance, output) = self.program.start_piped(&arguments, &[])?;
+        let (instance, output) = self.client.program.start_piped(&arguments, &[])?;
         let slot = clients.settings.who.place.clone();
-        if let Some(slot) = &slot {
-            slot.allow_startup_time(STARTS_WITHIN);
-        }
+        self.client.started(&instance.process, None);
+        self.client.health().began(None);
         Ok(Reports {
-            received: read(output, self.program.log().clone()),
+            client: self.client.clone(),
+            last_report: began,
+            received: read(output, self.client.program.log().clone()),
             slot: slot.map(|slot| (slot.clone(), slot.adopt(instance.process.clone()))),
             instance,
             began,
             kill_at: None,
             works: self.works.clone(),
             has_reported: false,
+            has_shut_down: false,
             defect: None,
         })
     }
@@ -138,7 +139,7 @@ impl Launcher {
     /// Records why a program ended, unless the harness ended it. One that never worked, or breaks
     /// the protocol, is a failure of the test bed, and is not started again.
     pub fn may_restart(&self, clients: &Clients, ended: io::Result<Reports>) -> bool {
-        let client = self.client;
+        let client = self.client.name;
         let why = match ended {
             Err(error) => format!("cannot be started: {error}"),
             Ok(reports) => {
@@ -147,6 +148,7 @@ impl Launcher {
                 // In a short run, other members may have read everything before this one joined.
                 let is_spare = matches!(client, Client::Consumer { .. })
                     && clients.group_seen_to().iter().any(|it| *it > 0);
+                let was_killed = reports.slot.iter().any(|(_, work)| work.was_killed());
                 // Its output has ended, so it is about to exit.
                 reports.instance.stop(GRACE);
                 match (defect, process.ended().flatten().unwrap_or(KILLED)) {
@@ -155,7 +157,12 @@ impl Launcher {
                         return false;
                     }
                     _ if clients.stopping() => "reported no send or assignment".to_owned(),
-                    (None, KILLED) if works => return true,
+                    _ if was_killed => return true,
+                    (None, code @ 1..) if works => {
+                        self.client.report_exit(&format!("exited with code {code}"));
+                        return false;
+                    }
+                    // It may have been told to end after a number of messages.
                     (None, code) if works => {
                         let what = format!("{client} exited with code {code}, and was restarted.");
                         clients.recorder.observe(NOTE, what);
@@ -167,13 +174,7 @@ impl Launcher {
                 }
             }
         };
-        notice!("{client} {why}; {}", self.program.log().quote(LINES_SHOWN));
-        let what = format!("the program of {client} {why}; see {client}.log");
-        clients.recorder.observe(TESTBED_FAILURE, what);
-        // The run then waits no longer for a first acknowledgement.
-        clients
-            .failed_sends
-            .fetch_add(u16::MAX.into(), Ordering::Relaxed);
+        self.client.report_mistake(&why);
         false
     }
 }
@@ -201,7 +202,7 @@ fn read(output: ChildStdout, log: Log) -> Receiver<Report> {
 impl Reports {
     /// The next report; `None` once the program has ended. Shuts it down when the clients stop.
     pub fn next(&mut self, clients: &Clients) -> Option<Report> {
-        let process = &self.instance.process;
+        let process = &self.instance.process.clone();
         loop {
             // A paused client that has been replaced is to go on for a moment, as a zombie.
             if clients.stopping()
@@ -212,11 +213,22 @@ impl Reports {
                 let _ = signals::send(process, Signal::SIGTERM);
             }
             // A later start may have to wait for a fault to end.
-            if !self.works.load(Ordering::Acquire) && self.began.elapsed() >= STARTS_WITHIN {
-                self.defect = Some("reported no send or assignment within 45 s");
+            if !self.works.load(Ordering::Acquire) && self.began.elapsed() >= startup_limit() {
+                self.defect = Some("reported no send or assignment in time");
             }
             let is_late = self.kill_at.is_some_and(|at| Instant::now() >= at);
-            if is_late || clients.abandoned() || self.defect.is_some() {
+            // One that goes on reporting merely ignores the signal.
+            if is_late
+                && self.last_report.elapsed() >= GRACE
+                && matches!(self.client.name, Client::Producer { .. })
+                && !self.has_shut_down
+            {
+                let seconds = self.last_report.elapsed().as_secs();
+                let symptom = format!("reported nothing for {seconds} s, and ignored SIGTERM");
+                self.client.report_stall(&symptom, true);
+            }
+            if is_late || self.client.is_dismissed() || clients.abandoned() || self.defect.is_some()
+            {
                 let _ = signals::send(process, Signal::SIGKILL);
             }
             match self.received.recv_timeout(POLL) {
@@ -225,6 +237,9 @@ impl Reports {
                     self.has_reported |=
                         name.starts_with("producer_send_") || name == "partitions_assigned";
                     self.works.fetch_or(self.has_reported, Ordering::AcqRel);
+                    self.has_shut_down |= name == "shutdown_complete";
+                    self.last_report = Instant::now();
+                    self.update_health(&report);
                     return Some(report);
                 }
                 Err(RecvTimeoutError::Timeout) if process.ended().is_none() => {}
@@ -233,6 +248,23 @@ impl Reports {
                 Err(_) => return None,
             }
         }
+    }
+
+    fn update_health(&self, report: &Report) {
+        // A zombie says nothing about the client that has replaced it.
+        if self.slot.iter().any(|(slot, work)| !slot.is_current(work)) {
+            return;
+        }
+        let mut health = self.client.health();
+        match report.name.as_str() {
+            "producer_send_success" | "partitions_assigned" => health.succeeded(),
+            "producer_send_error" => {
+                let message = report.message.as_deref().unwrap_or_default();
+                health.failed(report.exception.as_deref(), message);
+            }
+            _ => return,
+        }
+        health.began(None);
     }
 
     /// The time since it was started.

@@ -25,7 +25,7 @@ pub(super) fn run(clients: &Clients, launcher: &Launcher) -> io::Result<Reports>
             .record(members::in_group(clients, None, event));
     }
     let mut reports = start(clients, launcher)?;
-    let (mut records, mut has_records, mut has_shut_down) = (Vec::new(), false, false);
+    let (mut records, mut has_records) = (Vec::new(), false);
     clients.record(process, Kind::Invoke, "poll", Value::Polling);
     while let Some(report) = reports.next(clients) {
         let moved = match report.name.as_str() {
@@ -40,10 +40,7 @@ pub(super) fn run(clients: &Clients, launcher: &Launcher) -> io::Result<Reports>
             }
             "records_consumed" => None,
             "partitions_assigned" | "partitions_revoked" => Some(change(&report)),
-            name => {
-                has_shut_down |= name == "shutdown_complete";
-                continue;
-            }
+            _ => continue,
         };
         // A rebalance comes before the records of its poll, so earlier ones need a poll of their
         // own.
@@ -59,7 +56,7 @@ pub(super) fn run(clients: &Clients, launcher: &Launcher) -> io::Result<Reports>
         reports.begin_operation();
     }
     complete(clients, process, records, None);
-    match has_shut_down {
+    match reports.has_shut_down {
         true => reports.end_operation(false),
         false => clients.record_crash(process),
     }

@@ -53,7 +53,7 @@ impl Producer {
         };
         let mut reports = self.start(clients, launcher, prefix)?;
         let values = prefix * PER_PREFIX..(prefix + 1) * PER_PREFIX;
-        let (mut reported, mut sent, mut has_shut_down) = (BTreeSet::new(), None, false);
+        let (mut reported, mut sent) = (BTreeSet::new(), None);
         loop {
             clients.record(process, Kind::Invoke, "send", Value::Json(json!([])));
             reports.begin_operation();
@@ -63,7 +63,6 @@ impl Producer {
                     break true;
                 };
                 sent = sent.or(report.sent);
-                has_shut_down |= report.name == "shutdown_complete";
                 if !report.name.starts_with("producer_send_") {
                     continue;
                 }
@@ -81,14 +80,14 @@ impl Producer {
             if has_ended {
                 let most = (self.rate as f64 * (reports.age() + AHEAD).as_secs_f64()) as i64;
                 let last = reported.last().map_or(values.start, |it| it + 1);
-                let count = sent.unwrap_or(if has_shut_down { 0 } else { most });
+                let count = sent.unwrap_or(if reports.has_shut_down { 0 } else { most });
                 let possible = values.start..last.max(values.start + count.min(most * 2));
                 sends
                     .indeterminate
                     .extend(possible.filter(|it| !reported.contains(it)));
             }
             let kind = self.complete(clients, process, sends);
-            if !has_ended || has_shut_down {
+            if !has_ended || reports.has_shut_down {
                 reports.end_operation(kind == Kind::Ok);
             }
             if has_ended {

@@ -1,0 +1,272 @@
+//! Whether a client of the library under test works: before the faults, and again after them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use checker_base::text::{clip, visible};
+
+use super::{DeliveryOutcome, Outgoing, Received};
+
+/// After a failed commit, a member that still has partitions tries another within this time.
+const COMMITS_AGAIN_WITHIN: Duration = Duration::from_secs(10);
+
+#[derive(Default)]
+pub(crate) struct Health {
+    last_success: Option<Instant>,
+    /// The errors since the last success, and the last of them.
+    errors: u32,
+    last_error: Option<String>,
+    pending: Option<Pending>,
+    /// The partitions to which the last send failed.
+    failing_partitions: BTreeSet<i32>,
+    commit_failed_at: Option<Instant>,
+    /// How far a consumer without a group has read each of its partitions.
+    positions: BTreeMap<i32, i64>,
+    recovery: Option<Recovery>,
+}
+
+/// What the harness is waiting for.
+struct Pending {
+    /// `None` for a verifiable client, which gets no commands.
+    command: Option<&'static str>,
+    since: Instant,
+}
+
+/// What has happened since the faults ended.
+struct Recovery {
+    /// By partition, the offset that a consumer must pass.
+    ends: Vec<i64>,
+    /// The last event after which the client gets the whole recovery limit again.
+    counted_from: Instant,
+    has_begun_operation: bool,
+    has_succeeded: bool,
+}
+
+impl Recovery {
+    fn is_behind(&self, partition: i32, position: i64) -> bool {
+        let end = self.ends.get(partition as usize);
+        end.is_some_and(|end| position <= *end)
+    }
+}
+
+impl Health {
+    pub fn began(&mut self, command: Option<&'static str>) {
+        let since = Instant::now();
+        self.pending = Some(Pending { command, since });
+        // The operation before it may have had to wait for a timeout that a fault had started.
+        if let Some(recovery) = &mut self.recovery
+            && !std::mem::replace(&mut recovery.has_begun_operation, true)
+        {
+            recovery.counted_from = since;
+        }
+    }
+
+    pub fn responded(&mut self) {
+        self.pending = None;
+    }
+
+    pub fn failed(&mut self, code: Option<&str>, message: &str) {
+        let code = code.filter(|code| !message.contains(code));
+        let text = format!("{} {message}", code.unwrap_or_default());
+        self.errors += 1;
+        self.last_error = Some(visible(&clip(text.trim(), 160)));
+    }
+
+    pub fn succeeded(&mut self) {
+        self.last_success = Some(Instant::now());
+        self.errors = 0;
+        self.last_error = None;
+        if let Some(recovery) = &mut self.recovery {
+            recovery.has_succeeded |= recovery.has_begun_operation;
+        }
+    }
+
+    /// A producer works only if it can write to every partition again.
+    pub fn sent(&mut self, batch: &[Outgoing], outcomes: &[DeliveryOutcome]) {
+        for (message, outcome) in batch.iter().zip(outcomes) {
+            match outcome {
+                DeliveryOutcome::Acknowledged(_) => {
+                    self.failing_partitions.remove(&message.partition)
+                }
+                _ => self.failing_partitions.insert(message.partition),
+            };
+        }
+        if self.failing_partitions.is_empty() {
+            self.succeeded();
+        }
+    }
+
+    /// After the faults, reading the same records again and again is no progress.
+    pub fn assigned(&mut self, from: &[(i32, i64)]) {
+        if self.recovery.is_none() {
+            self.positions = from.iter().copied().collect();
+        }
+    }
+
+    pub fn polled(&mut self, received: &Received) {
+        for record in &received.records {
+            let position = self.positions.get_mut(&record.partition);
+            let Some(position) = position.filter(|position| **position <= record.offset) else {
+                continue;
+            };
+            if let Some(recovery) = &mut self.recovery
+                && recovery.is_behind(record.partition, *position)
+            {
+                recovery.counted_from = Instant::now();
+            }
+            *position = record.offset + 1;
+        }
+        let is_recent = |failure: Instant| failure.elapsed() < COMMITS_AGAIN_WITHIN;
+        if received.problems.is_empty() && !self.commit_failed_at.is_some_and(is_recent) {
+            self.succeeded();
+        }
+    }
+
+    pub fn committed_offsets(&mut self, is_success: bool) {
+        self.commit_failed_at = (!is_success).then(Instant::now);
+    }
+
+    pub fn has_worked(&self) -> bool {
+        self.last_success.is_some()
+    }
+
+    pub fn errors_in_a_row(&self) -> u32 {
+        self.errors
+    }
+
+    /// From now on it owes a success, and a consumer owes a record beyond each of these offsets.
+    pub fn faults_ended(&mut self, ends: Vec<i64>) {
+        self.recovery = Some(Recovery {
+            ends,
+            counted_from: Instant::now(),
+            has_begun_operation: false,
+            has_succeeded: false,
+        });
+    }
+
+    pub fn owes_success(&self) -> bool {
+        let recovery = self.recovery.as_ref();
+        recovery.is_some_and(|recovery| !recovery.has_succeeded || self.lag().is_some())
+    }
+
+    /// The first partition in which a consumer is behind, and its position there.
+    fn lag(&self) -> Option<(&i32, &i64)> {
+        let recovery = self.recovery.as_ref()?;
+        let mut positions = self.positions.iter();
+        positions.find(|(partition, position)| recovery.is_behind(**partition, **position))
+    }
+
+    /// For how long it has tried in vain since the faults. The workload's own pauses do not count.
+    pub fn time_without_progress(&self) -> Duration {
+        let has_tried =
+            |recovery: &&Recovery| recovery.has_begun_operation || self.pending.is_some();
+        let recovery = self.recovery.as_ref().filter(has_tried);
+        recovery.map_or(Duration::ZERO, |recovery| recovery.counted_from.elapsed())
+    }
+
+    /// The time since it last worked.
+    pub fn time_since_success(&self) -> Option<Duration> {
+        self.last_success.map(|success| success.elapsed())
+    }
+
+    /// What it does instead of working, as the predicate of a sentence. A silence counts from
+    /// `noticeable` on.
+    pub fn symptom(&self, noticeable: Duration) -> String {
+        let silent = self
+            .pending
+            .as_ref()
+            .filter(|pending| pending.since.elapsed() >= noticeable);
+        match (silent, &self.last_error, self.lag()) {
+            (Some(pending), ..) => describe_silence(pending.command, pending.since),
+            (None, Some(error), _) => format!("kept failing, last with `{error}`"),
+            (None, None, Some((partition, offset))) => {
+                format!("stayed at offset {offset} of partition {partition}")
+            }
+            (None, None, None) => "completed no operation".to_owned(),
+        }
+    }
+}
+
+pub(super) fn describe_silence(command: Option<&str>, since: Instant) -> String {
+    let seconds = since.elapsed().as_secs();
+    match command {
+        Some(command) => format!("did not respond to `{command}` for {seconds} s"),
+        None => format!("reported nothing for {seconds} s"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use harness_base::history::Polled;
+    use rdkafka::types::RDKafkaErrorCode;
+
+    use super::*;
+
+    const ACKNOWLEDGED: DeliveryOutcome = DeliveryOutcome::Acknowledged(None);
+
+    fn send(health: &mut Health, partition: i32, outcome: DeliveryOutcome) {
+        health.began(Some("send"));
+        health.sent(
+            &[Outgoing {
+                partition,
+                value: 0,
+                bytes: 0,
+            }],
+            &[outcome],
+        );
+    }
+
+    fn poll(health: &mut Health, partition: i32, offset: i64) {
+        let mut received = Received::default();
+        received.records.push(Polled {
+            partition,
+            offset,
+            value: Ok(0),
+        });
+        health.began(Some("poll"));
+        health.polled(&received);
+    }
+
+    #[test]
+    fn a_producer_has_not_recovered_while_one_partition_fails() {
+        let mut health = Health::default();
+        send(
+            &mut health,
+            1,
+            DeliveryOutcome::Unknown(RDKafkaErrorCode::Fail),
+        );
+        health.faults_ended(vec![0, 0]);
+        send(&mut health, 0, ACKNOWLEDGED);
+        assert!(health.owes_success());
+        send(&mut health, 1, ACKNOWLEDGED);
+        assert!(!health.owes_success());
+    }
+
+    #[test]
+    fn a_consumer_must_read_a_new_record_of_each_partition() {
+        let mut health = Health::default();
+        health.assigned(&[(0, 0), (1, 0)]);
+        health.faults_ended(vec![5, 5]);
+        poll(&mut health, 0, 5);
+        poll(&mut health, 1, 4);
+        assert!(health.owes_success());
+        assert_eq!(
+            health.symptom(Duration::MAX),
+            "stayed at offset 5 of partition 1"
+        );
+        poll(&mut health, 1, 5);
+        assert!(!health.owes_success());
+    }
+
+    #[test]
+    fn a_member_whose_commits_fail_has_not_recovered() {
+        let mut health = Health::default();
+        health.committed_offsets(false);
+        health.faults_ended(vec![0]);
+        poll(&mut health, 0, 0);
+        assert!(health.owes_success());
+        health.committed_offsets(true);
+        poll(&mut health, 0, 1);
+        assert!(!health.owes_success());
+    }
+}

@@ -1,0 +1,179 @@
+//! A client library under test: which clients of a run are its own, and the waits for them before
+//! and after the faults. librdkafka writes and reads every partition beside them, which shows
+//! whether the cluster works.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use checker_history::client_library::{CLIENT_STALLED, CLUSTER_WORKED};
+use harness_base::program::Program;
+use harness_base::threads::lock;
+use nemesis_core::Client;
+use serde_json::json;
+use tokio::time::sleep;
+
+use super::{CLIENT_COMMAND, Context, VERIFIABLE_CONSUMER};
+use crate::clients::Features;
+use crate::clients::library_client::{LibraryClient, StartupTimer};
+use crate::traffic::{Clients, committed};
+
+const AGAIN: Duration = Duration::from_millis(100);
+/// On a cluster that works, a client that has started succeeds within this time.
+const SUCCEEDS_WITHIN: Duration = Duration::from_secs(12);
+/// With so many errors in that time, a client is not merely slow.
+const ERRORS_AT_START: u32 = 5;
+
+impl Context {
+    /// A copy of `clients` for one client that the program `command` runs.
+    pub(super) fn of_library(
+        &self,
+        clients: &Clients,
+        name: Client,
+        command: &str,
+    ) -> io::Result<Clients> {
+        let client = Arc::new(LibraryClient::new(
+            name,
+            Program::new(command, &self.file(&format!("{name}.log"))?)?,
+            self.spec.library_features().unwrap_or_else(Features::all),
+            clients.recorder.clone(),
+            self.interrupted.clone(),
+        ));
+        lock(&self.library_clients).push(client.clone());
+        Ok(clients.run_by(client))
+    }
+
+    /// The clients that must succeed before and after the faults. A verifiable consumer without
+    /// partitions reports nothing, so only the progress of its group is checked.
+    fn watched_clients(&self) -> Vec<Arc<LibraryClient>> {
+        let has_adapter = self.spec.flags.text(&CLIENT_COMMAND).is_some();
+        let mut clients = lock(&self.library_clients).clone();
+        clients.retain(|client| has_adapter || matches!(client.name, Client::Producer { .. }));
+        clients
+    }
+
+    /// Whether a client of the library has failed, which decides the verdict.
+    #[must_use]
+    pub fn has_library_failed(&self) -> bool {
+        let clients = lock(&self.library_clients);
+        clients.iter().any(|client| client.is_dismissed())
+    }
+
+    /// Ends the library's clients, whatever they are doing.
+    pub fn dismiss_library(&self) {
+        let clients = lock(&self.library_clients);
+        clients.iter().for_each(|client| client.dismiss());
+    }
+
+    /// Waits until each client of the library has succeeded once, and returns whether all have. The
+    /// cluster must have acknowledged a message.
+    pub async fn await_library_start(&self) -> bool {
+        for client in self.watched_clients() {
+            let mut timer = StartupTimer::new(SUCCEEDS_WITHIN);
+            while !client.health().has_worked() {
+                if self.has_library_failed() || self.is_interrupted() {
+                    return false;
+                }
+                sleep(AGAIN).await;
+                // The wait for an announcement has its own limit.
+                let Some(process) = client.process() else {
+                    timer = StartupTimer::new(SUCCEEDS_WITHIN);
+                    continue;
+                };
+                let keeps_failing = timer.elapsed() >= SUCCEEDS_WITHIN
+                    && client.health().errors_in_a_row() >= ERRORS_AT_START;
+                if keeps_failing || timer.has_expired(&process) {
+                    let symptom = client.health().symptom(SUCCEEDS_WITHIN / 2);
+                    client.report_mistake(&format!("{symptom}, before any fault"));
+                }
+            }
+        }
+        !self.has_library_failed()
+    }
+
+    /// Waits until each client of the library has succeeded after the faults, and reports those
+    /// that do not. The producers must still be running.
+    pub async fn await_library_recovery(&self) {
+        let limit = self.spec.recovery_limit;
+        let mut cluster = ClusterProgress::from_now(self);
+        let mut waiting = self.watched_clients();
+        for client in &waiting {
+            client.health().faults_ended(cluster.ends.clone());
+        }
+        while !waiting.is_empty() && !self.has_library_failed() && !self.is_interrupted() {
+            sleep(AGAIN).await;
+            for client in waiting.extract_if(.., |client| !client.health().owes_success()) {
+                client.limit_silence(limit + self.spec.delivery_timeout);
+            }
+            let has_had_time = cluster.has_left_time(&self.clients, limit);
+            for client in &waiting {
+                if has_had_time && client.health().time_without_progress() >= limit {
+                    let symptom = client.health().symptom(limit / 2);
+                    client.report_stall(&symptom, cluster.works_since.is_some());
+                }
+            }
+            if self.clients.recorder.failure().is_some() {
+                break;
+            }
+        }
+        for client in waiting {
+            client.dismiss();
+        }
+    }
+
+    /// Reports a group that makes no progress as a stall of the library, if its members are the
+    /// library's and its coordinator responds. Otherwise it returns `what`, for the cluster.
+    pub(super) async fn attribute_stall(&self, group: &Clients, what: String) -> Option<String> {
+        let mut programs = [&CLIENT_COMMAND, &VERIFIABLE_CONSUMER].into_iter();
+        let is_of_library = programs.any(|flag| self.spec.flags.text(flag).is_some());
+        if !is_of_library || committed::peek(group).await.is_err() {
+            return Some(what);
+        }
+        let details = json!({CLUSTER_WORKED: true});
+        group.recorder.observe_with(CLIENT_STALLED, what, details);
+        None
+    }
+
+    /// Whether the run has a library, and its cluster has begun to acknowledge messages.
+    #[must_use]
+    pub fn is_ready_for_library(&self) -> bool {
+        let begun = self.clients.stats.begun.load(Ordering::Relaxed);
+        self.spec.has_client_library() && begun >= self.spec.trickles.max(1)
+    }
+}
+
+/// Watches for a new record to be written to and read from every partition.
+struct ClusterProgress {
+    ends: Vec<i64>,
+    deadline: Instant,
+    works_since: Option<Instant>,
+}
+
+impl ClusterProgress {
+    fn from_now(context: &Context) -> Self {
+        let spec = &context.spec;
+        let mut deadline = Instant::now() + spec.recovery_limit * 2;
+        if spec.transactions {
+            // An open transaction holds back every consumer.
+            deadline += spec.transaction_timeout();
+        }
+        Self {
+            ends: context.clients.seen_to(),
+            deadline,
+            works_since: None,
+        }
+    }
+
+    /// Whether the cluster has worked for the time `limit`, or is not expected to work any more.
+    fn has_left_time(&mut self, clients: &Clients, limit: Duration) -> bool {
+        let mut partitions = clients.seen_to().into_iter().zip(&self.ends);
+        if partitions.all(|(seen, end)| seen > *end) {
+            self.works_since.get_or_insert_with(Instant::now);
+        }
+        Instant::now()
+            >= self
+                .works_since
+                .map_or(self.deadline, |since| since + limit)
+    }
+}
