@@ -167,12 +167,16 @@ jobs:
       fail-fast: false
       matrix:
         part: [models, checker, simulation, gross, java, upgrade, installed, conform,
-          conform-settings, applications]
+          conform-settings, applications, libraries]
     steps:
       - uses: actions/checkout@v6
         with:
           fetch-depth: 0
       - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
+      - if: matrix.part == 'libraries'
+        uses: actions/setup-node@v4
+        with:
+          node-version: 24
       - if: matrix.part == 'gross'
         run: sudo apt-get install -q -y socat
       - run: ci/nightly ${{ matrix.part }}

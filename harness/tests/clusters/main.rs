@@ -21,6 +21,7 @@ mod interrupts;
 mod kernel;
 mod kubernetes;
 mod leaderless;
+mod libraries;
 mod librdkafka;
 mod managed;
 mod points;

@@ -335,7 +335,7 @@ fn an_acknowledgement_without_an_offset_counts_beside_an_error() {
     let path = dir.path().join("producer.sh");
     std::fs::write(&path, script).unwrap();
     let mut command = harness(&format!(
-        "--runtime local --brokers 1 {QUICK} --producers 1"
+        "--runtime local --brokers 1 {QUICK} --producers 1 --recovery-limit 3"
     ));
     command.arg(format!("--verifiable-producer=sh {}", path.display()));
     let output = command.arg("--out").arg(dir.path()).output().unwrap();

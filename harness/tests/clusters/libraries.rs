@@ -1,0 +1,111 @@
+//! Client libraries behind `--client-command`: correct ones, defective ones, and adapters that
+//! break the protocol. `ci/nightly libraries` has real libraries.
+
+use std::path::Path;
+use std::process::Output;
+
+use tempfile::tempdir;
+
+use crate::support::{assert_exit, harness, stored};
+
+const HARNESS: &str = env!("CARGO_BIN_EXE_harness");
+const FAULTY: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/tests/clusters/libraries/faulty.py"
+);
+const QUICK: &str = "--runtime local --brokers 1 --partitions 2 --producers 1 --nemesis none \
+                     --time 2 --messages 50 --rate 200 --size 100..200 --no-restart";
+
+fn run(flags: &str, adapter: &str, out: &Path) -> Output {
+    let mut command = harness(&format!("{QUICK} {flags}"));
+    command
+        .args(["--client-command", adapter, "--out"])
+        .arg(out);
+    command.output().expect("the binary runs")
+}
+
+fn run_with_defect(defect: &str, out: &Path) -> Output {
+    let flags = "--client-features produce,idempotence --recovery-limit 3";
+    run(
+        flags,
+        &format!("python3 '{FAULTY}' '{HARNESS}' {defect}"),
+        out,
+    )
+}
+
+#[track_caller]
+fn assert_blames_library(defect: &str, code: i32, text: &str) {
+    let dir = tempdir().unwrap();
+    assert_exit(&run_with_defect(defect, dir.path()), code, text);
+    let verdict = stored(dir.path(), "verdict.json");
+    assert_eq!(verdict["incidents"][0]["blame"], "library", "{verdict}");
+}
+
+#[test]
+fn librdkafka_as_an_adapter_is_valid() {
+    let dir = tempdir().unwrap();
+    let flags = "--random-records --transactions --processors 1 --members 1";
+    let output = run(flags, &format!("'{HARNESS}' client"), dir.path());
+    assert_exit(&output, 0, "The client library (librdkafka ");
+}
+
+#[test]
+fn a_crash_is_blamed_on_the_library() {
+    assert_blames_library("crash", 1, "it printed `RuntimeError: no leader`");
+}
+
+#[test]
+fn a_hang_is_blamed_on_the_library() {
+    assert_blames_library("hang", 4, "did not respond to `send`");
+}
+
+#[test]
+fn endless_errors_are_blamed_on_the_library() {
+    assert_blames_library("fail", 4, "kept failing, last with `no leader`");
+}
+
+#[test]
+fn a_false_acknowledgement_is_blamed_on_the_library() {
+    assert_blames_library("lose", 1, "in the client library, 20 ");
+}
+
+#[test]
+fn a_line_that_is_no_response_is_quoted() {
+    let dir = tempdir().unwrap();
+    let output = run_with_defect("nonsense", dir.path());
+    assert_exit(
+        &output,
+        5,
+        "responded to `send` with `<b>INFO</b> connected`",
+    );
+}
+
+#[test]
+fn an_unfit_adapter_is_refused_before_a_cluster_starts() {
+    let announcing = |feature: &str| {
+        format!(r#"echo '{{"protocol":1,"library":"x","features":["{feature}"]}}'"#)
+    };
+    for (adapter, code, text) in [
+        ("yes hello", 5, "printed `hello` as its announcement"),
+        (
+            "sh -c 'echo oops >&2; exit 3'",
+            5,
+            "code 3 before its announcement; it printed `oops`",
+        ),
+        ("no-such-adapter", 64, "there is no program"),
+        (
+            &announcing("consume"),
+            5,
+            "`consume` is none of the features",
+        ),
+        (
+            &announcing("produce"),
+            64,
+            "needs the feature `transactions`",
+        ),
+    ] {
+        let dir = tempdir().unwrap();
+        assert_exit(&run("--transactions", adapter, dir.path()), code, text);
+        assert_eq!(dir.path().read_dir().unwrap().count(), 0);
+    }
+}
