@@ -1,6 +1,7 @@
 //! What a history says about a user's application: its promise, and the test bed's observations of
-//! its process and of its output topic.
+//! its process and of its outputs.
 
+use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
 use crate::{History, KeyId, OpId};
@@ -15,6 +16,9 @@ pub const EXACTLY_ONCE: &str = "exactly-once";
 pub const IN_ORDER: &str = "in-order";
 /// The setting that names the topic which the application reads.
 pub const INPUT_TOPIC: &str = "input-topic";
+/// The setting with a list of [`Destination`]s. An observation names one by its position, in the
+/// field `"output"`, and concerns the first one without that field.
+pub const DESTINATIONS: &str = "application-outputs";
 
 /// The setting with the application's command line.
 pub const COMMAND: &str = "exec";
@@ -23,14 +27,24 @@ pub const COMMAND: &str = "exec";
 pub const LISTING: &str = "listing";
 
 /// Inputs that need no output: `"filtered"` are the numbers that must have none, and `"early"`
-/// those that were sent before the application's consumer began at the latest offset.
+/// those that were sent before the application's consumer began at the latest offset. Without the
+/// field `"output"`, this holds for every destination.
 pub const NOT_DUE: &str = "not-due";
 /// A source's command has listed what it sent: `"ids": [[number, id], ...]`.
 pub const SENT: &str = "sent";
 /// The application's records cannot be checked, and the message says why.
 pub const APPLICATION_UNCHECKED: &str = "application-unchecked";
 /// Records of the output topic were read: `"records": {partition: [[offset, number], ...]}`.
+/// A third item is the record's key.
 pub const OUTPUT: &str = "output";
+/// What inputs add to an aggregation: `"inputs": [[number, key, amount], ...]`.
+pub const AMOUNTS: &str = "amounts";
+/// Results of an aggregation were read: `"records": {partition: [[offset, key, total], ...]}`.
+pub const TOTALS: &str = "totals";
+/// A sink has listed the outputs of the inputs in `"numbers"`, and its last list lacks them.
+pub const REMOVED_OUTPUTS: &str = "removed-outputs";
+/// A sink could not be listed after its shutdown, so its outputs are those of an earlier list.
+pub const LISTED_EARLY: &str = "listed-before-shutdown";
 /// The application has stopped, and its output topic was then read to its end.
 pub const END_OF_OUTPUT: &str = "end-of-output";
 /// A command that was expected to end has exited with code 0.
@@ -42,6 +56,109 @@ pub const APPLICATION_STALLED: &str = "application-stalled";
 
 /// If this many outputs all name the same input, the number was read from the wrong place.
 pub const SAME_INPUT_MAX: usize = 50;
+
+/// What an aggregation computes for each key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Aggregate {
+    /// The number of its inputs.
+    Count,
+    /// The sum of their amounts.
+    Sum,
+}
+
+impl Aggregate {
+    /// `count` or `sum`.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Count => "count",
+            Self::Sum => "sum",
+        }
+    }
+}
+
+/// A place where each input must arrive, with the application's promises about it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", default)]
+#[non_exhaustive]
+pub struct Destination {
+    /// An input needs an output in one of these. A sink has none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub topics: Vec<String>,
+    /// Takes the place of the setting [`GUARANTEE`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub guarantee: Option<String>,
+    /// Takes the place of the setting [`IN_ORDER`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub in_order: Option<bool>,
+    /// In each topic, all outputs with the same key must be in one partition.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub partitioned_by_key: bool,
+    /// Its records are totals by key, and name no inputs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub aggregate: Option<Aggregate>,
+}
+
+impl Destination {
+    /// Whether no input may arrive twice.
+    #[must_use]
+    pub fn is_exactly_once(&self) -> bool {
+        self.guarantee.as_deref() == Some(EXACTLY_ONCE)
+    }
+
+    /// `topic billing`, or `output 2` if it has no named topic and this position.
+    #[must_use]
+    pub fn name(&self, position: usize) -> String {
+        match self.topics.is_empty() {
+            true => format!("output {}", position + 1),
+            false => format!("topic {}", self.topics.join(" or ")),
+        }
+    }
+}
+
+/// What one input adds to an aggregation.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Amount<'h> {
+    /// The input's number.
+    pub number: i64,
+    /// The key to whose total it belongs.
+    pub key: &'h str,
+    /// It is 1 in a count.
+    pub amount: f64,
+}
+
+/// One result of an aggregation.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Total<'h> {
+    /// The observation that has it.
+    pub op: OpId,
+    /// The name of its partition.
+    pub partition: &'h str,
+    /// Its offset.
+    pub offset: i64,
+    /// Whose total it is.
+    pub key: &'h str,
+    /// The count or the sum.
+    pub total: f64,
+}
+
+/// How much adding this amount may change a sum by rounding, in whatever order it is added.
+/// Integers of ordinary size add up exactly.
+#[must_use]
+pub fn rounding_of(amount: f64) -> f64 {
+    let is_exact = amount.fract() == 0.0 && amount.abs() < 1e9;
+    if is_exact { 0.0 } else { amount.abs() * 1e-9 }
+}
+
+/// The position of the destination that an observation or a finding concerns.
+#[must_use]
+pub fn destination_in(fields: &Json) -> usize {
+    fields["output"].as_u64().unwrap_or(0) as usize
+}
 
 /// One record of the application's output topic.
 #[derive(Clone, Copy, Debug)]
@@ -55,6 +172,29 @@ pub struct Output<'h> {
     pub offset: i64,
     /// The number of the input that it names, if it names any.
     pub number: Option<i64>,
+    /// The position of its destination.
+    pub destination: usize,
+    /// Its key, if that was recorded.
+    pub key: Option<&'h str>,
+}
+
+impl<'h> Output<'h> {
+    /// The topic of its partition.
+    #[must_use]
+    pub fn topic(&self) -> &'h str {
+        let parts = self.partition.rsplit_once('-');
+        parts.map_or(self.partition, |(topic, _)| topic)
+    }
+}
+
+fn items(list: &Json) -> impl Iterator<Item = &Json> {
+    list.as_array().into_iter().flatten()
+}
+
+/// The records of an observation, each with the name of its partition.
+fn records(observation: &Json) -> impl Iterator<Item = (&str, &Json)> {
+    let partitions = observation["records"].as_object().into_iter().flatten();
+    partitions.flat_map(|(name, records)| items(records).map(move |record| (name.as_str(), record)))
 }
 
 impl History {
@@ -72,12 +212,87 @@ impl History {
         command.is_some_and(|it| !it.is_empty()) || self.guarantee().is_some()
     }
 
-    /// The numbers in this field of the observations [`NOT_DUE`].
+    /// The setting [`DESTINATIONS`], if it is valid.
+    #[must_use]
+    pub fn declared_destinations(&self) -> Option<Vec<Destination>> {
+        let declared = Vec::<Destination>::deserialize(self.config.get(DESTINATIONS)?).ok()?;
+        (!declared.is_empty()).then_some(declared)
+    }
+
+    /// The destinations of a pipeline, in which the run's settings fill the gaps.
+    #[must_use]
+    pub fn destinations(&self) -> Vec<Destination> {
+        let Some(of_run) = self.guarantee() else {
+            return Vec::new();
+        };
+        let declared = self.declared_destinations();
+        let mut destinations = declared.unwrap_or_else(|| vec![Destination::default()]);
+        for destination in &mut destinations {
+            let guarantee = destination.aggregate.map_or(of_run, |_| EXACTLY_ONCE);
+            destination
+                .guarantee
+                .get_or_insert_with(|| guarantee.to_owned());
+            destination.in_order.get_or_insert(self.promises_order());
+        }
+        destinations
+    }
+
+    /// The numbers in this field of the observations [`NOT_DUE`] that hold for every destination.
     pub fn not_due<'h>(&'h self, field: &'h str) -> impl Iterator<Item = i64> + 'h {
-        let lists = self
-            .observed(NOT_DUE)
-            .filter_map(move |it| it.value[field].as_array());
-        lists.flatten().filter_map(Json::as_i64)
+        self.observed(NOT_DUE)
+            .filter(|observation| observation.value["output"].is_null())
+            .flat_map(move |observation| items(&observation.value[field]))
+            .filter_map(Json::as_i64)
+    }
+
+    /// The inputs that must have no output in this destination.
+    pub fn filtered_from(&self, destination: usize) -> impl Iterator<Item = i64> + '_ {
+        self.observed(NOT_DUE)
+            .filter(move |observation| observation.value["output"] == destination)
+            .flat_map(|observation| items(&observation.value["filtered"]))
+            .filter_map(Json::as_i64)
+            .chain(self.not_due("filtered"))
+    }
+
+    /// The inputs whose outputs a sink has removed, each with the observation that says so.
+    pub fn removed_from(&self, destination: usize) -> impl Iterator<Item = (i64, OpId)> + '_ {
+        self.observed(REMOVED_OUTPUTS)
+            .filter(move |observation| destination_in(observation.value) == destination)
+            .flat_map(|observation| {
+                let numbers = items(&observation.value["numbers"]).filter_map(Json::as_i64);
+                numbers.map(move |number| (number, observation.id))
+            })
+    }
+
+    /// What the inputs add to the aggregation of this destination.
+    pub fn amounts(&self, destination: usize) -> impl Iterator<Item = Amount<'_>> {
+        self.observed(AMOUNTS)
+            .filter(move |observation| destination_in(observation.value) == destination)
+            .flat_map(|observation| items(&observation.value["inputs"]))
+            .filter_map(|input| {
+                Some(Amount {
+                    number: input[0].as_i64()?,
+                    key: input[1].as_str()?,
+                    amount: input[2].as_f64()?,
+                })
+            })
+    }
+
+    /// The results of that aggregation, in the order in which they were read.
+    pub fn totals(&self, destination: usize) -> impl Iterator<Item = Total<'_>> {
+        self.observed(TOTALS)
+            .filter(move |read| destination_in(read.value) == destination)
+            .flat_map(|read| {
+                records(read.value).filter_map(move |(partition, record)| {
+                    Some(Total {
+                        op: read.id,
+                        partition,
+                        offset: record[0].as_i64()?,
+                        key: record[1].as_str()?,
+                        total: record[2].as_f64()?,
+                    })
+                })
+            })
     }
 
     /// What a source has listed as sent: the observation, and the number and id of each input.
@@ -102,19 +317,17 @@ impl History {
         topic.is_some() && topic == self.config.get(INPUT_TOPIC).and_then(Json::as_str)
     }
 
-    /// The records of the output topic, in the order in which they were read.
+    /// The records of all destinations, in the order in which they were read.
     pub fn outputs(&self) -> impl Iterator<Item = Output<'_>> {
         self.observed(OUTPUT).flat_map(|read| {
-            let partitions = read.value["records"].as_object().into_iter().flatten();
-            partitions.flat_map(move |(partition, records)| {
-                let records = records.as_array().into_iter().flatten();
-                records.filter_map(move |record| {
-                    Some(Output {
-                        op: read.id,
-                        partition,
-                        offset: record[0].as_i64()?,
-                        number: record[1].as_i64(),
-                    })
+            records(read.value).filter_map(move |(partition, record)| {
+                Some(Output {
+                    op: read.id,
+                    partition,
+                    offset: record[0].as_i64()?,
+                    number: record[1].as_i64(),
+                    destination: destination_in(read.value),
+                    key: record[2].as_str(),
                 })
             })
         })
