@@ -12,6 +12,7 @@
 mod about;
 pub mod accounts;
 pub mod anomalies;
+pub mod comparisons;
 pub mod consume_counts;
 pub mod coverage;
 pub mod cycles;

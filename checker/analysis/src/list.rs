@@ -91,6 +91,8 @@ macro_rules! every_anomaly {
             client_stalled: ClientStalled;
             application_failed: ApplicationFailed;
             application_stalled: ApplicationStalled;
+            scattered_key: ScatteredKey;
+            wrong_aggregate: WrongAggregate;
             wrong_fetch: WrongFetch;
             fetch_skip: FetchSkip;
             fetch_stuck: FetchStuck;

@@ -4,6 +4,7 @@
 use checker_analysis::Kind;
 use checker_base::text::{clip, moment, visible};
 use checker_draw::{Ink, Scene};
+use checker_history::application::destination_in;
 use checker_history::{FaultStage, History, Moment, Op};
 use checker_verdict::fault_label;
 use serde_json::Value as Json;
@@ -51,6 +52,7 @@ pub fn of_input(history: &History, detail: &Json) -> Option<Vec<(Moment, String)
     };
     let mut steps = vec![(writer.invoked, sent)];
     let own = history.outputs().filter(|it| it.number == Some(number));
+    let own = own.filter(|output| output.destination == destination_in(detail));
     steps.extend(own.take(BEFORE).map(|it| {
         let what = format!(
             "its output was read at offset {} of {}",

@@ -1,13 +1,15 @@
 //! The part of a verdict that concerns a user's application: what it achieved.
 
+mod claims;
+#[cfg(test)]
+mod destinations_test;
+
 use std::collections::BTreeSet;
 
 use checker_analysis::facts::Facts;
-use checker_analysis::{Findings, Kind};
+use checker_analysis::{Findings, Kind, ProvenLosses};
 use checker_base::text::capitalised;
-use checker_history::application::{
-    APPLICATION_FINISHED, APPLICATION_UNCHECKED, END_OF_OUTPUT, EXACTLY_ONCE,
-};
+use checker_history::application::{APPLICATION_FINISHED, APPLICATION_UNCHECKED, END_OF_OUTPUT};
 use checker_history::{FaultStage, History, NemesisStep};
 
 use crate::blame::Grounds;
@@ -72,10 +74,10 @@ pub(super) fn criterion(facts: &Facts) -> Option<Criterion> {
 }
 
 /// What was found about an application without a finding.
-fn result(facts: &Facts) -> String {
+fn result(facts: &Facts, losses: &ProvenLosses) -> String {
     let history = facts.history;
     let is_read = history.observed(END_OF_OUTPUT).next().is_some();
-    let Some(guarantee) = history.guarantee().filter(|_| is_read) else {
+    if history.guarantee().is_none() || !is_read {
         let Some(finished) = history.observed(APPLICATION_FINISHED).next() else {
             return NOT_CHECKED.to_owned();
         };
@@ -88,32 +90,9 @@ fn result(facts: &Facts) -> String {
             false => "",
         };
         return format!("{}{attempt}, and {NOT_CHECKED}", finished.message());
-    };
-    let (due, others) = inputs(facts);
-    let how = if guarantee == EXACTLY_ONCE {
-        "exactly"
-    } else {
-        "at least"
-    };
-    let order = if history.promises_order() {
-        ", in order"
-    } else {
-        ""
-    };
-    let due = grouped(due);
-    match others {
-        _ if history.sent_by_source().is_some() => {
-            format!(
-                "each of the {due} records that the application lists as sent arrived {how} once{order}"
-            )
-        }
-        0 => format!("the application processed each of its {due} inputs {how} once{order}"),
-        _ => format!(
-            "the application processed each of its {due} inputs {how} once{order}, and {} more \
-             needed no output",
-            grouped(others)
-        ),
     }
+    let (due, others) = inputs(facts);
+    claims::of(facts, losses, due + others)
 }
 
 /// Adds the application's result to the verdict's sentence.
@@ -122,6 +101,7 @@ pub(super) fn amend(
     verdict: Conclusion,
     facts: &Facts,
     findings: &Findings,
+    losses: &ProvenLosses,
     incidents: &[Incident],
 ) -> String {
     let history = facts.history;
@@ -148,7 +128,7 @@ pub(super) fn amend(
     if !history.has_application() && history.observed(APPLICATION_FINISHED).next().is_none() {
         return sentence;
     }
-    let result = result(facts);
+    let result = result(facts, losses);
     match verdict {
         Conclusion::Valid => sentence.replacen(
             ": ",
@@ -304,7 +284,7 @@ mod tests {
         assert!(
             verdict
                 .sentence
-                .contains("2 inputs at least once, in order, and 1 more")
+                .contains("2 inputs at least once, in order (1 pair compared), and 1 more")
         );
         let verdict = judged(GAP, &with(r#","filtered":[3]"#));
         assert!(verdict.anomalies.contains_key("unexpected-output"));

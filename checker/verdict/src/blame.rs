@@ -4,7 +4,7 @@ use checker_analysis::definition::Tag;
 use checker_analysis::facts::Facts;
 use checker_analysis::{Findings, Kind};
 use checker_history::NemesisStep;
-use checker_history::application::EXACTLY_ONCE;
+use checker_history::application::Destination;
 use serde::{Deserialize, Serialize};
 
 use crate::faults::is_of;
@@ -37,6 +37,8 @@ pub(crate) enum Grounds {
     /// The brokers had faults, and kept their promises to the history's own clients.
     BrokersHadFaults,
     BrokersHadNone,
+    /// No broker has a say in the partition of a record.
+    OwnPartitioner,
 }
 
 impl Grounds {
@@ -60,8 +62,10 @@ impl Grounds {
         };
         // The history does not say which transaction version the application uses.
         let may_be_late = kind != Kind::UnexpectedOutput && steps().any(delays_end_txn);
-        let has_transactions = facts.history.guarantee() == Some(EXACTLY_ONCE);
+        let destinations = facts.history.destinations();
+        let has_transactions = destinations.iter().any(Destination::is_exactly_once);
         match () {
+            () if kind == Kind::ScatteredKey => Self::OwnPartitioner,
             () if findings.forbidden().any(|(it, _)| explains(it)) => Self::BrokersFailed,
             () if may_be_late => Self::LateEndTxn,
             () if findings.allowed().any(|(it, _)| it.is(Tag::Loss)) => Self::BrokersFailed,
@@ -76,7 +80,9 @@ impl Grounds {
         match self {
             Self::BrokersFailed => Blame::Broker,
             Self::LateEndTxn | Self::AbortedOffsets | Self::NoFaultYet => Blame::Open,
-            Self::BrokersHadFaults | Self::BrokersHadNone => Blame::Application,
+            Self::BrokersHadFaults | Self::BrokersHadNone | Self::OwnPartitioner => {
+                Blame::Application
+            }
         }
     }
 
@@ -91,6 +97,9 @@ impl Grounds {
                  clients saw no failure that explains this. A run on another broker rules out a \
                  bug that hits only the application's requests."
             }
+            Self::OwnPartitioner => {
+                "The application is to blame: its producer chooses the partitions."
+            }
             Self::LateEndTxn => {
                 "The blame is open: EndTxn requests were delayed or duplicated, and in \
                  transaction version 1 a late one can end a correct application's next \
@@ -102,7 +111,7 @@ impl Grounds {
             }
             Self::NoFaultYet => {
                 "The blame is open: no fault had begun, so the application may do this on \
-                 purpose. An application file (--application) can say which inputs it filters out."
+                 purpose. If so, its description (--application) must say what it does."
             }
             Self::BrokersFailed => {
                 "The broker is to blame: it failed the harness's own clients in this run, so \

@@ -161,7 +161,14 @@ impl CheckedHistory<'_> {
             unreplicated: history.replication_factor() == Some(1) && !was_moved,
         });
         let of_cluster = client_library::amend(of_cluster, conclusion, self.facts, incidents);
-        application::amend(of_cluster, conclusion, self.facts, self.findings, incidents)
+        application::amend(
+            of_cluster,
+            conclusion,
+            self.facts,
+            self.findings,
+            &self.evidence.claims,
+            incidents,
+        )
     }
 
     /// It makes no claim about the omitted operations.

@@ -3,7 +3,7 @@
 
 use checker_analysis::profile::Profile;
 use checker_base::suggest::distance;
-use checker_history::application::{GUARANTEE, IN_ORDER, INPUT_TOPIC};
+use checker_history::application::{DESTINATIONS, GUARANTEE, IN_ORDER, INPUT_TOPIC};
 use checker_history::declarations::{LEADERLESS, SEARCH_TOLERANCE, VISIBILITY_DELAY};
 use checker_history::{History, LATE_INVOCATIONS};
 use serde_json::Value as Json;
@@ -82,6 +82,9 @@ pub static SETTINGS: &[Setting] = &[
     setting(LEADERLESS, "true or false", |_, value| value.is_boolean()),
     setting(VISIBILITY_DELAY, "a number", |_, value| value.is_number()),
     setting(SEARCH_TOLERANCE, "a number", |_, value| value.is_number()),
+    setting(DESTINATIONS, "a list of outputs", |run, _| {
+        run.declared_destinations().is_some()
+    }),
 ];
 
 /// Notes on settings that were ignored because of an invalid value or a misspelled name.

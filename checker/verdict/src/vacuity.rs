@@ -317,8 +317,16 @@ impl Tally {
             return;
         }
         let acknowledged = acknowledged_in(history, op);
-        self.acknowledged += acknowledged;
-        if faults.iter().any(|fault| fault.in_force(op.invoked.seq)) {
+        // The schedule stands still while an application gets back to work.
+        let awaits_application = |fault: &Fault| {
+            let wait = fault.healed.unwrap_or(u32::MAX)..fault.end();
+            fault.is_of_application() && wait.contains(&op.invoked.seq)
+        };
+        let is_inside = faults.iter().any(|fault| fault.in_force(op.invoked.seq));
+        if is_inside || !faults.iter().any(awaits_application) {
+            self.acknowledged += acknowledged;
+        }
+        if is_inside {
             self.acknowledged_inside += acknowledged;
         }
         // An operation that overlaps a fault at all may fail because of it.

@@ -43,16 +43,22 @@ const IN_LOGS: InLogs = InLogs {
 
 fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &mut Findings) {
     observed::report(context.facts.history, Kind::ApplicationStalled, findings);
-    let Some(pipeline) = Pipeline::of(context.facts, losses).filter(|it| it.is_complete) else {
-        return;
-    };
+    for pipeline in Pipeline::all(context.facts, losses) {
+        if pipeline.is_complete {
+            find_in(&pipeline, findings);
+        }
+    }
+}
+
+fn find_in(pipeline: &Pipeline, findings: &mut Findings) {
     // What a source has listed as sent is not still to come.
     for (key, inputs) in pipeline.partitions.iter().filter(|it| it.0.is_some()) {
-        let done = inputs.iter().rposition(|it| !it.outputs.is_empty());
+        let done = inputs.iter().rposition(|input| input.done_at().is_some());
         let rest = &inputs[done.map_or(0, |at| at + 1)..];
         let first = rest.iter().position(|it| it.is_due);
         if let Some((first, last)) = first.zip(rest.iter().rposition(|it| it.is_due)) {
-            let before = done.map_or(rest[first].writer, |at| inputs[at].outputs[0].op);
+            let before = done.and_then(|at| inputs[at].done_at());
+            let before = before.unwrap_or(rest[first].writer);
             let (waiting, ops) = (&rest[first..=last], [before, rest[first].writer]);
             pipeline.report((Kind::ApplicationStalled, *key), waiting, ops, findings);
         }
@@ -71,7 +77,9 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
 
 fn describe(witness: &Json) -> String {
     if has(witness, "key") {
-        pipeline::inputs(witness, "has", "have") + " no output, nor does any later input."
+        let inputs = pipeline::inputs(witness, "has", "have");
+        let place = pipeline::place(witness);
+        format!("{inputs} no output{place}, nor does any later input.")
     } else {
         observed::describe(witness)
     }

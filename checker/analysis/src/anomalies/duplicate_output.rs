@@ -2,7 +2,6 @@
 //!
 //! Both were read with read_committed. An input that is in its own topic twice may have two.
 
-use checker_history::application::EXACTLY_ONCE;
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
@@ -38,10 +37,14 @@ const IN_LOGS: InLogs = InLogs {
 };
 
 fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &mut Findings) {
-    let applies = context.facts.history.guarantee() == Some(EXACTLY_ONCE);
-    let Some(pipeline) = Pipeline::of(context.facts, losses).filter(|_| applies) else {
-        return;
-    };
+    for pipeline in Pipeline::all(context.facts, losses) {
+        if pipeline.destination.is_exactly_once() {
+            find_in(&pipeline, findings);
+        }
+    }
+}
+
+fn find_in(pipeline: &Pipeline, findings: &mut Findings) {
     let is_correct = |input: &Input| input.outputs.len() < 2 || input.is_duplicated;
     for (key, inputs) in &pipeline.partitions {
         for repeated in inputs.split(is_correct).filter(|it| !it.is_empty()) {
@@ -59,5 +62,17 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
 }
 
 fn describe(witness: &Json) -> String {
-    pipeline::inputs(witness, "has", "each have") + " more than one output."
+    let inputs = pipeline::inputs(witness, "has", "each have");
+    let topic = |copy: usize| Some(witness["outputs"][copy][0].as_str()?.rsplit_once('-')?.0);
+    let remark = match topic(0) == topic(1) {
+        true => "",
+        false => {
+            ", in topics that are listed as alternatives (for a copy in each topic, give \
+                  each its own [[output]])"
+        }
+    };
+    format!(
+        "{inputs} more than one output{}{remark}.",
+        pipeline::place(witness)
+    )
 }

@@ -2,7 +2,8 @@
 //!
 //! It wrote the output of a later input of the same partition, and its output topic was read to the
 //! end after it had stopped. An input that the brokers lost is not due, and neither is one whose
-//! send was indeterminate. What a source lists as sent is due even without a later output.
+//! send was indeterminate. What a source lists as sent is due even without a later output. So is
+//! an input whose output a sink has removed, or past which another destination has caught up.
 
 use serde_json::Value as Json;
 
@@ -41,16 +42,27 @@ const IN_LOGS: InLogs = InLogs {
 };
 
 fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &mut Findings) {
-    let Some(pipeline) = Pipeline::of(context.facts, losses).filter(|it| it.is_complete) else {
-        return;
-    };
+    for pipeline in Pipeline::all(context.facts, losses) {
+        if pipeline.is_complete {
+            find_in(&pipeline, findings);
+        }
+    }
+}
+
+fn find_in(pipeline: &Pipeline, findings: &mut Findings) {
     for (key, inputs) in &pipeline.partitions {
         let mut before = None;
         for stretch in inputs.split_inclusive(|it| !it.outputs.is_empty()) {
             let (gap, after) = match stretch.split_last() {
                 Some((next, gap)) if !next.outputs.is_empty() => (gap, next.outputs[0].op),
-                Some((last, _)) if key.is_none() => (stretch, last.writer),
-                _ => continue,
+                _ => {
+                    let last = stretch.iter().rposition(|input| input.passed_at.is_some());
+                    let shown = stretch.iter().find_map(|input| input.passed_at);
+                    let Some((last, shown)) = last.zip(shown) else {
+                        continue;
+                    };
+                    (&stretch[..=last], shown)
+                }
             };
             let first = if key.is_some() {
                 stretch[0].writer
@@ -74,10 +86,10 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
 }
 
 fn describe(witness: &Json) -> String {
-    let end = if has(witness, "id") {
-        "."
-    } else {
-        ", although later inputs have."
+    let end = match has(witness, "id") {
+        true => "",
+        false => ", although the application got past that point",
     };
-    pipeline::inputs(witness, "has", "have") + " no output" + end
+    let inputs = pipeline::inputs(witness, "has", "have");
+    format!("{inputs} no output{}{end}.", pipeline::place(witness))
 }

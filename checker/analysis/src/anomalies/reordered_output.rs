@@ -2,16 +2,15 @@
 //! input.
 //!
 //! Kafka has no order across partitions, so the two inputs share a partition, and so do the two
-//! outputs. Only an input's first output counts: at-least-once lets an application replay.
+//! outputs. Only an input's first output in each topic counts: at-least-once lets an application
+//! replay.
 
-use checker_history::application::Output;
-use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
 use crate::evidence::full_reads::FullReads;
 use crate::evidence::losses::ProvenLosses;
-use crate::evidence::pipeline::{self, Pipeline};
+use crate::evidence::pipeline::{self, Order, Pipeline};
 use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim};
@@ -42,29 +41,16 @@ const IN_LOGS: InLogs = InLogs {
 };
 
 fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &mut Findings) {
-    let applies = context.facts.history.promises_order();
-    let Some(pipeline) = Pipeline::of(context.facts, losses).filter(|_| applies) else {
-        return;
-    };
-    for (key, inputs) in &pipeline.partitions {
-        // By output partition, the earliest output of any later input.
-        let mut earliest: FxHashMap<&str, Output> = FxHashMap::default();
-        let mut overtaken = vec![None; inputs.len()];
-        for (input, ops) in inputs.iter().zip(&mut overtaken).rev() {
-            // Of copies in several partitions, the one that was read first may be the replay.
-            let is_first = |own: &&Output| {
-                !input.is_duplicated && input.outputs.iter().all(|it| it.partition == own.partition)
-            };
-            let Some(&own) = input.outputs.first().filter(is_first) else {
-                continue;
-            };
-            let later = earliest.entry(own.partition).or_insert(own);
-            if later.offset < own.offset {
-                *ops = Some([later.op, own.op])
-            } else {
-                *later = own
-            }
+    for pipeline in Pipeline::all(context.facts, losses) {
+        if pipeline.destination.in_order == Some(true) {
+            find_in(&pipeline, findings);
         }
+    }
+}
+
+fn find_in(pipeline: &Pipeline, findings: &mut Findings) {
+    for (key, inputs) in &pipeline.partitions {
+        let overtaken = Order::of(inputs).overtaken;
         let mut at = 0;
         for run in overtaken.chunk_by(|a, b| a.is_some() == b.is_some()) {
             if let Some(ops) = run[0] {
@@ -87,5 +73,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
 }
 
 fn describe(witness: &Json) -> String {
-    pipeline::inputs(witness, "was", "were") + " written to the output after a later input."
+    let inputs = pipeline::inputs(witness, "was", "were");
+    let place = pipeline::place(witness);
+    format!("{inputs} written to the output{place} after a later input.")
 }

@@ -1,7 +1,7 @@
 //! `unexpected-output`: an application wrote an output that matches no input.
 //!
 //! It has no id, one that no client sent, or that of an input which the application is to filter
-//! out. All such outputs are one finding.
+//! out. All such outputs of a destination are one finding.
 
 use serde_json::Value as Json;
 
@@ -9,7 +9,7 @@ use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag}
 use crate::evidence::full_reads::FullReads;
 use crate::evidence::losses::ProvenLosses;
 use crate::evidence::pipeline::Pipeline;
-use crate::findings::{Details, Finding, Findings};
+use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim, integer};
 use crate::promise::{Allowed, rule, source};
@@ -39,21 +39,32 @@ const IN_LOGS: InLogs = InLogs {
 };
 
 fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &mut Findings) {
-    let history = context.facts.history;
-    // Its input may be in another part of the history.
-    let pipeline = Pipeline::of(context.facts, losses).filter(|_| !history.partial);
-    let (unexpected, filtered) = pipeline
-        .map(|it| (it.unexpected, it.filtered))
-        .unwrap_or_default();
+    for pipeline in Pipeline::all(context.facts, losses) {
+        // Its input may be in another part of the history.
+        if !context.facts.history.partial {
+            find_in(&pipeline, findings);
+        }
+    }
+}
+
+fn find_in(pipeline: &Pipeline, findings: &mut Findings) {
+    let Pipeline {
+        unexpected,
+        filtered,
+        ..
+    } = pipeline;
     if let Some(first) = unexpected.first() {
         findings.add_whole(Kind::UnexpectedOutput, unexpected.len() as u64, || {
-            let details = Details::new(history).json("partition", first.partition);
+            let details = pipeline.details().json("partition", first.partition);
             let details = details
                 .json("offset", first.offset)
                 .json("number", first.number);
             let mut details = details.json("count", unexpected.len());
             if first.number.is_some_and(|it| filtered.contains(&it)) {
                 details = details.json("filtered", true);
+            }
+            if let Some(aggregate) = pipeline.destination.aggregate {
+                details = details.json("aggregate", aggregate.name());
             }
             details.op("op", Some(first.op)).finish()
         });
@@ -74,6 +85,8 @@ fn describe(witness: &Json) -> String {
         format!("the number {number}, whose input is to be filtered out")
     } else if has(witness, "number") {
         format!("the number {number}, which no input has")
+    } else if has(witness, "aggregate") {
+        "no key or no total".to_owned()
     } else {
         "no input's id".to_owned()
     };

@@ -1,6 +1,7 @@
 //! Evidence that several analyses need besides the facts, collected once. Nothing here reports a
 //! finding.
 
+pub mod aggregation;
 pub mod elections;
 pub mod faults;
 pub mod full_reads;

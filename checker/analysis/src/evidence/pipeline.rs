@@ -1,13 +1,16 @@
 //! A pipeline: the inputs that clients sent to an application, each with the outputs that name it.
-//! The inputs of a source are what it has listed as sent, and a sink lists its outputs.
+//! The inputs of a source are what it has listed as sent, and a sink lists its outputs. An
+//! application has one pipeline for each of its destinations.
 //!
 //! An input's value is a number that is unique in the whole topic. Consecutive inputs of a
 //! partition with the same anomaly are one finding, which counts as many.
 
+use std::collections::BTreeMap;
+
 use checker_base::text::{clip, visible};
 use checker_history::application::{
-    APPLICATION_FAILED, APPLICATION_UNCHECKED, END_OF_OUTPUT, INPUT_TOPIC, LISTING, Output,
-    SAME_INPUT_MAX,
+    APPLICATION_FAILED, APPLICATION_UNCHECKED, Destination, END_OF_OUTPUT, INPUT_TOPIC, LISTING,
+    Output, SAME_INPUT_MAX,
 };
 use checker_history::{History, KeyId, OpId, Value};
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -36,10 +39,16 @@ pub struct Input<'h> {
     /// The input topic itself has it twice.
     pub is_duplicated: bool,
     pub outputs: Vec<Output<'h>>,
+    /// The observation which shows that the application is done with it, even without a later
+    /// output: a sink has removed its output, or another destination has caught up past it.
+    pub passed_at: Option<OpId>,
 }
 
 pub struct Pipeline<'h> {
     history: &'h History,
+    pub destination: Destination,
+    /// The destination's position, if there are several.
+    position: Option<usize>,
     /// The inputs whose offsets are known, by partition and in order. A source's have no partition.
     pub partitions: Vec<(Option<KeyId>, Vec<Input<'h>>)>,
     /// The outputs that name no input, or one of `filtered`.
@@ -51,20 +60,141 @@ pub struct Pipeline<'h> {
     pub is_complete: bool,
 }
 
-impl<'h> Pipeline<'h> {
-    /// Returns `None` unless the run checks a pipeline.
-    pub fn of(facts: &Facts<'h>, losses: &ProvenLosses) -> Option<Self> {
-        let history = facts.history;
-        history.guarantee()?;
-        if history.observed(APPLICATION_UNCHECKED).next().is_some() {
-            return None;
+/// The destinations that can be checked, each with its position if there are several.
+pub fn checked_destinations(history: &History) -> Vec<(Option<usize>, Destination)> {
+    let destinations = history.destinations();
+    if destinations.is_empty() || history.observed(APPLICATION_UNCHECKED).next().is_some() {
+        return Vec::new();
+    }
+    let has_several = destinations.len() > 1;
+    let positions = (0..).map(|position| has_several.then_some(position));
+    positions.zip(destinations).collect()
+}
+
+/// Begins a finding, which names its destination if there are several.
+pub fn details_about<'h>(
+    history: &'h History,
+    position: Option<usize>,
+    destination: &Destination,
+) -> Details<'h> {
+    let details = Details::new(history);
+    match position {
+        Some(position) => details
+            .json("output", position)
+            .json("place", destination.name(position)),
+        None => details,
+    }
+}
+
+/// How the outputs of one input partition keep its order.
+pub struct Order {
+    /// For each input that was overtaken, the observations of a later input's output and its own.
+    pub overtaken: Vec<Option<[OpId; 2]>>,
+    /// By topic, the number of outputs that were compared with that of a later input.
+    pub compared: BTreeMap<String, u64>,
+}
+
+impl Order {
+    pub fn of(inputs: &[Input]) -> Self {
+        let mut overtaken = vec![None; inputs.len()];
+        let mut compared = BTreeMap::new();
+        // By output partition, the earliest output of any later input.
+        let mut earliest: FxHashMap<&str, Output> = FxHashMap::default();
+        for (input, ops) in inputs.iter().zip(&mut overtaken).rev() {
+            for own in input.first_outputs() {
+                let later = earliest.entry(own.partition).or_insert(own);
+                // One record may name several inputs.
+                if later.offset != own.offset {
+                    *compared.entry(own.topic().to_owned()).or_default() += 1;
+                }
+                if later.offset < own.offset {
+                    *ops = Some([later.op, own.op]);
+                } else {
+                    *later = own;
+                }
+            }
         }
+        Self {
+            overtaken,
+            compared,
+        }
+    }
+}
+
+impl<'h> Input<'h> {
+    /// Its first output in each topic. A topic with copies in several partitions has none, since
+    /// the copy that was read first may be the replay.
+    fn first_outputs(&self) -> impl Iterator<Item = Output<'h>> {
+        let mut by_topic = BTreeMap::new();
+        for output in self.outputs.iter().filter(|_| !self.is_duplicated) {
+            let first = by_topic.entry(output.topic()).or_insert(Some(*output));
+            first.take_if(|first| first.partition != output.partition);
+        }
+        by_topic.into_values().flatten()
+    }
+
+    /// The observation which shows that the application is done with it.
+    pub fn done_at(&self) -> Option<OpId> {
+        self.outputs
+            .first()
+            .map(|output| output.op)
+            .or(self.passed_at)
+    }
+}
+
+impl<'h> Pipeline<'h> {
+    /// One for each destination. That of an aggregation has no inputs.
+    pub fn all(facts: &Facts<'h>, losses: &ProvenLosses) -> Vec<Self> {
+        let mut pipelines = Vec::new();
+        for (position, destination) in checked_destinations(facts.history) {
+            pipelines.extend(Self::of(facts, losses, position, destination));
+        }
+        if pipelines.len() > 1 {
+            Self::mark_passed_inputs(&mut pipelines);
+        }
+        pipelines
+    }
+
+    /// An application that has delivered a partition to its end in one destination has not stalled.
+    fn mark_passed_inputs(pipelines: &mut [Self]) {
+        let mut delivered: FxHashMap<Option<KeyId>, BTreeMap<i64, OpId>> = FxHashMap::default();
+        for (key, inputs) in pipelines.iter().flat_map(|pipeline| &pipeline.partitions) {
+            let last = inputs.iter().rfind(|input| input.is_due);
+            if last.is_some_and(|input| !input.outputs.is_empty()) {
+                let done = inputs
+                    .iter()
+                    .filter_map(|input| Some((input.offset, input.done_at()?)));
+                delivered.entry(*key).or_default().extend(done);
+            }
+        }
+        for (key, inputs) in pipelines
+            .iter_mut()
+            .flat_map(|pipeline| &mut pipeline.partitions)
+        {
+            let Some(delivered) = delivered.get(key) else {
+                continue;
+            };
+            for input in inputs {
+                let next = delivered.range(input.offset..).next();
+                input.passed_at = input.passed_at.or(next.map(|(_, op)| *op));
+            }
+        }
+    }
+
+    fn of(
+        facts: &Facts<'h>,
+        losses: &ProvenLosses,
+        position: Option<usize>,
+        destination: Destination,
+    ) -> Option<Self> {
+        let history = facts.history;
+        let own = position.unwrap_or(0);
         let mut outputs: FxHashMap<Option<i64>, Vec<Output>> = FxHashMap::default();
         let mut seen = FxHashSet::default();
-        for it in history.outputs() {
+        for output in history.outputs().filter(|output| output.destination == own) {
             // A record may be read again.
-            if seen.insert((it.partition, it.offset, it.number)) {
-                outputs.entry(it.number).or_default().push(it);
+            if seen.insert((output.partition, output.offset, output.number)) {
+                outputs.entry(output.number).or_default().push(output);
             }
         }
         // The test bed has said so, and nothing follows for any input.
@@ -73,10 +203,12 @@ impl<'h> Pipeline<'h> {
         if name_one && history.observed(APPLICATION_FAILED).next().is_some() {
             return None;
         }
-        let filtered = FxHashSet::from_iter(history.not_due("filtered"));
+        let filtered = FxHashSet::from_iter(history.filtered_from(own));
+        let removed = FxHashMap::from_iter(history.removed_from(own));
         let early = FxHashSet::from_iter(history.not_due("early"));
         let mut partitions = Vec::new();
-        for key in facts.keys.iter().filter(|it| history.is_input(it.key)) {
+        let keys = facts.keys.iter().filter(|key| history.is_input(key.key));
+        for key in keys.filter(|_| destination.aggregate.is_none()) {
             let inputs = (0..).zip(&key.messages).filter_map(|(number, message)| {
                 let (value, first) = (message.value, key.first(message));
                 let integer = value.as_integer().filter(|it| !filtered.contains(it))?;
@@ -91,6 +223,7 @@ impl<'h> Pipeline<'h> {
                         && !early.contains(&integer),
                     is_duplicated: first != key.last(message),
                     outputs: outputs.unwrap_or_default(),
+                    passed_at: removed.get(&integer).copied(),
                 })
             });
             let mut inputs = Vec::from_iter(inputs);
@@ -107,6 +240,7 @@ impl<'h> Pipeline<'h> {
                     is_due: true,
                     is_duplicated: false,
                     outputs: outputs.remove(&Some(number)).unwrap_or_default(),
+                    passed_at: Some(writer),
                 })
             });
             partitions.push((None, inputs.collect()));
@@ -119,12 +253,41 @@ impl<'h> Pipeline<'h> {
         unexpected.sort_by_key(|it| (it.op, it.partition, it.offset));
         Some(Self {
             history,
+            destination,
+            position,
             partitions,
             unexpected,
             filtered,
             is_listed: seen.iter().any(|it| it.0 == LISTING),
             is_complete: history.observed(END_OF_OUTPUT).next().is_some(),
         })
+    }
+
+    /// The position of its destination.
+    pub fn position(&self) -> usize {
+        self.position.unwrap_or(0)
+    }
+
+    pub fn details(&self) -> Details<'h> {
+        details_about(self.history, self.position, &self.destination)
+    }
+
+    pub fn inputs(&self) -> impl Iterator<Item = &Input<'h>> {
+        self.partitions.iter().flat_map(|(_, inputs)| inputs)
+    }
+
+    /// The outputs that have a key, by topic and key, in the order in which they were read.
+    pub fn outputs_by_key(&self) -> BTreeMap<(&'h str, &'h str), Vec<Output<'h>>> {
+        let mut by_key = BTreeMap::<_, Vec<_>>::new();
+        for output in self.history.outputs() {
+            if let Some(key) = output.key.filter(|_| output.destination == self.position()) {
+                by_key
+                    .entry((output.topic(), key))
+                    .or_default()
+                    .push(output);
+            }
+        }
+        by_key
     }
 
     /// Reports consecutive inputs of a partition. The anomaly came about between the two `ops`.
@@ -143,7 +306,7 @@ impl<'h> Pipeline<'h> {
         // The time of a list says nothing about that of an output.
         let ops = [if self.is_listed { first.writer } else { ops[0] }, ops[1]];
         findings.add_several(kind, inputs.len() as u64, key.map(Into::into), || {
-            let details = Details::new(self.history);
+            let details = self.details();
             let details = match key {
                 Some(key) => details.key(key).value(first.value),
                 None => details
@@ -176,7 +339,27 @@ pub fn outputs_of<'h>(raw: &Lookup<'h>, finding: &Finding) -> Result<usize, &'st
         }
     };
     let outputs = raw.history.outputs().filter(|it| it.number == Some(number));
+    let outputs = outputs.filter(|output| output.destination == destination_of(finding));
     Ok(FxHashSet::from_iter(outputs.map(|it| (it.partition, it.offset))).len())
+}
+
+/// The position of the destination that a finding is about.
+pub fn destination_of(finding: &Finding) -> usize {
+    integer(finding, "output").unwrap_or(0) as usize
+}
+
+/// ` in topic billing`, if the application has several destinations.
+pub fn place(witness: &Json) -> String {
+    match witness["place"].as_str() {
+        Some(place) => format!(" in {}", visible(&clip(place, 200))),
+        None => String::new(),
+    }
+}
+
+/// The key of the records that a finding is about, in quotes.
+pub fn record_key(witness: &Json) -> String {
+    let key = witness["record-key"].as_str().unwrap_or_default();
+    format!("`{}`", visible(&clip(key, 80)))
 }
 
 fn sent_by_client(raw: &Lookup, finding: &Finding) -> Result<i64, &'static str> {

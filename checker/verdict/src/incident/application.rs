@@ -19,13 +19,17 @@ pub(super) fn tell(sources: &Sources, group: &Group) -> Draft {
     let count: i64 = group
         .members
         .iter()
-        .filter_map(|it| it.field("count"))
+        .filter_map(|member| {
+            let is_of_one_key = member.details["record-key"].is_string();
+            member.field("count").or(is_of_one_key.then_some(1))
+        })
         .sum();
     let records = plural(count.unsigned_abs(), "record", "records");
     let observed = lead.details["message"].as_str();
     let blame = Grounds::of(lead.kind, lead.to.time, sources.facts, sources.findings).blame();
+    let is_of_keys = matches!(lead.kind, Kind::ScatteredKey | Kind::WrongAggregate);
     let what = match lead.kind {
-        _ if blame != Blame::Application => phrase(lead.kind, count.unsigned_abs()),
+        _ if is_of_keys || blame != Blame::Application => phrase(lead.kind, count.unsigned_abs()),
         Kind::MissingOutput => format!("the application lost {records}"),
         Kind::DuplicateOutput => format!("the application duplicated {records}"),
         Kind::ReorderedOutput => format!("the application reordered {records}"),
@@ -38,8 +42,11 @@ pub(super) fn tell(sources: &Sources, group: &Group) -> Draft {
     let told = group.members.iter().take(STEPS_MAX);
     let mut steps = Vec::from_iter(told.map(|it| (it.to, says(it))));
     if let more @ 1.. = group.members.len().saturating_sub(STEPS_MAX) {
-        let ranges = plural(more as u64, "more range", "more ranges");
-        steps.push((to, format!("The same happened to {ranges} of inputs.")));
+        let others = match is_of_keys {
+            true => plural(more as u64, "more key", "more keys"),
+            false => plural(more as u64, "more range of inputs", "more ranges of inputs"),
+        };
+        steps.push((to, format!("The same happened to {others}.")));
     }
     Draft {
         what: What::Worded(vec![what, lead.kind.definition().title.to_lowercase()]),

@@ -120,6 +120,11 @@ impl<'a> Suspect<'a> {
         is_of(&self.fault.window.fault, kinds)
     }
 
+    /// Whether it pauses one of several instances of an application.
+    pub fn makes_a_zombie(&self) -> bool {
+        self.is(&["application-pause"]) && self.value["instance"].is_u64()
+    }
+
     pub fn is_crash(&self) -> bool {
         (self.is_power_loss() || self.is(&["kill", "chase", "io-error"])) && !self.is_of_service()
     }

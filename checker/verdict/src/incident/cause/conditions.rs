@@ -546,6 +546,13 @@ pub const APPLICATION_KILLED: Condition =
         it.faults_meanwhile()
             .any(|fault| fault.is(&["application-kill"]))
     });
+pub const HAD_ZOMBIE: Condition = Condition(
+    "one of several instances was paused at that time",
+    |circumstances| {
+        let mut faults = circumstances.faults_meanwhile();
+        faults.any(|fault| fault.makes_a_zombie())
+    },
+);
 pub const ONLY_BROKER_FAULTS: Condition = Condition(
     "the brokers had a fault at that time, and the application had none",
     |it| {

@@ -11,11 +11,18 @@ const APPLICATION: &[Kind] = &[
     DuplicateOutput,
     ReorderedOutput,
     UnexpectedOutput,
+    WrongAggregate,
     ApplicationFailed,
     ApplicationStalled,
 ];
 
 pub const RULES: &[Rule] = &[
+    candidates(
+        &[ScatteredKey],
+        &[],
+        "The application's partitioner ignores the key, as some libraries do by default, or its \
+         outputs have no key. Its producer's settings tell which.",
+    ),
     cause(
         APPLICATION,
         &[BROKERS_FAILED],
@@ -44,7 +51,8 @@ pub const RULES: &[Rule] = &[
     cause(
         &[MissingOutput],
         &[APPLICATION_KILLED],
-        "The application commits its offsets before its output is acknowledged or stored.",
+        "The application commits its offsets before its output is acknowledged or stored. With \
+         acks=0, a send that has returned is not acknowledged either.",
     ),
     candidates(
         &[MissingOutput],
@@ -57,6 +65,20 @@ pub const RULES: &[Rule] = &[
         &[],
         "The application filters those inputs, drops them after an error, or does not rewind \
          after an abort. Its log tells which.",
+    ),
+    candidates(
+        &[WrongAggregate],
+        &[],
+        "The application does not commit its state and its offsets together, as Kafka Streams \
+         does only with processing.guarantee=exactly_once_v2, or it computes something other than \
+         its file says. A run with --nemesis none tells which.",
+    ),
+    candidates(
+        &[DuplicateOutput],
+        &[HAD_ZOMBIE],
+        "The paused instance went on writing after another had taken over its partitions, and \
+         nothing fenced it; or the application commits its offsets apart from its output. A run \
+         with --nemesis application-kill tells which.",
     ),
     cause(
         &[DuplicateOutput],

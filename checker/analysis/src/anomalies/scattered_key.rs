@@ -1,0 +1,103 @@
+//! `scattered-key`: an application that promises to partition by key wrote one key to two
+//! partitions of a topic.
+//!
+//! Kafka has no order across partitions, so consumers may get that key's records in any order. Each
+//! key of a topic is one finding.
+
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::full_reads::FullReads;
+use crate::evidence::losses::ProvenLosses;
+use crate::evidence::pipeline::{self, Pipeline};
+use crate::findings::{Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::{Claim, Lookup, claim, text};
+use crate::promise::{Allowed, rule, source};
+use crate::wording::field;
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "scattered-key",
+    title: "Scattered keys",
+    meaning: "An application that promises to partition by key wrote one key to several \
+              partitions of a topic.",
+    cause: "The application's partitioner ignores the key, or its outputs have no key.",
+    sketch: "out-0 a b  ·  out-1 a",
+    rank: 545,
+    describe: Some(describe),
+    ..Anomaly::in_logs(IN_LOGS)
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "each key stays in one partition, where that is asked for",
+        source::APPLICATION,
+    ),
+    tags: &[Tag::Keyless],
+    counted: Counted::Each(
+        "key is in several partitions",
+        "keys are in several partitions",
+    ),
+    picture: Picture::Recovery,
+    ..InLogs::found_by(Search::Messages(find), recheck)
+};
+
+fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &mut Findings) {
+    for pipeline in Pipeline::all(context.facts, losses) {
+        if pipeline.destination.partitioned_by_key {
+            find_in(&pipeline, findings);
+        }
+    }
+}
+
+fn find_in(pipeline: &Pipeline, findings: &mut Findings) {
+    for ((_, key), outputs) in pipeline.outputs_by_key() {
+        let first = outputs[0];
+        let Some(other) = outputs
+            .iter()
+            .find(|output| output.partition != first.partition)
+        else {
+            continue;
+        };
+        findings.add_whole(Kind::ScatteredKey, 1, || {
+            pipeline
+                .details()
+                .json("record-key", key)
+                .json("partition", first.partition)
+                .json("offset", first.offset)
+                .json("other-partition", other.partition)
+                .json("other-offset", other.offset)
+                .op("op", Some(other.op))
+                .ops("ops", &[first.op, other.op])
+                .finish()
+        });
+    }
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    let key = Some(text(finding, "record-key"));
+    let topic_with_key = |partition: &str| {
+        let mut outputs = raw.history.outputs();
+        let output = outputs.find(|output| output.key == key && output.partition == partition);
+        output
+            .map(|output| output.topic())
+            .ok_or("that key was read from both partitions")
+    };
+    let [one, other] = ["partition", "other-partition"].map(|name| text(finding, name));
+    claim(
+        one != other && topic_with_key(one)? == topic_with_key(other)?,
+        "they are two partitions of one topic",
+    )
+}
+
+fn describe(witness: &Json) -> String {
+    format!(
+        "the key {} has outputs in two partitions: at offset {} of {}, and at offset {} of {}.",
+        pipeline::record_key(witness),
+        field(witness, "offset"),
+        field(witness, "partition"),
+        field(witness, "other-offset"),
+        field(witness, "other-partition"),
+    )
+}

@@ -1,0 +1,77 @@
+//! How much the checks of an application compared, so that a verdict claims no more than that.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use checker_history::application::Destination;
+
+use crate::evidence::aggregation;
+use crate::evidence::losses::ProvenLosses;
+use crate::evidence::pipeline::{Order, Pipeline};
+use crate::facts::Facts;
+
+/// What was compared in one destination.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Comparisons {
+    /// The destination, with what the application promises about it.
+    pub destination: Destination,
+    /// Its position among the destinations.
+    pub position: usize,
+    /// The inputs that had to arrive.
+    pub due: u64,
+    /// The inputs that an aggregation may or may not have counted.
+    pub in_doubt: u64,
+    /// The keys of an aggregation, or else those that have several outputs in a topic.
+    pub keys: u64,
+    /// By topic, the number of outputs.
+    pub outputs: BTreeMap<String, u64>,
+    /// By topic, the number of outputs whose order was compared with that of another.
+    pub ordered: BTreeMap<String, u64>,
+}
+
+impl Comparisons {
+    /// One for each destination that was checked.
+    #[must_use]
+    pub fn all(facts: &Facts, losses: &ProvenLosses) -> Vec<Self> {
+        let mut all = Vec::new();
+        for pipeline in Pipeline::all(facts, losses) {
+            let mut compared = Self {
+                destination: pipeline.destination.clone(),
+                position: pipeline.position(),
+                ..Self::default()
+            };
+            match pipeline.destination.aggregate {
+                Some(_) => compared.count_totals(facts, losses),
+                None => compared.count_outputs(&pipeline),
+            }
+            all.push(compared);
+        }
+        all
+    }
+
+    fn count_totals(&mut self, facts: &Facts, losses: &ProvenLosses) {
+        let keys = aggregation::keys_of(facts, losses, self.position, &self.destination);
+        self.keys = keys.len() as u64;
+        for input in keys.values().flat_map(|key| &key.inputs) {
+            self.due += u64::from(input.is_due);
+            self.in_doubt += u64::from(!input.is_due);
+        }
+    }
+
+    fn count_outputs(&mut self, pipeline: &Pipeline) {
+        for input in pipeline.inputs() {
+            self.due += u64::from(input.is_due);
+            for output in &input.outputs {
+                *self.outputs.entry(output.topic().to_owned()).or_default() += 1;
+            }
+        }
+        for (_, inputs) in &pipeline.partitions {
+            for (topic, pairs) in Order::of(inputs).compared {
+                *self.ordered.entry(topic).or_default() += pairs;
+            }
+        }
+        let mut repeated = pipeline.outputs_by_key();
+        repeated.retain(|_, outputs| outputs.len() > 1);
+        self.keys = BTreeSet::from_iter(repeated.keys().map(|(_, key)| key)).len() as u64;
+    }
+}

@@ -1,0 +1,148 @@
+//! Verdicts on applications with several topics, keys or totals.
+
+use checker_base::Options;
+use checker_history::script::script;
+use serde_json::{Value as Json, json};
+
+use crate::{Verdict, check};
+
+const THREE_INPUTS: &str = "0 ok send in-0=1@0 in-0=2@1 in-0=3@2\n1 ok poll in-0:1@0,2@1,3@2";
+
+fn judged(destinations: &Json, inputs: &str, observations: &[Json]) -> Verdict {
+    let event = |name: &str, value: &Json| {
+        json!({"process": "sampler", "type": "ok", "f": name, "value": value}).to_string()
+    };
+    let mut config = json!({"guarantee": "at-least-once", "input-topic": "in"});
+    config["application-outputs"] = destinations.clone();
+    let mut lines = vec![event("config", &config), inputs.to_owned()];
+    lines.extend(observations.iter().map(|value| event("observation", value)));
+    lines.push(event("observation", &json!({"kind": "end-of-output"})));
+    check(&script(&lines.join("\n")), &Options::default()).expect("a verdict")
+}
+
+/// The outputs of these inputs in one partition, all with one key.
+fn outputs(destination: usize, partition: &str, numbers: &[i64]) -> Json {
+    let records = numbers
+        .iter()
+        .enumerate()
+        .map(|(offset, number)| json!([offset, number, "k"]));
+    let records = Vec::from_iter(records);
+    json!({"kind": "output", "output": destination, "records": {partition: records}})
+}
+
+fn anomalies(verdict: &Verdict) -> String {
+    Vec::from_iter(verdict.anomalies.keys().cloned()).join(" ")
+}
+
+#[track_caller]
+fn assert_valid(verdict: &Verdict, says: &str) {
+    let sentence = &verdict.sentence;
+    assert!(
+        sentence.starts_with("Valid") && sentence.contains(says),
+        "{sentence}"
+    );
+}
+
+#[test]
+fn each_topic_of_a_list_is_counted_and_checked_for_order() {
+    let list = json!([{"topics": ["a", "b", "c"], "in-order": true}]);
+    let with = |second: &[i64]| {
+        judged(
+            &list,
+            THREE_INPUTS,
+            &[outputs(0, "a-0", &[1, 2, 3]), outputs(0, "b-0", second)],
+        )
+    };
+    assert_eq!(anomalies(&with(&[3, 2, 1])), "reordered-output");
+    assert_valid(&with(&[1, 2, 3]), "in order (4 pairs compared)");
+    assert_valid(
+        &with(&[2]),
+        "3 in a, 1 in b and none in c; order was not checked in b",
+    );
+}
+
+#[test]
+fn a_verdict_says_when_nothing_was_compared() {
+    let spread = [1, 2, 3].map(|number| outputs(0, &format!("a-{number}"), &[number]));
+    let verdict = judged(&json!([{"in-order": true}]), THREE_INPUTS, &spread);
+    assert_valid(&verdict, "at least once; order was not checked");
+
+    let by_key = json!([{"partitioned-by-key": true}]);
+    assert_eq!(
+        anomalies(&judged(&by_key, THREE_INPUTS, &spread)),
+        "scattered-key"
+    );
+    let keyless = json!({"kind": "output", "records": {"a-0": [[0, 1], [1, 2], [2, 3]]}});
+    assert_valid(
+        &judged(&by_key, THREE_INPUTS, &[keyless]),
+        "keys were not checked",
+    );
+}
+
+#[test]
+fn each_destination_has_its_own_condition_and_guarantee() {
+    let two = json!([{"topics": ["a"]}, {"topics": ["b"], "guarantee": "exactly-once"}]);
+    let with = |first: &[i64], second: &[i64]| {
+        let condition = json!({"kind": "not-due", "output": 1, "filtered": [2]});
+        let observations = [
+            condition,
+            outputs(0, "a-0", first),
+            outputs(1, "b-0", second),
+        ];
+        judged(&two, THREE_INPUTS, &observations)
+    };
+    let says = "For topic b, the application processed each of its 2 inputs exactly once";
+    assert_valid(&with(&[1, 2, 2, 3], &[1, 3]), says);
+    assert_eq!(anomalies(&with(&[1, 2, 3], &[1, 3, 3])), "duplicate-output");
+    assert_eq!(
+        anomalies(&with(&[1, 2, 3], &[1, 2, 3])),
+        "unexpected-output"
+    );
+    assert_eq!(anomalies(&with(&[1, 2, 3], &[])), "missing-output");
+    assert_eq!(anomalies(&with(&[1, 3], &[1, 3])), "missing-output");
+    // It hangs between its two writes, and may still make the second.
+    assert_eq!(anomalies(&with(&[1], &[])), "application-stalled");
+}
+
+#[test]
+fn what_a_sink_removes_is_missing_and_not_still_to_come() {
+    let removed = json!({"kind": "removed-outputs", "numbers": [2, 3]});
+    let verdict = judged(
+        &json!([{}]),
+        THREE_INPUTS,
+        &[outputs(0, "listing", &[1]), removed],
+    );
+    assert_eq!(anomalies(&verdict), "missing-output");
+}
+
+/// Whether a final value is accepted. Inputs 1 to 3 are acknowledged, 4 is in doubt, and 5 failed.
+fn accepts(destination: &Json, amounts: [f64; 5], total: f64) -> bool {
+    let inputs = format!("{THREE_INPUTS}\n2 info send in-0=4\n3 fail send in-0=5");
+    let amounts = (1..)
+        .zip(amounts)
+        .map(|(number, amount)| json!([number, "k", amount]));
+    let observations = [
+        json!({"kind": "amounts", "inputs": Vec::from_iter(amounts)}),
+        json!({"kind": "totals", "records": {"a-0": [[0, "k", 3], [1, "k", total]]}}),
+    ];
+    let verdict = judged(&json!([destination]), &inputs, &observations);
+    !verdict.anomalies.contains_key("wrong-aggregate")
+}
+
+#[test]
+fn a_final_value_must_lie_within_what_indeterminate_sends_leave() {
+    let count = json!({"aggregate": "count"});
+    let accepted = [2.0, 3.0, 4.0, 5.0].map(|total| accepts(&count, [1.0; 5], total));
+    assert_eq!(accepted, [false, true, true, false]);
+
+    let sum = json!({"aggregate": "sum"});
+    let amounts = [0.1, 0.2, 0.3, -0.5, 9.0];
+    let accepted = [0.09, 0.1, 0.6, 0.61].map(|total| accepts(&sum, amounts, total));
+    assert_eq!(accepted, [false, true, true, false]);
+
+    let lenient = json!({"aggregate": "count", "guarantee": "at-least-once"});
+    assert_eq!(
+        [2.0, 99.0].map(|total| accepts(&lenient, [1.0; 5], total)),
+        [false, true]
+    );
+}
