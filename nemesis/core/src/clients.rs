@@ -184,6 +184,27 @@ pub trait ApplicationControl: Send + Sync {
 
     /// The state of its processes; `None` once it has ended by itself.
     fn state(&self) -> Option<NodeState>;
+
+    /// If it has several instances, the one for the next fault, counted from 1.
+    fn next_instance(&self) -> Option<u32> {
+        None
+    }
+
+    /// The control of one of several instances.
+    fn instance(&self, _number: u32) -> Option<&dyn ApplicationControl> {
+        None
+    }
+
+    /// Waits for a limited time until it works on all its input again. Returns whether it does, or
+    /// `None` if its work cannot be seen.
+    async fn await_output(&self) -> Option<bool> {
+        None
+    }
+
+    /// How long such waits have taken so far. The rest of the schedule is postponed by as much.
+    fn time_awaited(&self) -> Duration {
+        Duration::ZERO
+    }
 }
 
 #[doc(hidden)]

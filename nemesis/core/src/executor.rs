@@ -28,7 +28,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::chain::Chain;
-use crate::clients::ClientControl;
+use crate::clients::{ApplicationControl, ClientControl};
 use crate::cluster::{Cluster, ClusterError};
 use crate::effect::process::restart_exited;
 use crate::effect::{Context, Effect, Failure, Measured, NOTHING, keep_active};
@@ -438,11 +438,24 @@ impl FaultTask {
     /// Waits for the start time and for earlier faults. Returns false if the run ends first.
     async fn due(&mut self) -> bool {
         let at = self.start + Duration::from_millis(self.fault.at_ms);
-        if !self.halt.sleep_until(at).await {
-            return false;
+        loop {
+            let postponement = self.postponement();
+            if !self.halt.sleep_until(at + postponement).await {
+                return false;
+            }
+            self.until(&self.order.begins_when).await;
+            if self.postponement() == postponement {
+                return !self.halt.now();
+            }
         }
-        self.until(&self.order.begins_when).await;
-        !self.halt.now()
+    }
+
+    /// The time that earlier faults have waited for an application. Without adding it, the later
+    /// faults would all be overdue, and lose their distances.
+    fn postponement(&self) -> Duration {
+        let clients = self.context.clients.as_ref();
+        let application = clients.and_then(|clients| clients.application());
+        application.map_or(Duration::ZERO, ApplicationControl::time_awaited)
     }
 
     async fn resolve(&mut self, context: &Context) -> Option<Resolved> {
@@ -489,6 +502,12 @@ impl FaultTask {
             self.report(StepKind::Effective, &hit, about, Some(measured));
             self.mark(Progress::Active);
             keep_active(effect.as_ref(), context, self.hold(until)).await;
+            if effect.lingers() {
+                // The outer faults end when they see this mark.
+                self.mark(Progress::Healed);
+                self.until(&self.order.outer).await;
+                self.halt.unless(effect.linger(context)).await;
+            }
         }
         match &applied {
             Ok(_) => {}

@@ -53,6 +53,11 @@ pub trait Roles: Send + Sync {
         None
     }
 
+    /// The roles in which [`Roles::group_coordinator`] is that of another consumer group.
+    fn of_group(&self, _group: &str) -> Option<Arc<dyn Roles>> {
+        None
+    }
+
     /// The leader of a partition.
     async fn leader(&self, partition: u32) -> Option<Leadership>;
 

@@ -121,6 +121,15 @@ pub(crate) trait Effect: Send + Sync {
         std::future::pending().await
     }
 
+    /// Whether it stays active after its time and after the faults around it, for as long as
+    /// [`Effect::linger`] takes.
+    fn lingers(&self) -> bool {
+        false
+    }
+
+    /// Returns when such a fault can be healed. It is cancelled if the run ends.
+    async fn linger(&self, _: &Context) {}
+
     /// Reverts the fault. It must be idempotent, and work even if the fault was never applied.
     async fn heal(&self, context: &Context) -> Result<(), Failure>;
 

@@ -41,12 +41,37 @@ impl ManualFaults {
         }
     }
 
-    /// Applies a fault, and returns its id and its targets once its effect was measured.
+    /// Applies a fault, and returns its id and its targets once its effect was measured. A fault of
+    /// requests returns once it is installed, since the caller has yet to send those requests.
     ///
     /// # Errors
     /// Why it had no effect. Whatever was applied of it stays until [`ManualFaults::heal`].
     pub async fn inject(
         &mut self,
+        action: Action,
+        topic: Option<String>,
+    ) -> Result<(u32, Vec<NodeId>), String> {
+        self.inject_with(self.executor.clone(), action, topic).await
+    }
+
+    /// Like [`ManualFaults::inject`], for a fault whose target is the coordinator of this group.
+    ///
+    /// # Errors
+    /// As for [`ManualFaults::inject`].
+    pub async fn inject_for_group(
+        &mut self,
+        action: Action,
+        group: &str,
+    ) -> Result<(u32, Vec<NodeId>), String> {
+        let mut executor = self.executor.clone();
+        let roles = executor.roles.of_group(group);
+        executor.roles = roles.ok_or("this cluster cannot look up the coordinator of a group")?;
+        self.inject_with(executor, action, None).await
+    }
+
+    async fn inject_with(
+        &mut self,
+        executor: Executor,
         action: Action,
         topic: Option<String>,
     ) -> Result<(u32, Vec<NodeId>), String> {
@@ -61,7 +86,7 @@ impl ManualFaults {
             failed: self.failed.subscribe(),
             is_interrupted: self.executor.is_interrupted.clone(),
         };
-        let mut task = self.executor.task(&fault, (self.start, halt), self.foreign);
+        let mut task = executor.task(&fault, (self.start, halt), self.foreign);
         let context = task.context.clone();
         let resolved = task.resolve(&context).await;
         if task.halt.now() {
@@ -95,7 +120,14 @@ impl ManualFaults {
         let (targets, about) = (resolved.targets.clone(), &resolved.about);
         task.report(StepKind::Asked, &targets, about, None);
         let effect = resolved.effect.as_ref();
-        let why = match task.apply(&context, effect).await {
+        let applied = match fault.action.kind().is_of_the_wire() {
+            true => effect
+                .apply(&context)
+                .await
+                .map(|()| json!({"installed": true})),
+            false => task.apply(&context, effect).await,
+        };
+        let why = match applied {
             Ok(measured) => {
                 task.report(StepKind::Effective, &targets, about, Some(&measured));
                 None
