@@ -3,11 +3,18 @@
 //! Without a guarantee the command is expected to end, and the faults end with it. With one it is a
 //! service, whose [`pipeline`] is fed and read until it has caught up after the faults.
 
+mod codec;
 mod commands;
+mod deliveries;
+mod feeder;
+mod follower;
+mod lists;
 mod pipeline;
 mod process;
 mod progress;
-mod traffic;
+mod resumption;
+mod totals;
+mod trial;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -19,15 +26,16 @@ use checker_base::duration::Limits;
 use checker_history::application::{self as history, AT_LEAST_ONCE, EXACTLY_ONCE};
 use harness_base::flag::{Flag, InHunts, Optional, Shrink};
 use harness_kafka::secure::claim::Names;
-use nemesis_core::ApplicationControl;
+use nemesis_core::{ApplicationControl, Schedule};
 use tokio::time::{Instant, sleep};
 
 use super::spec::one_of;
 use super::spec::parse_command;
 use super::{Activity, Context, Stage, WorkloadSpec};
-use commands::Command;
-use pipeline::{Pipeline, Unchecked};
+use commands::Environment;
+use pipeline::Pipeline;
 use process::{Application, Ends};
+use trial::Unchecked;
 
 harness_base::flags! {
     Application;
@@ -65,6 +73,10 @@ harness_base::flags! {
             .default("5m")
             .shrunk(Shrink::Keep)
             .in_hunts(InHunts::CommandLine);
+
+    /// Connect the clients of an external cluster through the harness's Kafka proxy, so that
+    /// `harness fault` can order request faults.
+    PROXY: Flag<bool> = Flag::switch("proxy").shrunk(Shrink::Keep).in_hunts(InHunts::CommandLine);
 }
 
 /// In the run's folder, the socket through which `harness fault` reaches it.
@@ -87,6 +99,18 @@ impl WorkloadSpec {
         self.flags.text(&EXEC) == Some("")
     }
 
+    /// Whether `harness fault` can reach a run with this schedule.
+    #[must_use]
+    pub fn takes_orders(&self, schedule: &Schedule) -> bool {
+        self.stays_up() || self.command().is_some() && schedule.faults.is_empty()
+    }
+
+    /// Whether clients must use the Kafka proxy, even without a scheduled request fault.
+    #[must_use]
+    pub fn asks_for_proxy(&self) -> bool {
+        self.flags.get(&PROXY)
+    }
+
     /// The application's topics. `stem` is the main topic.
     #[must_use]
     pub fn application_topics(&self, stem: &str) -> Topics {
@@ -98,11 +122,8 @@ impl WorkloadSpec {
         if has_pipeline && file.input.list.is_none() {
             topics.input = Some(file.input.topic.clone().unwrap_or(format!("{stem}.input")));
         }
-        if has_pipeline && file.output.list.is_none() {
-            topics.outputs = match &file.output.topics[..] {
-                [] => vec![format!("{stem}.output")],
-                named => named.to_vec(),
-            };
+        for output in file.outputs.iter().filter(|_| has_pipeline) {
+            topics.outputs.extend(output.topics(stem));
         }
         topics
     }
@@ -165,11 +186,8 @@ impl Exec {
         }
     }
 
-    /// Prepares the application's state, and returns its environment and its `list` command.
-    async fn prepare(
-        context: &Context,
-        topics: &Topics,
-    ) -> anyhow::Result<(Vec<(String, String)>, Option<Command>)> {
+    /// Prepares the application's state, and returns the environment of each instance.
+    async fn prepare(context: &Context, topics: &Topics) -> anyhow::Result<Vec<Environment>> {
         let (file, clients) = (&context.spec.application, &context.clients);
         let (bootstrap, group) = (&clients.settings.bootstrap, group_of(clients.stem()));
         let absolute = |name| std::path::absolute(context.file(name)?);
@@ -195,57 +213,53 @@ impl Exec {
             ),
             ("PATH", path.and_then(|it| it.into_string().ok())),
         ];
-        let mut variables = Vec::from_iter(
+        let variables = Vec::from_iter(
             variables
                 .into_iter()
                 .filter_map(|(name, it)| Some((name.to_owned(), it?))),
         );
-        let of_run = file.variables(bootstrap, &group, &dir);
-        variables.extend(file.environment(&of_run)?);
-        let command = |key, script: Option<&harness_base::template::Template>| {
-            let script = script
-                .map(|it| it.render(&file.source(), &of_run, true))
-                .transpose()?;
-            anyhow::Ok(
-                script
-                    .map(|it| Command::new(context, key, &it, &variables))
-                    .transpose()?,
-            )
-        };
-        if let Some(setup) = command("setup", file.setup.as_ref())? {
-            setup.run(context).await.map_err(|why| anyhow!("{why}"))?;
+        let mut environments = Vec::new();
+        for instance in 1..=file.instances() {
+            let of_templates = file.variables(bootstrap, &group, &dir, instance);
+            let mut variables = variables.clone();
+            variables.push(("APPLICATION_INSTANCE".to_owned(), instance.to_string()));
+            variables.extend(file.environment(&of_templates)?);
+            environments.push(Environment {
+                variables,
+                of_templates,
+            });
         }
-        let list = command(
-            "list",
-            file.input.list.as_ref().or(file.output.list.as_ref()),
-        )?;
-        Ok((variables, list))
+        if let Some(setup) = &file.setup {
+            let setup = environments[0].command(context, "setup", 0, setup)?;
+            setup.run().await.map_err(|why| anyhow!("{why}"))?;
+        }
+        Ok(environments)
     }
 
     async fn start(&mut self, context: &Context) -> Result<(), Unchecked> {
-        let (spec, wrong) = (&context.spec, |error| {
-            Unchecked::WrongSetUp(format!("{error:#}"))
-        });
+        let spec = &context.spec;
         let topics = spec.application_topics(context.clients.stem());
-        let (variables, list) = Self::prepare(context, &topics).await.map_err(wrong)?;
+        let environments = Self::prepare(context, &topics).await?;
         let has_pipeline = spec.flags.text(&GUARANTEE).is_some();
         if has_pipeline {
-            self.pipeline = Some(Pipeline::new(context, &topics, list).await?);
+            self.pipeline = Some(Pipeline::new(context, &topics, &environments[0]).await?);
         }
         let ends = match () {
             () if has_pipeline && topics.input.is_none() => Ends::EitherWay,
             () if has_pipeline || spec.flags.get(&EXIT_WITHIN).is_zero() => Ends::Never,
             () => Ends::ByItself,
         };
-        let started = Application::start(context, variables, ends, has_pipeline).await;
-        let application = started
-            .context("the application cannot be started")
-            .map_err(wrong)?;
+        let resumption = self
+            .pipeline
+            .as_ref()
+            .map(|pipeline| pipeline.resumption(context));
+        let started = Application::start(context, environments, ends, resumption).await;
+        let application = started.context("the application cannot be started")?;
         self.application = Some(application.clone());
         if let Some(pipeline) = &mut self.pipeline {
-            pipeline.start(context, &application);
+            pipeline.start(&application);
             notice!("waiting for the application's first outputs");
-            pipeline.try_out(context, &application).await?;
+            pipeline.trial(context, &application).run().await?;
             application.end_trial();
         }
         Ok(())

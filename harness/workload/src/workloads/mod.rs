@@ -36,7 +36,7 @@ pub use activity::{Activity, Stage};
 pub use administration::ADMINISTER;
 pub use application::{
     APPLICATION, EXEC, EXIT_WITHIN, GUARANTEE, IN_ORDER, INPUT_RATE, NEMESIS_SOCKET,
-    NEMESIS_VARIABLE, Topics as ApplicationTopics,
+    NEMESIS_VARIABLE, PROXY, Topics as ApplicationTopics,
 };
 pub use application_file::ApplicationFile;
 pub use builtin::{CHANGE_TOPICS, activities};

@@ -1,15 +1,17 @@
-//! The shell commands of an application file: `setup`, and the `list` of a sink or a source.
+//! The shell commands of an application file: `setup`, `list`, `encode` and `decode`.
 
 use std::io::{self, Read as _};
 use std::sync::Arc;
 use std::time::Duration;
 
 use harness_base::program::{Program, quoted};
+use harness_base::template::{Template, Value};
 use harness_base::threads::on_thread;
 use tokio::time::{Instant, sleep};
 
 use crate::workloads::Context;
 use crate::workloads::application_file::ids;
+use crate::workloads::context::InterruptCheck;
 
 /// A list that is longer than this is nonsense.
 const OUTPUT_MIB_MAX: u64 = 256;
@@ -30,31 +32,63 @@ impl std::fmt::Display for Failure {
     }
 }
 
+/// What one instance of the application knows about the run. Commands share that of the first.
+pub(super) struct Environment {
+    pub variables: Vec<(String, String)>,
+    pub of_templates: Value,
+}
+
+impl Environment {
+    /// The command under this key of the file. `earlier` commands have the same key.
+    pub fn command(
+        &self,
+        context: &Context,
+        key: &'static str,
+        earlier: usize,
+        script: &Template,
+    ) -> anyhow::Result<Command> {
+        let script = script.render(&context.spec.application.source(), &self.of_templates, true)?;
+        let log = match earlier {
+            0 => context.file(&format!("{key}.log"))?,
+            _ => context.file(&format!("{key}-{}.log", earlier + 1))?,
+        };
+        Ok(Command {
+            key,
+            program: Arc::new(Program::new(&format!("sh -c {}", quoted(&script)), &log)?),
+            variables: self.variables.clone(),
+            recovery_limit: context.spec.recovery_limit,
+            is_interrupted: context.interrupted.clone(),
+        })
+    }
+}
+
 /// A command with the application's environment. Its errors go to `KEY.log`.
 pub(super) struct Command {
-    key: &'static str,
-    program: Arc<Program>,
-    variables: Vec<(String, String)>,
+    pub key: &'static str,
+    pub program: Arc<Program>,
+    pub variables: Vec<(String, String)>,
+    pub recovery_limit: Duration,
+    pub is_interrupted: InterruptCheck,
 }
 
 impl Command {
-    pub fn new(
-        context: &Context,
-        key: &'static str,
-        script: &str,
-        variables: &[(String, String)],
-    ) -> io::Result<Self> {
-        let log = context.file(&format!("{key}.log"))?;
-        Ok(Self {
-            key,
-            program: Arc::new(Program::new(&format!("sh -c {}", quoted(script)), &log)?),
-            variables: variables.to_vec(),
-        })
+    /// Says how it has ended, with the last line of its errors.
+    pub fn describe_exit(&self, code: Option<i32>) -> String {
+        let how = code.map_or("was killed".to_owned(), |code| {
+            format!("exited with code {code}")
+        });
+        let said = self.program.log().last_line();
+        let said = said.map(|line| format!(": {}", ids::quoted(&line)));
+        format!(
+            "the `{}` command {how}{}",
+            self.key,
+            said.unwrap_or_default()
+        )
     }
 
     /// Runs it for up to the recovery limit, and returns its standard output.
-    pub async fn run(&self, context: &Context) -> Result<String, Failure> {
-        let (key, limit, began) = (self.key, context.spec.recovery_limit, Instant::now());
+    pub async fn run(&self) -> Result<String, Failure> {
+        let (key, limit, began) = (self.key, self.recovery_limit, Instant::now());
         let hopeless = |what: String| Failure::Hopeless(format!("the `{key}` command {what}"));
         let (program, variables) = (self.program.clone(), self.variables.clone());
         let started = on_thread(key, move || program.start_piped(&[], &variables)).await;
@@ -68,13 +102,13 @@ impl Command {
                 .map(|_| bytes)
         }));
         let process = instance.process.clone();
-        while process.ended().is_none() && began.elapsed() < limit && !context.is_interrupted() {
+        while process.ended().is_none() && began.elapsed() < limit && !(self.is_interrupted)() {
             sleep(POLL).await;
         }
         let ended = process.ended();
         on_thread(key, || instance.stop(Duration::ZERO)).await;
         if ended.is_none() {
-            return Err(hopeless(match context.is_interrupted() {
+            return Err(hopeless(match (self.is_interrupted)() {
                 true => "was interrupted".to_owned(),
                 false => format!("did not end within {limit:?} (--recovery-limit)"),
             }));
@@ -87,15 +121,7 @@ impl Command {
             }
             Some(0) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
             code => {
-                let how = code.map_or("was killed".to_owned(), |it| {
-                    format!("exited with code {it}")
-                });
-                let said = self
-                    .program
-                    .log()
-                    .last_line()
-                    .map(|it| format!(": {}", ids::quoted(&it)));
-                let why = format!("the `{key}` command {how}{}", said.unwrap_or_default());
+                let why = self.describe_exit(code);
                 // The shell's code for a program that does not exist.
                 Err(if code == Some(127) {
                     Failure::Hopeless(why)
@@ -108,14 +134,10 @@ impl Command {
 
     /// Repeats it until it succeeds, for the recovery limit or until `is_pointless`. A store may
     /// be locked for a moment, or may not have been created yet.
-    pub async fn run_patiently(
-        &self,
-        context: &Context,
-        is_pointless: impl Fn() -> bool,
-    ) -> Result<String, String> {
-        let deadline = Instant::now() + context.spec.recovery_limit;
+    pub async fn run_patiently(&self, is_pointless: impl Fn() -> bool) -> Result<String, String> {
+        let deadline = Instant::now() + self.recovery_limit;
         loop {
-            match self.run(context).await {
+            match self.run().await {
                 Err(Failure::Exited(_)) if Instant::now() < deadline && !is_pointless() => {
                     sleep(RETRY).await
                 }

@@ -1,14 +1,15 @@
 //! The processes of the user's application: started, signalled by the nemesis, and watched.
 
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use checker_base::text::capitalised;
 use checker_history::application::{APPLICATION_FAILED, APPLICATION_FINISHED};
 use checker_history::observation::{NOTE, TESTBED_FAILURE};
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use harness_base::history::Recorder;
 use harness_base::process::Process;
 use harness_base::program::{Instance, Program};
@@ -18,8 +19,10 @@ use nemesis_core::cluster::ProcessCommand;
 use nemesis_core::{ApplicationControl, NodeState};
 use nix::sys::signal::Signal;
 use serde_json::json;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
+use super::commands::Environment;
+use super::resumption::{Resumption, SESSION};
 use crate::workloads::Context;
 
 /// The time between SIGTERM and SIGKILL, as in `docker stop`.
@@ -29,6 +32,11 @@ const LINES_SHOWN: usize = 10;
 
 /// Before it is started again, with `restart`.
 const RESTART_DELAY: Duration = Duration::from_millis(500);
+/// A zombie may exit for this long after its pause. Kafka's clients treat being fenced as fatal
+/// (`ProducerFencedException`, `FencedInstanceIdException`), so a correct application may give up.
+const FENCED_WITHIN: Duration = Duration::from_secs(30);
+/// How often a wait for output adds to the time by which the schedule is postponed.
+const POSTPONE_EVERY: Duration = Duration::from_millis(100);
 
 /// How an application may end.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -42,106 +50,167 @@ pub(super) enum Ends {
 }
 
 pub(super) struct Application {
-    this: Weak<Self>,
     program: Arc<Program>,
-    variables: Vec<(String, String)>,
+    /// One for each instance.
+    slots: Vec<Slot>,
     recorder: Recorder,
     ends: Ends,
     /// It is started again after it has failed.
     restarts: bool,
-    /// A fault keeps it down.
-    is_held: AtomicBool,
     /// While it is on trial, a failure is a wrong set-up, and is kept here instead of recorded.
     trial: Mutex<Option<Option<String>>>,
-    /// It has exited with code 0, as it may.
+    /// Every instance has exited with code 0, as it may.
     has_finished: AtomicBool,
     began: Instant,
-    /// `None` while it is down. Whoever ends it takes it from here first, so that no other exit is
-    /// mistaken for its own.
-    current: Mutex<Option<Instance>>,
     /// Its result is recorded, and it is not started again.
     has_ended: AtomicBool,
     /// The run has waited for it after the faults.
     was_awaited: AtomicBool,
+    /// The number of faults that have chosen an instance.
+    turns: AtomicU32,
+    /// `None` if its output is not described.
+    resumption: Option<Resumption>,
+    /// Its output has not resumed although all instances ran, so further waits would be in vain.
+    is_stuck: AtomicBool,
+    time_awaited: Mutex<Duration>,
 }
 
-impl Application {
-    pub async fn start(
-        context: &Context,
-        variables: Vec<(String, String)>,
-        ends: Ends,
-        is_on_trial: bool,
-    ) -> io::Result<Arc<Self>> {
-        let line = context.spec.command().unwrap_or_default();
-        let program = Program::new(line, &context.file("application.log")?)?;
-        let application = Arc::new_cyclic(|this| Self {
-            this: this.clone(),
-            program: Arc::new(program),
-            variables,
-            recorder: context.clients.recorder.clone(),
-            ends,
-            restarts: context.spec.application.restarts,
-            is_held: AtomicBool::new(false),
-            trial: Mutex::new(is_on_trial.then_some(None)),
-            has_finished: AtomicBool::new(false),
-            began: Instant::now(),
-            current: Mutex::default(),
-            has_ended: AtomicBool::new(false),
-            was_awaited: AtomicBool::new(false),
-        });
-        application.spawn().await.map(|()| application)
-    }
+/// One instance of the application, through all its starts.
+struct Slot {
+    application: Weak<Application>,
+    /// Counted from 0.
+    position: usize,
+    variables: Vec<(String, String)>,
+    /// `None` while it is down. Whoever ends it takes it from here first, so that no other exit is
+    /// mistaken for its own.
+    current: Mutex<Option<Instance>>,
+    /// A fault keeps it down.
+    is_held: AtomicBool,
+    /// It has exited with code 0, as it may.
+    has_finished: AtomicBool,
+    /// When its present process came back from a pause, beside other instances.
+    zombie_since: Mutex<Option<Instant>>,
+}
 
+impl Slot {
     fn current(&self) -> MutexGuard<'_, Option<Instance>> {
         lock(&self.current)
     }
 
     fn process(&self) -> Option<Process> {
-        self.current().as_ref().map(|it| it.process.clone())
+        self.current()
+            .as_ref()
+            .map(|instance| instance.process.clone())
+    }
+
+    fn has_finished(&self) -> bool {
+        self.has_finished.load(Ordering::Acquire)
+    }
+
+    fn may_have_been_fenced(&self) -> bool {
+        lock(&self.zombie_since).is_some_and(|since| since.elapsed() < FENCED_WITHIN)
+    }
+}
+
+impl Application {
+    /// Starts an instance in each environment. With a `resumption`, it is on trial at first.
+    pub async fn start(
+        context: &Context,
+        environments: Vec<Environment>,
+        ends: Ends,
+        resumption: Option<Resumption>,
+    ) -> io::Result<Arc<Self>> {
+        let line = context.spec.command().unwrap_or_default();
+        let program = Program::new(line, &context.file("application.log")?)?;
+        let application = Arc::new_cyclic(|this| {
+            let slots = environments
+                .into_iter()
+                .enumerate()
+                .map(|(position, environment)| Slot {
+                    application: this.clone(),
+                    position,
+                    variables: environment.variables,
+                    current: Mutex::default(),
+                    is_held: AtomicBool::new(false),
+                    has_finished: AtomicBool::new(false),
+                    zombie_since: Mutex::default(),
+                });
+            Self {
+                program: Arc::new(program),
+                slots: slots.collect(),
+                recorder: context.clients.recorder.clone(),
+                ends,
+                restarts: context.spec.application.restarts,
+                trial: Mutex::new(resumption.is_some().then_some(None)),
+                has_finished: AtomicBool::new(false),
+                began: Instant::now(),
+                has_ended: AtomicBool::new(false),
+                was_awaited: AtomicBool::new(false),
+                turns: AtomicU32::new(0),
+                resumption,
+                is_stuck: AtomicBool::new(false),
+                time_awaited: Mutex::default(),
+            }
+        });
+        for slot in &application.slots {
+            application.spawn(slot).await?;
+        }
+        Ok(application)
     }
 
     /// Boxed, because an exit may start it again.
-    fn spawn(&self) -> BoxFuture<'_, io::Result<()>> {
-        Box::pin(self.spawn_now())
+    fn spawn<'a>(&'a self, slot: &'a Slot) -> BoxFuture<'a, io::Result<()>> {
+        Box::pin(self.spawn_now(slot))
     }
 
-    async fn spawn_now(&self) -> io::Result<()> {
-        let (program, variables) = (self.program.clone(), self.variables.clone());
+    async fn spawn_now(&self, slot: &Slot) -> io::Result<()> {
+        let (program, variables) = (self.program.clone(), slot.variables.clone());
         let instance = on_thread("application", move || program.start(&variables)).await?;
-        let (process, this) = (instance.process.clone(), self.this.clone());
-        *self.current() = Some(instance);
+        let process = instance.process.clone();
+        *lock(&slot.zombie_since) = None;
+        *slot.current() = Some(instance);
+        let (this, position) = (slot.application.clone(), slot.position);
         tokio::spawn(async move {
             process.wait().await;
             if let Some(this) = this.upgrade() {
-                this.exited(&process).await;
+                this.exited(&this.slots[position], &process).await;
             }
         });
         Ok(())
     }
 
-    async fn exited(&self, process: &Process) {
-        let is_current = |it: &mut Instance| it.process.pid() == process.pid();
-        let Some(instance) = self.current().take_if(is_current) else {
+    /// `whole`, or `instance 2 of` that.
+    fn name(&self, slot: &Slot, whole: &str) -> String {
+        match self.slots.len() {
+            1 => whole.to_owned(),
+            _ => format!("instance {} of {whole}", slot.position + 1),
+        }
+    }
+
+    async fn exited(&self, slot: &Slot, process: &Process) {
+        let is_current = |instance: &mut Instance| instance.process.pid() == process.pid();
+        let Some(instance) = slot.current().take_if(is_current) else {
             return;
         };
-        let (code, seconds) = (
-            process.ended().flatten(),
-            self.began.elapsed().as_secs_f64(),
-        );
+        let code = process.ended().flatten();
+        let seconds = self.began.elapsed().as_secs_f64();
         let has_finished = code == Some(0) && self.ends != Ends::Never;
+        slot.has_finished.store(has_finished, Ordering::Release);
         let (kind, subject) = match (has_finished, self.ends) {
-            (true, _) => (APPLICATION_FINISHED, "the command"),
-            (false, Ends::ByItself) => (APPLICATION_FAILED, "the command"),
-            (false, _) => (APPLICATION_FAILED, "the application"),
+            (true, _) => (APPLICATION_FINISHED, "the command".to_owned()),
+            (false, Ends::ByItself) => (APPLICATION_FAILED, self.name(slot, "the command")),
+            (false, _) => (APPLICATION_FAILED, self.name(slot, "the application")),
         };
         let how = code.map_or(String::new(), |code| format!(" with code {code}"));
         on_thread("application", || instance.stop(Duration::ZERO)).await;
-        if self.restarts && !has_finished {
-            return self
-                .restart(&format!(
-                    "The application exited{how}, and was started again."
-                ))
-                .await;
+        if has_finished && !self.slots.iter().all(Slot::has_finished) {
+            return;
+        }
+        let is_zombie = slot.may_have_been_fenced();
+        if !has_finished && (self.restarts || is_zombie) {
+            let when = if is_zombie { " as a zombie" } else { "" };
+            let what = format!("{subject} exited{how}{when}, and was started again.");
+            return self.restart(slot, &capitalised(&what)).await;
         }
         let mut trial = lock(&self.trial);
         let when = match kind {
@@ -165,13 +234,13 @@ impl Application {
         }
     }
 
-    async fn restart(&self, what: &str) {
+    async fn restart(&self, slot: &Slot, what: &str) {
         sleep(RESTART_DELAY).await;
-        if self.has_ended() || self.is_held.load(Ordering::Acquire) || self.process().is_some() {
+        if self.has_ended() || slot.is_held.load(Ordering::Acquire) || slot.process().is_some() {
             return;
         }
         self.recorder.observe(NOTE, what);
-        if let Err(error) = self.spawn().await {
+        if let Err(error) = self.spawn(slot).await {
             self.recorder.observe(
                 TESTBED_FAILURE,
                 format!("the application cannot be started again: {error}"),
@@ -215,8 +284,8 @@ impl Application {
         self.was_awaited.store(to_the_end, Ordering::Release);
     }
 
-    async fn stop(&self, grace: Duration) {
-        let Some(instance) = self.current().take() else {
+    async fn stop(&self, slot: &Slot, grace: Duration) {
+        let Some(instance) = slot.current().take() else {
             return;
         };
         if !on_thread("application", move || instance.stop(grace)).await && !grace.is_zero() {
@@ -233,23 +302,60 @@ impl Application {
         let has_finished = self.has_finished.load(Ordering::Acquire);
         let had_its_time =
             (was_running || has_finished) && self.was_awaited.load(Ordering::Acquire);
-        self.stop(GRACE).await;
+        join_all(self.slots.iter().map(|slot| self.stop(slot, GRACE))).await;
         had_its_time
+    }
+
+    async fn wait_for_output(&self) -> Option<bool> {
+        let is_one_paused = self
+            .slots
+            .iter()
+            .any(|slot| slot.state() == Some(NodeState::Paused));
+        let Some(resumption) = &self.resumption else {
+            if is_one_paused {
+                sleep(SESSION).await;
+            }
+            return None;
+        };
+        if self.is_stuck.load(Ordering::Acquire) {
+            return None;
+        }
+        let has_resumed = resumption.wait(|| self.has_ended()).await;
+        if !has_resumed && !self.has_ended() {
+            let what = match is_one_paused {
+                true => "No instance took over all the work of the paused one",
+                false => "The application's output did not resume after a fault",
+            };
+            let note = format!("{what} within {:?}.", resumption.limit);
+            notice!("{note}");
+            self.recorder.observe(NOTE, note);
+            self.is_stuck.store(!is_one_paused, Ordering::Release);
+        }
+        Some(has_resumed)
     }
 }
 
 #[async_trait]
-impl ApplicationControl for Application {
+impl ApplicationControl for Slot {
     async fn apply(&self, command: ProcessCommand) -> Result<(), String> {
+        let application = self
+            .application
+            .upgrade()
+            .ok_or("the application has gone")?;
         let ends_it = matches!(command, ProcessCommand::Kill | ProcessCommand::Stop);
         self.is_held.store(ends_it, Ordering::Release);
         let done = match (command, self.process()) {
-            (ProcessCommand::Start, None) => self.spawn().await,
+            (ProcessCommand::Start, None) => application.spawn(self).await,
             (ProcessCommand::Pause, Some(process)) => signals::freeze(&process).await,
-            (ProcessCommand::Resume, Some(process)) => signals::send(&process, Signal::SIGCONT),
+            (ProcessCommand::Resume, Some(process)) => {
+                let has_successor =
+                    application.slots.len() > 1 && application.ends != Ends::ByItself;
+                *lock(&self.zombie_since) = has_successor.then(Instant::now);
+                signals::send(&process, Signal::SIGCONT)
+            }
             (ProcessCommand::Kill | ProcessCommand::Stop, _) => {
-                self.stop(GRACE * u32::from(command == ProcessCommand::Stop))
-                    .await;
+                let grace = GRACE * u32::from(command == ProcessCommand::Stop);
+                application.stop(self, grace).await;
                 Ok(())
             }
             _ => Ok(()),
@@ -258,9 +364,51 @@ impl ApplicationControl for Application {
     }
 
     fn state(&self) -> Option<NodeState> {
-        let state = self.process().map(|it| signals::state_of(&it));
-        // It has exited by itself, which is about to be recorded.
-        let is_over = self.has_ended() || matches!(state, Some(NodeState::Stopped { .. }));
-        (!is_over).then(|| state.unwrap_or(NodeState::Stopped { code: None }))
+        if self.application.upgrade()?.has_ended() || self.has_finished() {
+            return None;
+        }
+        match self.process().map(|process| signals::state_of(&process)) {
+            None if self.is_held.load(Ordering::Acquire) => Some(NodeState::Stopped { code: None }),
+            // It has exited by itself, and is about to be recorded or started again.
+            None | Some(NodeState::Stopped { .. }) => None,
+            state => state,
+        }
+    }
+}
+
+#[async_trait]
+impl ApplicationControl for Application {
+    async fn apply(&self, command: ProcessCommand) -> Result<(), String> {
+        let results = join_all(self.slots.iter().map(|slot| slot.apply(command))).await;
+        results.into_iter().collect()
+    }
+
+    fn state(&self) -> Option<NodeState> {
+        self.slots.iter().find_map(Slot::state)
+    }
+
+    fn next_instance(&self) -> Option<u32> {
+        let instances = self.slots.len() as u32;
+        (instances > 1).then(|| self.turns.fetch_add(1, Ordering::AcqRel) % instances + 1)
+    }
+
+    fn instance(&self, number: u32) -> Option<&dyn ApplicationControl> {
+        Some(self.slots.get(number.checked_sub(1)? as usize)?)
+    }
+
+    async fn await_output(&self) -> Option<bool> {
+        let mut wait = std::pin::pin!(self.wait_for_output());
+        loop {
+            let began = Instant::now();
+            let result = timeout(POSTPONE_EVERY, &mut wait).await;
+            *lock(&self.time_awaited) += began.elapsed();
+            if let Ok(has_resumed) = result {
+                return has_resumed;
+            }
+        }
+    }
+
+    fn time_awaited(&self) -> Duration {
+        *lock(&self.time_awaited)
     }
 }

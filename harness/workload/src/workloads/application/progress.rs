@@ -6,99 +6,134 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use checker_history::application::SAME_INPUT_MAX;
+use harness_base::history::Kind;
 use tokio::time::Instant;
 
+use super::deliveries::Deliveries;
+use super::totals::Totals;
+use crate::workloads::ApplicationFile;
 use crate::workloads::application_file::ids::quoted;
-use crate::workloads::application_file::inputs::Inputs;
+use crate::workloads::application_file::inputs::{Inputs, NewInput};
+use crate::workloads::application_file::outputs::Total;
+use crate::workloads::application_file::rendering::Expected;
 
-/// The faults can begin when this many inputs have outputs, and none before them lacks one.
-const ENOUGH: usize = 50;
-/// Replays explain this many outputs per input at most. More would fill the disks.
+/// Replays explain this many outputs per input and topic at most. More would fill the disks.
 pub(super) const OUTPUTS_PER_INPUT: usize = 20;
 const OUTPUTS_AT_LEAST: usize = 50_000;
+/// Before the first fault, rebalances explain this many at most.
+const OUTPUTS_PER_INPUT_ON_TRIAL: usize = 5;
 const WORKING_WITHIN: Duration = Duration::from_millis(500);
+/// An older list of a sink says nothing about its backlog.
+const LIST_VALID_FOR: Duration = Duration::from_secs(3);
+/// A total that is about to get too high passes through the right value, so it must stay there.
+const TOTALS_STABLE_FOR: Duration = Duration::from_secs(3);
+/// The time in which an application may correct a total that is too high.
+const EXCESS_STABLE_FOR: Duration = Duration::from_secs(10);
 
 const WHERE_IS_THE_ID: &str =
     "set or correct `id` in the [output] table of the application file (--application)";
 
 pub(super) struct Progress {
+    file: Arc<ApplicationFile>,
     /// `None` for a source, whose ids are numbered as they appear.
-    inputs: Option<Arc<Inputs>>,
+    pub inputs: Option<Arc<Inputs>>,
     numbers: HashMap<String, i64>,
-    /// What a source has listed, in its order.
-    listed: Vec<(i64, String)>,
-    /// Whether ids of others are to be expected.
-    is_shared: bool,
+    /// What a source has listed, in its order: each id once, with its number.
+    pub listed: Vec<(i64, String)>,
     pub sent: usize,
-    /// The inputs that need an output, and have none yet.
-    pending: BTreeSet<i64>,
-    /// Those whose send has not been acknowledged.
-    in_doubt: BTreeSet<i64>,
-    filtered: BTreeSet<i64>,
-    /// The inputs that have an output.
-    done: BTreeSet<i64>,
-    /// By partition, the last acknowledged input that needs an output.
-    last: BTreeMap<i32, i64>,
-    /// By partition, the first and the last input that has one.
-    reached: BTreeMap<i32, (i64, i64)>,
-    outputs: usize,
-    /// The outputs since the last one that named a new input.
-    repeats: usize,
-    first_output_at: Option<Instant>,
+    /// The inputs whose send has not been acknowledged.
+    pub in_doubt: BTreeSet<i64>,
+    /// Each output is in one of these two, under its position in the file.
+    pub deliveries: BTreeMap<usize, Deliveries>,
+    pub totals: BTreeMap<usize, Totals>,
+    /// The records that were read from all output topics.
+    records: usize,
+    pub first_output_at: Option<Instant>,
+    /// When an input that was waited for last arrived.
     advanced_at: Instant,
-    /// The first output that does not fit the description, and what to do.
+    /// By input partition, when an output last was news.
+    worked_at: BTreeMap<i32, Instant>,
+    /// When the sinks were last listed.
+    pub listed_at: Instant,
+    /// The first sign that the description does not fit, and what to do.
     pub misfit: Option<String>,
     /// Any output, for messages.
     pub example: Option<String>,
-    /// The last input that had an output when there were enough, and since when the first one that
-    /// was passed over has been waiting.
-    probe: Option<i64>,
-    gap: Option<(i64, Instant)>,
 }
 
 impl Progress {
-    pub fn new(inputs: Option<Arc<Inputs>>, is_shared: bool) -> Self {
+    pub fn new(file: Arc<ApplicationFile>, inputs: Option<Arc<Inputs>>) -> Self {
+        let mut deliveries = BTreeMap::new();
+        let mut totals = BTreeMap::new();
+        for (position, output) in file.outputs.iter().enumerate() {
+            if output.aggregation.is_some() {
+                totals.insert(position, Totals::default());
+            } else {
+                deliveries.insert(position, Deliveries::default());
+            }
+        }
         Self {
+            file,
             inputs,
-            is_shared,
+            deliveries,
+            totals,
             numbers: HashMap::new(),
             listed: Vec::new(),
             sent: 0,
-            pending: BTreeSet::new(),
             in_doubt: BTreeSet::new(),
-            filtered: BTreeSet::new(),
-            done: BTreeSet::new(),
-            last: BTreeMap::new(),
-            reached: BTreeMap::new(),
-            outputs: 0,
-            repeats: 0,
+            records: 0,
             first_output_at: None,
             advanced_at: Instant::now(),
+            worked_at: BTreeMap::new(),
+            listed_at: Instant::now(),
             misfit: None,
             example: None,
-            probe: None,
-            gap: None,
         }
     }
 
-    pub fn sending(&mut self, number: i64, is_filtered: bool) {
-        self.sent += 1;
-        self.in_doubt.insert(number);
-        match is_filtered {
-            true => self.filtered.insert(number),
-            false => self.pending.insert(number),
+    pub fn sending(&mut self, batch: &[NewInput]) {
+        self.sent += batch.len();
+        for input in batch {
+            self.in_doubt.insert(input.number);
+            for (output, deliveries) in &mut self.deliveries {
+                match input.expected[*output] {
+                    Expected::Nothing => deliveries.filtered.insert(input.number),
+                    _ => deliveries
+                        .partition(input.partition)
+                        .pending
+                        .insert(input.number),
+                };
+            }
+            for (output, totals) in &mut self.totals {
+                if let Some((key, amount)) = input.amount_in(*output) {
+                    totals.sending(key, amount, input.partition);
+                }
+            }
+        }
+    }
+
+    pub fn sent(&mut self, batch: &[NewInput], outcome: Kind) {
+        let is_stored = match outcome {
+            Kind::Ok => true,
+            Kind::Fail => false,
+            Kind::Info | Kind::Invoke => return,
         };
-    }
-
-    pub fn acknowledged(&mut self, number: i64, partition: i32) {
-        self.in_doubt.remove(&number);
-        if !self.filtered.contains(&number) {
-            self.last.insert(partition, number);
+        for input in batch {
+            self.in_doubt.remove(&input.number);
+            for (output, deliveries) in &mut self.deliveries {
+                let partition = deliveries.partition(input.partition);
+                if !is_stored {
+                    partition.pending.remove(&input.number);
+                } else if input.expected[*output] == Expected::Record {
+                    partition.last = Some(input.number);
+                }
+            }
+            for (output, totals) in &mut self.totals {
+                if let Some((key, amount)) = input.amount_in(*output) {
+                    totals.settle(key, amount, is_stored);
+                }
+            }
         }
-    }
-
-    pub fn failed(&mut self, number: i64) {
-        self.pending.remove(&number);
     }
 
     /// The number that an id names, which may be that of no input.
@@ -110,228 +145,280 @@ impl Progress {
         }
     }
 
+    pub fn partition_of(&self, number: i64) -> Option<i32> {
+        self.inputs
+            .as_ref()
+            .map_or(Some(0), |inputs| inputs.partition_of(number))
+    }
+
     pub fn is_input(&self, number: Option<i64>) -> bool {
-        number.is_some_and(|it| self.inputs.iter().all(|all| all.partition_of(it).is_some()))
+        number.is_some_and(|number| self.partition_of(number).is_some())
     }
 
     /// Whether an output that names this number belongs to somebody else.
     pub fn is_foreign(&self, number: Option<i64>) -> bool {
-        self.is_shared && !self.is_input(number)
+        self.file.allows_existing && !self.is_input(number)
     }
 
-    /// Notes that an input has an output, and returns whether that is news.
-    pub fn reach(&mut self, number: i64) -> bool {
+    /// Notes that an input has arrived in this output.
+    pub fn reach(&mut self, output: usize, number: i64) {
+        let Some(partition) = self.partition_of(number) else {
+            return;
+        };
         self.first_output_at.get_or_insert_with(Instant::now);
-        if self.pending.remove(&number) {
+        let inputs = self
+            .deliveries
+            .entry(output)
+            .or_default()
+            .partition(partition);
+        if inputs.pending.remove(&number) {
             self.advanced_at = Instant::now();
         }
-        if let Some(partition) = self.inputs.as_ref().and_then(|it| it.partition_of(number)) {
-            let range = self.reached.entry(partition).or_insert((number, number));
-            *range = (range.0.min(number), range.1.max(number));
+        if inputs.done.insert(number) {
+            self.worked_at.insert(partition, Instant::now());
         }
-        self.done.insert(number)
     }
 
-    /// Notes a new output, which has this id and names this number.
+    /// Notes a new record of this output, which has this id and names this number.
     pub fn output(
         &mut self,
-        (id, number): (Option<&str>, Option<i64>),
+        output: usize,
+        id: Option<&str>,
+        number: Option<i64>,
         quote: &dyn Fn() -> String,
     ) {
-        self.outputs += 1;
-        self.example.get_or_insert_with(quote);
-        let is_new = number.is_some_and(|it| self.is_input(Some(it)) && self.reach(it));
-        self.repeats = if is_new { 0 } else { self.repeats + 1 };
+        self.records += 1;
+        self.deliveries.entry(output).or_default().records += 1;
+        if let Some(number) = number {
+            self.reach(output, number);
+        }
         if self.misfit.is_some() {
             return;
         }
-        self.misfit = match number {
-            _ if id.is_none() => Some(format!(
-                "the output {} has no id; {WHERE_IS_THE_ID}",
-                quote()
-            )),
-            _ if !self.is_input(number) => Some(format!(
-                "the output {} names no input that was sent; {WHERE_IS_THE_ID}",
-                quote()
-            )),
-            Some(number) if self.filtered.contains(&number) => Some(format!(
-                "the output {} belongs to input {number}, which `filtered` says has none",
-                quote()
-            )),
-            _ if self.repeats >= SAME_INPUT_MAX => Some(format!(
-                "{SAME_INPUT_MAX} outputs in a row name no new input, such as {}; {WHERE_IS_THE_ID}",
-                quote()
-            )),
-            _ => None,
+        let deliveries = &self.deliveries[&output];
+        let (records, inputs) = (deliveries.records, deliveries.done());
+        let explained = inputs * self.topics_of(output) * OUTPUTS_PER_INPUT_ON_TRIAL;
+        let why = match number {
+            _ if id.is_none() => format!("has no id; {WHERE_IS_THE_ID}"),
+            _ if !self.is_input(number) => {
+                format!("names no input that was sent; {WHERE_IS_THE_ID}")
+            }
+            Some(number) if deliveries.filtered.contains(&number) => {
+                format!("belongs to input {number}, which `filtered` or `when` says has none")
+            }
+            _ if records >= SAME_INPUT_MAX + explained => format!(
+                "is one of {records} that name only {inputs} of the inputs; {WHERE_IS_THE_ID}"
+            ),
+            _ => return,
         };
+        self.misfit = Some(format!(
+            "the output {}{} {why}",
+            quote(),
+            self.place(output)
+        ));
+    }
+
+    /// Notes a record of this aggregation, which has this result if it could be read.
+    pub fn total(&mut self, output: usize, total: Option<&Total>, quote: &dyn Fn() -> String) {
+        self.records += usize::from(self.file.outputs[output].list.is_none());
+        self.example.get_or_insert_with(quote);
+        let totals = self.totals.entry(output).or_default();
+        let why = match total {
+            // A store may have rows for keys that have had no input.
+            Some(total) if total.value == 0.0 && !totals.has_key(&total.key) => return,
+            Some(total) if totals.has_key(&total.key) => {
+                self.first_output_at.get_or_insert_with(Instant::now);
+                for partition in totals.update(total).unwrap_or_default() {
+                    self.advanced_at = Instant::now();
+                    self.worked_at.insert(partition, Instant::now());
+                }
+                return;
+            }
+            Some(total) => format!(
+                "has the key {}, which no input has; set or correct `group-by` or `key`",
+                quoted(&total.key)
+            ),
+            None => "has no key or no number; set or correct `key` and `total`".to_owned(),
+        };
+        let table = "in the [output] table of the application file";
+        self.misfit
+            .get_or_insert_with(|| format!("the output {} {why} {table}", quote()));
+    }
+
+    /// ` in topic billing`, if there are several outputs.
+    pub fn place(&self, output: usize) -> String {
+        match &self.file.outputs[..] {
+            [_] => String::new(),
+            all => format!(" in {}", all[output].destination.name(output)),
+        }
+    }
+
+    fn topics_of(&self, output: usize) -> usize {
+        self.file.outputs[output].destination.topics.len().max(1)
+    }
+
+    fn has_arrived(&self, number: i64) -> bool {
+        self.deliveries
+            .values()
+            .any(|deliveries| deliveries.has(number))
     }
 
     /// Takes what a source lists as the inputs.
     pub fn list_as_sent(&mut self, ids: Vec<String>) {
-        let (mut seen, mut listed) = (BTreeSet::new(), Vec::new());
+        let mut seen = BTreeSet::new();
+        self.listed.clear();
         for id in ids {
-            listed.extend(
-                self.number_of(&id)
-                    .filter(|it| seen.insert(*it))
-                    .map(|it| (it, id)),
-            );
+            if let Some(number) = self.number_of(&id).filter(|number| seen.insert(*number)) {
+                self.listed.push((number, id));
+            }
         }
-        (self.sent, self.pending) = (listed.len(), &seen - &self.done);
-        (self.listed, self.advanced_at) = (listed, Instant::now());
-    }
-
-    /// Each of those once, with its number.
-    pub fn listed(&self) -> &[(i64, String)] {
-        &self.listed
+        for deliveries in self.deliveries.values_mut() {
+            let inputs = deliveries.partition(0);
+            inputs.pending = &seen - &inputs.done;
+        }
+        self.sent = seen.len();
+        self.advanced_at = Instant::now();
     }
 
     /// An id that a source lists, and that is unlike those of its outputs.
     pub fn unlike_its_outputs(&self) -> Option<&str> {
-        let is_number = |id: &str| id.bytes().all(|it| it.is_ascii_digit());
-        let mut of_outputs = self.numbers.iter().filter(|it| self.done.contains(it.1));
-        let are_numbers = !self.done.is_empty() && of_outputs.all(|it| is_number(it.0));
-        let mut ids = self.listed.iter().map(|it| it.1.as_str());
-        ids.find(|it| are_numbers && !is_number(it))
+        let is_number = |id: &str| id.bytes().all(|byte| byte.is_ascii_digit());
+        let mut of_outputs = self
+            .numbers
+            .iter()
+            .filter(|(_, number)| self.has_arrived(**number));
+        let are_numbers = self.first_output_at.is_some() && of_outputs.all(|(id, _)| is_number(id));
+        let mut ids = self.listed.iter().map(|(_, id)| id.as_str());
+        ids.find(|id| are_numbers && !is_number(id))
     }
 
     /// Whether an input has an output.
     pub fn has_begun(&self) -> bool {
         match self.inputs {
-            Some(_) => !self.done.is_empty(),
-            None => self.pending.len() < self.listed.len(),
+            Some(_) => self.first_output_at.is_some(),
+            None => self
+                .listed
+                .iter()
+                .any(|(number, _)| self.has_arrived(*number)),
         }
     }
 
     pub fn has_output(&self) -> bool {
-        self.outputs > 0
+        self.records > 0
+    }
+
+    fn pending(&self) -> impl Iterator<Item = i64> {
+        self.deliveries.values().flat_map(Deliveries::pending)
+    }
+
+    fn keys_behind(&self) -> usize {
+        self.totals.values().map(Totals::keys_behind).sum()
     }
 
     pub fn has_caught_up(&self) -> bool {
-        self.pending.is_empty()
+        let is_stable = |totals: &Totals| match totals.has_excess() {
+            true => self.silence() >= EXCESS_STABLE_FOR,
+            false => self.silence() >= TOTALS_STABLE_FOR,
+        };
+        self.pending().next().is_none()
+            && self.keys_behind() == 0
+            && self.totals.values().all(is_stable)
     }
 
-    /// Whether the last input of each partition has an output.
+    /// Whether the last input of each partition has arrived everywhere.
     pub fn has_reached_the_end(&self) -> bool {
-        self.last.values().all(|it| !self.pending.contains(it))
+        self.deliveries
+            .values()
+            .all(Deliveries::has_reached_the_end)
+            && self.keys_behind() == 0
     }
 
-    /// The time since an input last got its first output.
+    /// The time since an input last arrived.
     pub fn silence(&self) -> Duration {
         self.advanced_at.elapsed()
     }
 
-    /// Whether the application is writing outputs, and more than `most` inputs wait behind those.
-    pub fn is_working_off(&self, most: usize) -> bool {
-        let behind = |(partition, last): (&i32, &(i64, i64))| {
-            let of_partition = |it: &&i64| {
-                let inputs = self.inputs.as_ref();
-                inputs.and_then(|all| all.partition_of(**it)) == Some(*partition)
+    pub fn is_working(&self) -> bool {
+        self.silence() < WORKING_WITHIN
+    }
+
+    /// Whether each input partition that has ever had outputs has had a new one since then.
+    pub fn has_worked_since(&self, moment: Instant) -> bool {
+        self.worked_at.values().all(|last| *last > moment)
+    }
+
+    /// The number of inputs that the application is known not to have got to. The output that is
+    /// furthest counts, so that one which is written rarely, or never, does not starve the others.
+    pub fn backlog(&self) -> usize {
+        // It may be waiting for a large first batch.
+        if self.first_output_at.is_none() {
+            return 0;
+        }
+        let is_listed = self.listed_at.elapsed() < LIST_VALID_FOR;
+        let outputs = self.file.outputs.iter().enumerate();
+        let known = outputs.filter(|(_, output)| is_listed || output.list.is_none());
+        let backlogs = known.map(|(position, output)| {
+            let backlog = match self.totals.get(&position) {
+                Some(totals) => totals.backlog(),
+                None => self.deliveries[&position].backlog(),
             };
-            self.pending.range(last.1..).filter(of_partition).count()
-        };
-        self.silence() < WORKING_WITHIN && self.reached.iter().map(behind).sum::<usize>() > most
+            // An output with a condition sees only a part of the backlog, so it comes last.
+            (output.when.is_some(), backlog)
+        });
+        backlogs.min().map_or(0, |(_, backlog)| backlog)
     }
 
     /// The first acknowledged input without an output, and its record.
     pub fn first_missing(&self) -> Option<(i64, String)> {
-        let number = *self.pending.difference(&self.in_doubt).next()?;
+        let number = self
+            .pending()
+            .filter(|number| !self.in_doubt.contains(number))
+            .min()?;
         Some((number, self.inputs.as_ref()?.quote(Some(number))))
     }
 
     pub fn is_flooded(&self) -> bool {
-        let inputs = self.sent.max(self.done.len());
-        self.outputs > OUTPUTS_AT_LEAST.max(inputs * OUTPUTS_PER_INPUT)
+        let inputs = self.sent.max(self.numbers.len());
+        let topics: usize = (0..self.file.outputs.len())
+            .map(|output| self.topics_of(output))
+            .sum();
+        self.records > OUTPUTS_AT_LEAST.max(inputs * topics * OUTPUTS_PER_INPUT)
     }
 
     /// `12 of 7200 inputs have no output yet`.
     pub fn describe(&self) -> String {
-        format!(
-            "{} of {} inputs have no output yet",
-            self.pending.len(),
-            self.sent
-        )
+        match (
+            BTreeSet::from_iter(self.pending()).len(),
+            self.keys_behind(),
+        ) {
+            (0, 0) => "its totals must stay as they are for some seconds".to_owned(),
+            (0, keys) => format!("the totals of {keys} keys are not complete yet"),
+            (inputs, _) => format!("{inputs} of {} inputs have no output yet", self.sent),
+        }
     }
 
-    /// Whether enough has been seen to look for inputs that were passed over.
-    pub fn has_enough(&self, patience: Duration) -> bool {
-        let is_everywhere = self.last.keys().all(|it| self.reached.contains_key(it));
-        self.has_begun()
-            && (self.done.len() >= ENOUGH && is_everywhere
-                || self
-                    .first_output_at
-                    .is_some_and(|it| it.elapsed() >= patience))
-    }
-
-    /// The inputs before the first one of their partition that has an output.
-    fn early(&self) -> Vec<i64> {
-        let first = |number: i64| {
-            Some(
-                self.reached
-                    .get(&self.inputs.as_ref()?.partition_of(number)?)?
-                    .0,
-            )
+    /// The inputs before the first one of their partition that has any output.
+    pub fn early(&self) -> BTreeSet<i64> {
+        let first_done = |number: i64| {
+            let partition = self.partition_of(number)?;
+            let outputs = self.deliveries.values();
+            outputs
+                .filter_map(|output| output.partitions.get(&partition)?.done.first())
+                .min()
         };
-        let pending = self.pending.iter().copied();
-        pending
-            .filter(|it| first(*it).is_some_and(|first| *it < first))
+        self.pending()
+            .filter(|number| Some(number) < first_done(*number))
             .collect()
     }
 
     /// Stops waiting for what was sent before the application's consumer began, and returns that.
-    pub fn forget_early(&mut self) -> Vec<i64> {
+    pub fn forget_early(&mut self) -> BTreeSet<i64> {
         let early = self.early();
-        early.iter().for_each(|it| _ = self.pending.remove(it));
-        early
-    }
-
-    /// The first input without an output although a later one has one.
-    fn passed_over(&mut self) -> Option<i64> {
-        let Some(inputs) = &self.inputs else {
-            let last = self
-                .listed
-                .iter()
-                .rposition(|it| self.done.contains(&it.0))?;
-            let last = *self.probe.get_or_insert(last as i64) as usize;
-            let mut before = self.listed.iter().take(last).map(|it| it.0);
-            return before.find(|it| !self.done.contains(it));
-        };
-        let last = *self.probe.get_or_insert(*self.done.last()?);
-        let is_passed = |number: &i64| {
-            let reached = inputs
-                .partition_of(*number)
-                .and_then(|it| self.reached.get(&it));
-            !self.in_doubt.contains(number) && reached.is_some_and(|it| it.1 > *number)
-        };
-        self.pending.range(..last).copied().find(is_passed)
-    }
-
-    /// Whether the inputs so far all have outputs, or else why one has had none for too long.
-    pub fn is_complete_so_far(&mut self, patience: Duration) -> Result<bool, String> {
-        let Some(number) = self.passed_over() else {
-            return Ok(true);
-        };
-        self.gap.take_if(|it| it.0 != number);
-        if self.gap.get_or_insert((number, Instant::now())).1.elapsed() < patience {
-            return Ok(false);
+        for deliveries in self.deliveries.values_mut() {
+            for partition in deliveries.partitions.values_mut() {
+                partition.pending.retain(|number| !early.contains(number));
+            }
         }
-        let listed = self.listed.iter().find(|it| it.0 == number);
-        let (input, advice) = match &self.inputs {
-            None => (
-                quoted(listed.map_or("", |it| &it.1)),
-                "if an earlier run sent it, reset the application's state with `setup`",
-            ),
-            Some(inputs) if self.early().contains(&number) && self.early().len() > ENOUGH / 5 => (
-                inputs.quote(Some(number)),
-                "if the application starts at the end of its topic, say `auto-offset-reset = \"latest\"` in the [input] table of --application FILE",
-            ),
-            Some(inputs) => (
-                inputs.quote(Some(number)),
-                "if the application leaves such inputs out, say so with `filtered` in the [input] table of --application FILE",
-            ),
-        };
-        Err(format!(
-            "without any fault, the input {input} has no output {patience:.1?} after later inputs \
-             had theirs; {advice}"
-        ))
+        early
     }
 }

@@ -6,6 +6,8 @@ use harness_base::record::Record;
 use regex_lite::Regex;
 use serde_json::Value as Json;
 
+use super::json_spans;
+
 /// The UUID of an input is this, and its number in twelve digits.
 const UUID_PREFIX: &str = "00000000-0000-4000-8000-";
 /// A schema registry's serializers put a zero byte and the schema's id before the value.
@@ -32,7 +34,11 @@ pub(in crate::workloads) struct IdPlace {
 impl IdPlace {
     /// The ids in a record. A list, or a pattern that matches again, gives several.
     pub fn find(&self, record: &Record<&[u8]>) -> Vec<String> {
-        let bytes = match &self.part {
+        self.find_in(self.part_of(record).unwrap_or_default())
+    }
+
+    fn part_of<'r>(&self, record: &Record<&'r [u8]>) -> Option<&'r [u8]> {
+        match &self.part {
             Part::Value => record.value,
             Part::Key => record.key,
             Part::Header(name) => {
@@ -41,8 +47,30 @@ impl IdPlace {
                     .rfind(|it| it.0 == name.as_bytes())
                     .and_then(|it| it.1)
             }
+        }
+    }
+
+    /// Whether it is a whole part, without a pointer or a pattern.
+    pub fn is_whole(&self) -> bool {
+        self.pointer.is_none() && self.pattern.is_none()
+    }
+
+    /// The number at this place, in digits or in binary.
+    pub fn find_number(&self, record: &Record<&[u8]>) -> Option<f64> {
+        let parsed = self.find_one(record).and_then(|text| text.parse().ok());
+        // The bytes of a Double may happen to be text, as those of 19.2 are.
+        let double = || match self.part_of(record).filter(|_| self.is_whole())? {
+            bytes @ [b'?' | b'@' | b'A', ..] => Some(f64::from_be_bytes(bytes.try_into().ok()?)),
+            _ => None,
         };
-        self.find_in(bytes.unwrap_or_default())
+        parsed.or_else(double).filter(|number| number.is_finite())
+    }
+
+    /// The first text at this place. A whole part that is a binary number gives its digits.
+    pub fn find_one(&self, record: &Record<&[u8]>) -> Option<String> {
+        let bytes = self.part_of(record)?;
+        let number = binary_number(bytes).filter(|_| self.is_whole());
+        number.or_else(|| self.find_in(bytes).into_iter().next())
     }
 
     /// The ids in a line of a list, which is a record's part or just an id.
@@ -55,7 +83,7 @@ impl IdPlace {
         }
     }
 
-    fn find_in(&self, bytes: &[u8]) -> Vec<String> {
+    pub fn find_in(&self, bytes: &[u8]) -> Vec<String> {
         let mut texts = match &self.pointer {
             Some(pointer) => at_pointer(bytes, pointer),
             None => vec![String::from_utf8_lossy(bytes).trim().to_owned()],
@@ -88,14 +116,31 @@ impl IdPlace {
         let Some(pointer) = &self.pointer else {
             return in_text(sample);
         };
-        let mut json: Json = serde_json::from_str(sample).ok()?;
-        let id = json.pointer_mut(pointer)?;
-        *id = match id {
-            Json::Number(_) => number.into(),
-            Json::String(text) => in_text(text)?.into(),
+        let span = json_spans::find(sample, pointer)?;
+        let id = match serde_json::from_str(&sample[span.clone()]).ok()? {
+            Json::Number(_) => number.to_string(),
+            Json::String(text) => Json::from(in_text(&text)?).to_string(),
             _ => return None,
         };
-        Some(json.to_string())
+        Some(format!(
+            "{}{id}{}",
+            &sample[..span.start],
+            &sample[span.end..]
+        ))
+    }
+}
+
+/// What Kafka's serializers of Integer, Long and Double write. An integer of ordinary size begins
+/// with a byte with which neither text nor an ordinary Double begins.
+fn binary_number(bytes: &[u8]) -> Option<String> {
+    let is_integer = matches!(bytes.first()?, 0 | 0xff);
+    let is_text = str::from_utf8(bytes).is_ok_and(|text| !text.trim().contains(char::is_control));
+    match bytes.len() {
+        _ if is_text => None,
+        4 => Some(i32::from_be_bytes(bytes.try_into().ok()?).to_string()),
+        8 if is_integer => Some(i64::from_be_bytes(bytes.try_into().ok()?).to_string()),
+        8 => Some(f64::from_be_bytes(bytes.try_into().ok()?).to_string()),
+        _ => None,
     }
 }
 
@@ -119,11 +164,16 @@ fn shaped_like(id: &str, number: i64) -> String {
     }
     let is_digit = |c: char| c.is_ascii_digit();
     match id.rfind(is_digit) {
-        Some(last) => format!(
-            "{}{number}{}",
-            id[..=last].trim_end_matches(is_digit),
-            &id[last + 1..]
-        ),
+        Some(last) => {
+            let prefix = id[..=last].trim_end_matches(is_digit);
+            let digits = &id[prefix.len()..=last];
+            let width = if digits.starts_with('0') {
+                digits.len()
+            } else {
+                0
+            };
+            format!("{prefix}{number:0width$}{}", &id[last + 1..])
+        }
         None => format!("{id}-{number}"),
     }
 }

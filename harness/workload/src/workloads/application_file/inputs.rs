@@ -8,10 +8,15 @@ use std::sync::{Arc, Mutex};
 use harness_base::record::{Described, Record};
 use harness_base::source::SourceError;
 use harness_base::table::Parsed;
+use harness_base::template::Template;
 use harness_base::threads::lock;
 
 use super::ApplicationFile;
-use super::{ids, rendering};
+use super::ids;
+use super::rendering::{self, Expected};
+
+/// A longer key is recorded as its beginning and a hash.
+const KEY_BYTES_MAX: usize = 64;
 
 /// Checks that the file gives inputs that can be told apart. `at` is its table `[input]`.
 pub(in crate::workloads) fn try_out(file: &ApplicationFile, at: Range<usize>) -> Parsed<()> {
@@ -46,6 +51,8 @@ pub(in crate::workloads) fn try_out(file: &ApplicationFile, at: Range<usize>) ->
 struct Made {
     /// The partition of each input, from the first on.
     partitions: Vec<i32>,
+    /// The key of each input, if the file gives them keys.
+    keys: Vec<String>,
     by_record: HashMap<u64, i64>,
     /// Empty unless the file says where an input has its id.
     by_id: HashMap<u64, i64>,
@@ -62,6 +69,56 @@ pub(in crate::workloads) struct Inputs {
     first: i64,
     partitions: i32,
     made: Mutex<Made>,
+}
+
+/// An input that is about to be sent.
+#[derive(Debug)]
+pub(in crate::workloads) struct NewInput {
+    pub number: i64,
+    pub partition: i32,
+    /// Its key, before any encoding.
+    key: String,
+    /// It must have no output anywhere.
+    pub is_filtered: bool,
+    /// What it must cause in each of the file's outputs.
+    pub expected: Vec<Expected>,
+}
+
+impl NewInput {
+    /// The key to whose total it adds in this output, and how much.
+    pub fn amount_in(&self, output: usize) -> Option<(&str, f64)> {
+        match &self.expected[output] {
+            Expected::Amount { key, amount } => {
+                Some((key.as_ref().unwrap_or(&self.key).trim(), *amount))
+            }
+            Expected::Nothing | Expected::Record => None,
+        }
+    }
+}
+
+/// A key for the history. Different keys give different texts.
+pub(in crate::workloads) fn key_text(key: &[u8]) -> String {
+    match str::from_utf8(key) {
+        _ if key.len() > KEY_BYTES_MAX => {
+            format!("{}…{:x}", key[..KEY_BYTES_MAX].escape_ascii(), hash_of(key))
+        }
+        Ok(text) if !text.contains('\\') => text.to_owned(),
+        _ => key.escape_ascii().to_string(),
+    }
+}
+
+/// An application may read the id `007` as a number.
+fn hash_of_id(id: &str) -> u64 {
+    let is_number = id.bytes().all(|byte| byte.is_ascii_digit());
+    hash_of(if is_number {
+        id.trim_start_matches('0')
+    } else {
+        id
+    })
+}
+
+fn in_one_line(error: &SourceError) -> String {
+    format!("{}:{}: {}", error.file, error.line, error.what)
 }
 
 fn hash(record: &Record<&[u8]>) -> u64 {
@@ -82,63 +139,89 @@ impl Inputs {
         }
     }
 
-    /// Makes the next batch: each input's number and partition, and whether it is filtered.
-    /// It has fewer than `size` inputs if they are large.
-    pub fn next_batch(&self, size: usize) -> Result<Vec<(i64, i32, bool)>, SourceError> {
+    /// Makes the next batch, whose records `encode` may rewrite. It has fewer than `size` inputs if
+    /// they are large.
+    pub fn next_batch(
+        &self,
+        size: usize,
+        encode: impl FnOnce(&mut [Record]) -> Result<(), String>,
+    ) -> Result<Vec<NewInput>, String> {
         let next = self.first + lock(&self.made).partitions.len() as i64;
         let now = broker::clock::unix_millis();
-        let rendered = rendering::batch(&self.file, next..next + size as i64, now)?;
-        let made = &mut *lock(&self.made);
-        made.batch.clear();
+        let rendered = rendering::batch(&self.file, next..next + size as i64, now);
+        let rendered = rendered.map_err(|error| in_one_line(&error))?;
         let mut batch = Vec::new();
-        for (number, input) in (next..).zip(rendered) {
-            let (mut record, is_filtered) = (input.record, input.is_filtered);
-            let in_turn = (number % i64::from(self.partitions)) as i32;
-            // With one key per partition, repartitioning by key keeps the order.
-            let key = record
-                .key
-                .get_or_insert_with(|| in_turn.to_string().into_bytes());
-            let partition = match self.file.input.key {
-                Some(_) => {
-                    let next = (made.by_key.len() % self.partitions as usize) as i32;
-                    *made.by_key.entry(hash_of(key)).or_insert(next)
-                }
-                None => in_turn,
-            };
-            let id = self
-                .file
-                .input
-                .id
-                .as_ref()
-                .and_then(|it| it.find(&record.borrowed()).pop());
-            let is_new = made
+        let mut records = Vec::new();
+        for (number, mut input) in (next..).zip(rendered) {
+            let partition = self.register(number, &mut input.record)?;
+            let key = input.record.key.as_deref().unwrap_or_default();
+            batch.push(NewInput {
+                number,
+                partition,
+                key: String::from_utf8_lossy(key).into_owned(),
+                is_filtered: input.is_filtered,
+                expected: input.expected,
+            });
+            records.push(input.record);
+        }
+        encode(&mut records)?;
+
+        let mut made = lock(&self.made);
+        made.batch.clear();
+        for (number, record) in (next..).zip(records) {
+            if made
                 .by_record
                 .insert(hash(&record.borrowed()), number)
-                .is_none()
-                && id.is_none_or(|id| made.by_id.insert(hash_of(id), number).is_none());
-            if !is_new {
-                let at = self
-                    .file
-                    .input
-                    .value
-                    .as_ref()
-                    .map_or(0..0, |it| it.at.clone());
-                let why = format!(
-                    "input {number} cannot be told from an earlier one; give each its own id"
-                );
-                return Err(self.file.source().error_at(at, why));
+                .is_some()
+            {
+                return Err(self.not_unique(number, self.file.input.encode.as_ref()));
             }
-            made.partitions.push(partition);
             made.batch.insert(number, record);
-            batch.push((number, partition, is_filtered));
         }
         Ok(batch)
+    }
+
+    /// Remembers the next input's id and key, and returns its partition.
+    fn register(&self, number: i64, record: &mut Record) -> Result<i32, String> {
+        let mut made = lock(&self.made);
+        let mut partition = (number % i64::from(self.partitions)) as i32;
+        if let Some(key) = &record.key {
+            let next = (made.by_key.len() % self.partitions as usize) as i32;
+            partition = *made.by_key.entry(hash_of(key)).or_insert(next);
+            made.keys.push(key_text(key));
+        } else {
+            // With one key per partition, repartitioning by key keeps the order.
+            record.key = Some(partition.to_string().into_bytes());
+        }
+        made.partitions.push(partition);
+        let place = self.file.input.id.as_ref();
+        if let Some(id) = place.and_then(|place| place.find(&record.borrowed()).pop())
+            && made.by_id.insert(hash_of_id(&id), number).is_some()
+        {
+            return Err(self.not_unique(number, None));
+        }
+        Ok(partition)
+    }
+
+    /// An error at `cause`, or else at the template of the value.
+    fn not_unique(&self, number: i64, cause: Option<&Template>) -> String {
+        let cause = cause.or(self.file.input.value.as_ref());
+        let at = cause.map_or(0..0, |template| template.at.clone());
+        let why =
+            format!("input {number} cannot be told from an earlier one; give each its own id");
+        in_one_line(&self.file.source().error_at(at, why))
+    }
+
+    /// The key that the file has given an input of this run.
+    pub fn key_of(&self, number: i64) -> Option<String> {
+        let at = usize::try_from(number.checked_sub(self.first)?).ok()?;
+        lock(&self.made).keys.get(at).cloned()
     }
 
     /// The number that an output's id names. It may be that of no input.
     pub fn number_of(&self, id: &str) -> Option<i64> {
         match self.file.input.id {
-            Some(_) => lock(&self.made).by_id.get(&hash_of(id)).copied(),
+            Some(_) => lock(&self.made).by_id.get(&hash_of_id(id)).copied(),
             None => ids::number_in(id),
         }
     }

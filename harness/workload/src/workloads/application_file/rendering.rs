@@ -12,7 +12,10 @@ use serde_json::{Value as Json, json};
 
 use super::ApplicationFile;
 use super::ids::{self, Part};
+use super::outputs::Output;
 
+/// Tells the inputs of an aggregation apart, which may otherwise be equal.
+const NUMBER_HEADER: &str = "harness-input";
 /// A batch ends with the input that makes it this large.
 const BATCH_BYTES: usize = 16 << 20;
 /// How many inputs are tried before a run, as far as [`TRIAL_TIME`] allows.
@@ -29,7 +32,21 @@ const TRIAL_TIMESTAMP: i64 = 1_800_000_000_000;
 pub(super) struct Input {
     pub record: Record,
     pub is_filtered: bool,
+    /// What it must cause in each of the file's outputs.
+    pub expected: Vec<Expected>,
     bytes: usize,
+}
+
+/// What an input must cause in one output.
+#[derive(Clone, Debug, PartialEq)]
+pub(in crate::workloads) enum Expected {
+    Nothing,
+    Record,
+    /// It adds this much to the total of a key, which by default is its own.
+    Amount {
+        key: Option<String>,
+        amount: f64,
+    },
 }
 
 /// Who holds the templates to their limits.
@@ -106,9 +123,52 @@ pub(super) fn try_later_inputs(file: &ApplicationFile) -> Parsed<()> {
 }
 
 fn has_templates(file: &ApplicationFile) -> bool {
+    file.input.value.is_some() || templates_after_the_value(file).next().is_some()
+}
+
+fn templates_after_the_value(file: &ApplicationFile) -> impl Iterator<Item = &Template> {
     let input = &file.input;
-    let templates = [&input.value, &input.key, &input.filtered];
-    templates.into_iter().any(Option::is_some) || !input.headers.is_empty()
+    let of_outputs = file.outputs.iter().flat_map(Output::templates);
+    input
+        .key
+        .iter()
+        .chain(&input.filtered)
+        .chain(input.headers.values())
+        .chain(of_outputs)
+}
+
+fn is_true(text: &str) -> bool {
+    text.trim().eq_ignore_ascii_case("true")
+}
+
+/// `text` renders a template for the input.
+fn expected_in(
+    file: &ApplicationFile,
+    output: &Output,
+    text: impl Fn(&Template) -> Parsed<String>,
+) -> Parsed<Expected> {
+    if let Some(condition) = &output.when
+        && !is_true(&text(condition)?)
+    {
+        return Ok(Expected::Nothing);
+    }
+    let Some(aggregation) = &output.aggregation else {
+        return Ok(Expected::Record);
+    };
+    let mut amount = 1.0;
+    if let Some(template) = &aggregation.amount {
+        let given = text(template)?;
+        amount = given.trim().parse().unwrap_or(f64::NAN);
+        if !amount.is_finite() {
+            let why = format!(
+                "`sum` gives {}, and must give a number",
+                ids::quoted(&given)
+            );
+            return Err(file.source().error_at(template.at.clone(), why));
+        }
+    }
+    let key = aggregation.group_by.as_ref().map(text).transpose()?;
+    Ok(Expected::Amount { key, amount })
 }
 
 fn render(file: &ApplicationFile, number: i64, timestamp: i64, guard: Guard) -> Parsed<Input> {
@@ -149,12 +209,7 @@ fn render(file: &ApplicationFile, number: i64, timestamp: i64, guard: Guard) -> 
         (None, None) => number.to_string(),
     };
     // Parsed JSON can be a hundred times as large as its text.
-    let mut others = input
-        .key
-        .iter()
-        .chain(&input.filtered)
-        .chain(input.headers.values());
-    if others.any(|template| template.uses("value")) {
+    if templates_after_the_value(file).any(|template| template.uses("value")) {
         variables["value"] = serde_json::from_str(&value).unwrap_or_else(|_| json!(value));
     }
     let key = input.key.as_ref().map(|key| text(key, &variables));
@@ -164,15 +219,25 @@ fn render(file: &ApplicationFile, number: i64, timestamp: i64, guard: Guard) -> 
         let header = text(template, &variables)?;
         headers.push((name.clone().into_bytes(), Some(header.into_bytes())));
     }
+    if file.needs_no_ids() {
+        let number = number.to_string().into_bytes();
+        headers.push((NUMBER_HEADER.into(), Some(number)));
+    }
     variables["key"] = json!(key);
     let is_filtered = match &input.filtered {
-        Some(template) => text(template, &variables)?
-            .trim()
-            .eq_ignore_ascii_case("true"),
+        Some(template) => is_true(&text(template, &variables)?),
         None => false,
     };
+    let mut expected = Vec::new();
+    for output in file.outputs.iter() {
+        expected.push(match is_filtered {
+            true => Expected::Nothing,
+            false => expected_in(file, output, |template| text(template, &variables))?,
+        });
+    }
     Ok(Input {
         is_filtered,
+        expected,
         record: Record {
             key: key.map(String::into_bytes),
             value: Some(value.into_bytes()),
