@@ -108,7 +108,7 @@ impl RunOptions {
             "failover-limit" if changes_minimum && !self.get(&flags::FAILOVER_LIMIT).is_zero() => {
                 "--change-settings may raise min.insync.replicas, so that no broker can be spared"
             }
-            "application" if !has_command && !self.protocols().stays_up() => {
+            "application" | "proxy" if !has_command && !self.protocols().stays_up() => {
                 "it needs an application: harness exec ... -- COMMAND"
             }
             "guarantee" | "exit-within" if !has_command => {

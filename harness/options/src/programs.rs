@@ -94,7 +94,7 @@ fn defaults(value: impl Fn(&str) -> Option<String>) -> Vec<(&'static str, &'stat
     if guarantee.is_some() && !is_set("sub-via") {
         defaults.push(("members", "2"));
     }
-    if guarantee == Some(EXACTLY_ONCE) {
+    if guarantee == Some(EXACTLY_ONCE) || file.has_exactly_once_output() {
         defaults.extend([("transactions", "true"), ("processors", "1")]);
     }
     if is_set(VERIFIABLE_PRODUCER.name) {

@@ -259,8 +259,9 @@ impl RealCluster {
             let journal = Journal::open(&journal_dir(&config.out), &owner);
             journal.context("the fault journal cannot be written")
         };
-        let needs_wire =
-            schedule.needs_wire() || config.workload.flags.get(&MAX_VERSIONS).is_some();
+        let needs_wire = schedule.needs_wire()
+            || config.workload.asks_for_proxy()
+            || config.workload.flags.get(&MAX_VERSIONS).is_some();
         let (testbed, journal) = match source {
             ClusterSource::Managed(managed) => {
                 let (journal, cluster) = (open_journal()?, &config.cluster);
@@ -273,7 +274,9 @@ impl RealCluster {
                     image: cluster.image.clone(),
                     disks: schedule.needs_disks(),
                     clocks: schedule.needs_clocks(),
-                    wire: needs_wire || !cluster.odd.is_empty(),
+                    wire: needs_wire
+                        || !cluster.odd.is_empty()
+                        || config.workload.takes_orders(schedule),
                     odd: Odd::new(&cluster.odd, config.seed),
                     broker_args: testbed::broker_args(config),
                     connector: None,

@@ -117,6 +117,21 @@ impl MetadataRoles {
         }
     }
 
+    fn on_topic(&self, topic: &str) -> Self {
+        let mut others = self.others.clone();
+        others.insert(self.topic.clone());
+        Self {
+            stem: self.stem.clone(),
+            group: self.group.clone(),
+            driven: self.driven.clone(),
+            watched: self.watched.clone(),
+            others,
+            is_leaderless: self.is_leaderless,
+            has_shared_storage: self.has_shared_storage,
+            ..Self::new(self.brokers.clone(), topic.into())
+        }
+    }
+
     /// Includes these topics in the replica sets.
     pub(crate) fn with_topics(self, others: BTreeSet<Arc<str>>) -> Self {
         Self { others, ..self }
@@ -181,18 +196,13 @@ impl Roles for MetadataRoles {
 
     fn of_topic(&self, topic: &str) -> Option<Arc<dyn Roles>> {
         let topic = self.aliases.get(topic).map_or(topic, String::as_str);
-        let mut others = self.others.clone();
-        others.insert(self.topic.clone());
-        Some(Arc::new(Self {
-            stem: self.stem.clone(),
-            group: self.group.clone(),
-            driven: self.driven.clone(),
-            watched: self.watched.clone(),
-            others,
-            is_leaderless: self.is_leaderless,
-            has_shared_storage: self.has_shared_storage,
-            ..Self::new(self.brokers.clone(), topic.into())
-        }))
+        Some(Arc::new(self.on_topic(topic)))
+    }
+
+    fn of_group(&self, group: &str) -> Option<Arc<dyn Roles>> {
+        Some(Arc::new(
+            self.on_topic(&self.topic).with_group(group.to_owned()),
+        ))
     }
 
     async fn leader(&self, partition: u32) -> Option<Leadership> {

@@ -168,8 +168,12 @@ impl Terminal {
     fn show_real_run(&self, number: u64, seed: u64, nemesis: &str, verdict: &Verdict) {
         let word = verdict.verdict.word();
         self.say(&format!("run {number} (seed {seed}; {nemesis}): {word}"));
-        // Such a run is not stored, and the cause is usually in the application's file.
-        if self.has_application && verdict.verdict == Conclusion::Unknown {
+        // Such a run is not stored, and only its verdict says what was compared.
+        let has_no_finding = matches!(
+            verdict.verdict,
+            Conclusion::Valid | Conclusion::Unknown | Conclusion::Vacuous
+        );
+        if self.has_application && has_no_finding {
             self.say(&verdict.sentence);
         }
     }

@@ -80,8 +80,11 @@ fn effect(step: &Step) -> String {
         let (broker, replicas) = (&measured["broker"], &measured["replicas"]);
         return format!("added broker {broker}, which got {replicas} replicas of this run");
     }
-    let Some(nodes) =
-        targets(step).or_else(|| action.kind().is_of_application().then(|| action.describe()))
+    let application = || match step.value["instance"].as_u64() {
+        Some(instance) => format!("instance {instance} of the application"),
+        None => action.describe(),
+    };
+    let Some(nodes) = targets(step).or_else(|| action.kind().is_of_application().then(application))
     else {
         return format!("took effect: {}", action.describe());
     };

@@ -3,6 +3,8 @@
 //! An application loses or repeats a record when a request fails, when a broker loses what only it
 //! had, or when its process ends between two steps. Runs are few, so each plan has some of all
 //! that, and consecutive seeds take the likeliest episodes in turn.
+//!
+//! A plan leaves no time for a session to expire, because the nemesis waits until output resumes.
 
 use harness_base::rng::Rng;
 use nemesis_core::wire::{InjectedError, Request};
@@ -14,8 +16,15 @@ use crate::{Facts, Plan, Step};
 const LEAD_IN_MS: u64 = 1_000;
 /// Between two episodes, the application is to get back to work.
 const PAUSE_MS: u64 = 2_000;
-/// After it was killed, a short session must expire and its group must rebalance.
-const REJOIN_MS: u64 = 10_000;
+/// The output of an application without a description cannot be seen. After a kill, it gets this
+/// long for a default session of 45 s to expire, and for its group to rebalance.
+const REJOIN_MS: u64 = 50_000;
+/// Kafka Streams holds the results of an aggregation back until it commits, by default this often.
+const STREAMS_COMMIT_MS: u64 = 30_000;
+/// The application is killed or paused this long before a refusal ends.
+const BEFORE_THE_END_MS: u64 = 700;
+/// A refusal of this length leaves an instance with unsent outputs, and makes no client give up.
+const BRIEF_REFUSAL_MS: u64 = 1_500;
 /// Kafka's defaults elect a new leader within this time.
 const ELECTION_MS: u64 = 30_000;
 /// The usual time from the isolation of a leader to a full ISR.
@@ -54,6 +63,14 @@ pub struct Application {
     pub consumes: bool,
     /// It writes a topic or is not described.
     pub produces: bool,
+    /// Its records are checked.
+    pub is_described: bool,
+    /// One of its outputs is a count or a sum.
+    pub aggregates: bool,
+    /// An instance that is paused comes back as a zombie.
+    pub has_several_instances: bool,
+    /// Its file makes promises about single outputs, beyond one guarantee.
+    pub has_further_promises: bool,
 }
 
 impl Application {
@@ -91,18 +108,15 @@ pub(super) fn draw(
         facts,
         chained_ms: 0,
     };
+    if application.has_several_instances {
+        episodes.make_a_zombie();
+    }
+    episodes.kill_between_two_steps(seed);
     if application.produces {
         episodes.disturb_writes(seed);
     }
-    let has_ended = episodes.end_application_somehow(seed);
-    let pause_ms = match has_ended && application.consumes {
-        true => REJOIN_MS,
-        false => PAUSE_MS,
-    };
-    episodes.add_any_fault(pause_ms);
-    if !application.produces || !application.consumes {
-        episodes.end_application(FaultKind::ApplicationKill);
-    }
+    episodes.add_any_fault();
+    episodes.end_application_at_work(seed);
     episodes.plan.fit_time();
     episodes.plan
 }
@@ -113,32 +127,64 @@ impl Episodes<'_> {
         let can_lose_leader = self.offers(FaultKind::Partition) && self.facts.replicas > 1;
         let prefers_refusal = seed.is_multiple_of(2) || !can_lose_leader;
         if prefers_refusal && self.offers(FaultKind::ErrorCode) {
-            self.refuse_writes(LONGEST_REFUSAL_MS);
+            let for_ms = self
+                .rng
+                .log_uniform(SHORTEST_REFUSAL_MS, LONGEST_REFUSAL_MS);
+            self.refuse(Request::Produce, for_ms);
         } else if can_lose_leader {
             self.lose_a_leader();
         }
     }
 
-    /// Returns whether any fault that ends the application is offered.
-    fn end_application_somehow(&mut self, seed: u64) -> bool {
-        let can_kill_during_refusal = self.application.produces
-            && self.offers(FaultKind::ErrorCode)
-            && self.offers(FaultKind::ApplicationKill);
-        if can_kill_during_refusal && !seed.is_multiple_of(2) {
-            self.kill_during_refusal();
-            return true;
+    /// Even seeds kill the application when it has written and cannot commit, so that it repeats
+    /// work. Odd seeds kill it when it has read and cannot write, so that it may lose work.
+    fn kill_between_two_steps(&mut self, seed: u64) {
+        if !self.offers(FaultKind::ApplicationKill) {
+            return;
         }
-        let preferred = match seed % 3 {
-            2 => FaultKind::ApplicationStop,
-            _ => FaultKind::ApplicationKill,
-        };
-        for kind in [preferred, FaultKind::ApplicationKill] {
-            self.end_application(kind);
-            if self.offers(kind) {
-                return true;
+        let mut for_ms = self
+            .rng
+            .log_uniform(SHORTEST_REFUSAL_MS, LONGEST_REFUSAL_MS / 2);
+        let mut request = Request::Produce;
+        if seed.is_multiple_of(2) && self.application.consumes {
+            request = Request::OffsetCommit;
+            if self.application.aggregates {
+                for_ms += STREAMS_COMMIT_MS;
             }
         }
-        false
+        self.strike_during_refusal(Action::ApplicationKill {}, request, for_ms);
+    }
+
+    /// Pauses an instance that has outputs in hand, until the others have taken over.
+    fn make_a_zombie(&mut self) {
+        if self.offers(FaultKind::ApplicationPause) {
+            let pause = Action::ApplicationPause {};
+            self.strike_during_refusal(pause, Request::Produce, BRIEF_REFUSAL_MS);
+        }
+    }
+
+    /// Adds a fault of the application, at the end of a refusal if it can have that.
+    fn strike_during_refusal(&mut self, action: Action, request: Request, for_ms: u64) {
+        let at_ms = match self.offers(FaultKind::ErrorCode) && self.application.sends(request) {
+            true => self.refuse(request, for_ms) - BEFORE_THE_END_MS,
+            false => self.next_ms(),
+        };
+        self.plan.push(at_ms, DOWN_MS, action);
+    }
+
+    /// Stops or kills the application while nothing else is wrong. A kill costs a session, so one
+    /// that both consumes and produces gets it only in every third plan.
+    fn end_application_at_work(&mut self, seed: u64) {
+        let does_both = self.application.consumes && self.application.produces;
+        let mut kinds = [FaultKind::ApplicationKill, FaultKind::ApplicationStop];
+        if does_both != (seed % 3 == 2) {
+            kinds.reverse();
+        }
+        if let Some(kind) = kinds.into_iter().find(|kind| self.offers(*kind)) {
+            let at_ms = self.next_ms();
+            let action = kind.draw_action(0, self.facts.brokers, 1);
+            self.plan.push(at_ms, DOWN_MS, action);
+        }
     }
 
     fn offers(&self, kind: FaultKind) -> bool {
@@ -146,7 +192,12 @@ impl Episodes<'_> {
     }
 
     /// Draws when the next episode begins.
-    fn next_ms(&mut self, pause_ms: u64) -> u64 {
+    fn next_ms(&mut self) -> u64 {
+        let last = self.plan.faults.last().map(|fault| fault.action.kind());
+        let pause_ms = match last {
+            Some(FaultKind::ApplicationKill) if !self.application.is_described => REJOIN_MS,
+            _ => PAUSE_MS,
+        };
         let end_ms = self.plan.end_ms().max(self.chained_ms);
         let pause_ms = pause_ms + self.rng.0.random_range(0..1_000);
         if end_ms == 0 {
@@ -164,26 +215,18 @@ impl Episodes<'_> {
         }
     }
 
-    /// Every Produce request fails, for longer than a few retries take. Returns when that ends.
-    fn refuse_writes(&mut self, longest_ms: u64) -> u64 {
+    /// Makes every request of this type fail, and returns when that ends.
+    fn refuse(&mut self, request: Request, for_ms: u64) -> u64 {
         let wire = WireFault::ErrorCode {
-            request: Request::Produce,
+            request,
             percent: 100,
             partition: None,
             lie: InjectedError::NotLeader,
         };
-        let at_ms = self.next_ms(PAUSE_MS);
-        let for_ms = self.rng.log_uniform(SHORTEST_REFUSAL_MS, longest_ms);
+        let at_ms = self.next_ms();
         self.plan
             .push(at_ms, for_ms, Action::Wire { target: None, wire });
         at_ms + for_ms
-    }
-
-    /// What the application has taken over and not yet written is lost if it ends in a refusal.
-    fn kill_during_refusal(&mut self) {
-        let refusal_end_ms = self.refuse_writes(LONGEST_REFUSAL_MS / 2);
-        let at_ms = refusal_end_ms - 700;
-        self.plan.push(at_ms, DOWN_MS, Action::ApplicationKill {});
     }
 
     /// The leader of an output partition takes writes that no follower gets, and is replaced.
@@ -200,7 +243,7 @@ impl Episodes<'_> {
         };
         let step = Step::new(action, self.rng.log_uniform(500, 3_000)).until(Trigger::NewLeader);
         let first = self.plan.faults.len();
-        let at_ms = self.next_ms(PAUSE_MS);
+        let at_ms = self.next_ms();
         self.plan
             .push_chain(at_ms, Chain::new(partition, ELECTION_MS), vec![step]);
         self.chained_ms = at_ms + CHAIN_MS;
@@ -208,7 +251,7 @@ impl Episodes<'_> {
     }
 
     /// Adds one fault of any kind but those that end the application.
-    fn add_any_fault(&mut self, pause_ms: u64) {
+    fn add_any_fault(&mut self) {
         let ends_application =
             |kind: FaultKind| kind.is_of_application() && kind != FaultKind::ApplicationPause;
         let mut kinds = self.kinds.to_vec();
@@ -220,7 +263,7 @@ impl Episodes<'_> {
         let needs_topic = action.names_a_partition() && kind != FaultKind::Reassign;
 
         let first = self.plan.faults.len();
-        let at_ms = self.next_ms(pause_ms);
+        let at_ms = self.next_ms();
         // The longest faults outlast a short session.
         let for_ms = self.rng.log_uniform(3_000, 10_000);
         self.plan.push(at_ms, for_ms, action);
@@ -243,15 +286,5 @@ impl Episodes<'_> {
             }
         }
         action
-    }
-
-    /// Adds a fault of this kind, if it is offered.
-    fn end_application(&mut self, kind: FaultKind) {
-        // The time is drawn in any case, so that released seeds keep their plans.
-        let at_ms = self.next_ms(PAUSE_MS);
-        if self.offers(kind) {
-            let action = kind.draw_action(0, self.facts.brokers, 1);
-            self.plan.push(at_ms, DOWN_MS, action);
-        }
     }
 }

@@ -8,7 +8,7 @@ use harness_base::flag::{Need, Setting, Settings, Shrink, Theme, Timer};
 use harness_kafka::wire::odd::Oddity;
 use harness_workload::clients::Acks;
 use nemesis_core::wire::Request;
-use nemesis_core::{FaultKind, Platform, Target, Trigger};
+use nemesis_core::{Action, FaultKind, Platform, Target, Trigger};
 
 use harness_options::flags::*;
 use harness_options::{DurabilityName, RunOptions};
@@ -379,6 +379,14 @@ fn half_of_the_plans_aim_at_services_and_only_a_durable_one_can_lose_data() {
     assert_eq!(drawn.iter().filter(|it| it.starts_with("http-")).count(), 5);
 }
 
+fn kills_during_refusal(plan: &Plan, refused: Request) -> bool {
+    plan.faults.windows(2).any(|pair| {
+        matches!(pair[0].action, Action::Wire { wire, .. } if wire.share() == Some((refused, 100)))
+            && pair[1].action.kind() == FaultKind::ApplicationKill
+            && pair[0].holds_around(&pair[1])
+    })
+}
+
 #[test]
 fn any_two_plans_for_an_application_refuse_its_writes_depose_its_leader_and_kill_it() {
     use crate::draw::application::{Application, KINDS};
@@ -399,6 +407,12 @@ fn any_two_plans_for_an_application_refuse_its_writes_depose_its_leader_and_kill
             .into_iter()
             .all(has)
         );
+        for refused in [Request::Produce, Request::OffsetCommit] {
+            assert!(
+                pair.iter().any(|plan| kills_during_refusal(plan, refused)),
+                "{pair:?}"
+            );
+        }
         let aimed = pair[0]
             .faults
             .iter()

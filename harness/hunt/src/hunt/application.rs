@@ -14,7 +14,12 @@ pub fn of(args: &RunOptions) -> Option<Application> {
     let topics = args.application_topics();
     // Of an application without a guarantee, nothing is known but its topics.
     let is_described = args.is_given(&flags::GUARANTEE);
+    let file = args.read_application().unwrap_or_default();
     Some(Application {
+        is_described,
+        aggregates: file.aggregates(),
+        has_several_instances: file.instances() > 1,
+        has_further_promises: file.declared_destinations().is_some(),
         consumes: !is_described || topics.input.is_some(),
         produces: !is_described || !topics.outputs.is_empty(),
         topics: topics.all(),

@@ -93,7 +93,11 @@ impl Summary {
         let has_reassignments = cluster.kinds.contains(&FaultKind::Reassign);
         let of_storage = situations::of_shared_storage().filter(|_| cluster.has_shared_storage);
         let situations = situations::all(has_services, has_reassignments).chain(of_storage);
+        let application = cluster.application.as_ref();
         let held_to = match cluster.given.get(&flags::GUARANTEE) {
+            Some(_) if application.is_some_and(|known| known.has_further_promises) => {
+                "The application was held to what its file says of each output.".to_owned()
+            }
             Some(guarantee) => format!("The application was held to {guarantee} delivery."),
             None => "Only the command's exit code counted: the application's records were not \
                      checked."

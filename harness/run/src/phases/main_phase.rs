@@ -153,6 +153,10 @@ impl Run<'_> {
             .sum();
         let healing = healing + Duration::from_millis(chained_ms);
         let (mut known, mut silent_since) = (0, Instant::now());
+        let application = self
+            .activities
+            .iter()
+            .find_map(|activity| activity.application());
         let mut branch = self.config.branch;
         let due = |branch: &Branch| start + Duration::from_millis(branch.at_ms);
         loop {
@@ -177,7 +181,11 @@ impl Run<'_> {
                     format!("nothing was acknowledged for {seconds} s; ending the main phase");
                 return self.emit(Event::Irregular(&what));
             }
-            let latest = spec.time + OVERTIME + if healed { Duration::ZERO } else { healing };
+            let awaited = application
+                .as_ref()
+                .map(|application| application.time_awaited());
+            let overtime = OVERTIME + awaited.unwrap_or_default();
+            let latest = spec.time + overtime + if healed { Duration::ZERO } else { healing };
             if is_due && healed && acknowledged >= spec.messages
                 || start.elapsed() >= latest
                 // A fault that is cut short may not have had its effect.

@@ -18,7 +18,7 @@ use harness_base::threads::lock;
 use harness_workload::traffic::Clients;
 use harness_workload::workloads::NEMESIS_SOCKET;
 use nemesis_core::executor::{ExecutedFault, ManualFaults};
-use nemesis_core::{Action, NemesisError, Step, StepKind};
+use nemesis_core::{Action, NemesisError, NodeId, Step, StepKind};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{UnixListener, UnixStream};
@@ -38,6 +38,8 @@ const ORDER_WITHIN: Duration = Duration::from_secs(2);
 pub enum Order {
     /// A fault, and the topic whose partition it names.
     Inject(Action, Option<String>),
+    /// A fault whose target is the coordinator of this group.
+    InjectForGroup(Action, String),
     Heal,
 }
 
@@ -93,8 +95,9 @@ pub(crate) struct Orders {
     socket: Socket,
     faults: ManualFaults,
     brokers: u32,
-    /// Why no fault can be injected, if none can.
-    obstacle: Option<&'static str>,
+    controls_brokers: bool,
+    /// The clients connect through the Kafka proxy.
+    has_proxy: bool,
     error: Option<NemesisError>,
 }
 
@@ -132,23 +135,50 @@ impl Orders {
         stream.write_all(&serde_json::to_vec(&reply)?).await
     }
 
+    /// Refuses a fault that this run cannot inject.
+    fn check(&self, action: &Action) -> Result<(), String> {
+        let obstacle = match action.kind().is_of_the_wire() {
+            true if !self.has_proxy => {
+                "the clients connect directly to this cluster; start `harness exec` with --proxy"
+            }
+            false if !self.controls_brokers => {
+                "the run has no control of the brokers; use --driver FILE or --compose FILE"
+            }
+            _ => return action.validate(self.brokers, u32::MAX),
+        };
+        Err(obstacle.to_owned())
+    }
+
+    /// Names the healed faults, and says how many requests each has affected.
+    fn describe_healed(&self, ids: &[u32]) -> String {
+        let mut faults = self.faults.executed();
+        faults.retain(|executed| ids.contains(&executed.fault.id));
+        let described = faults.iter().map(|executed| {
+            let id = executed.fault.id;
+            if !executed.fault.action.kind().is_of_the_wire() {
+                return id.to_string();
+            }
+            let affected = executed.measured["verified"]["all-in-all"]["hit"].as_u64();
+            format!("{id} (requests affected: {})", affected.unwrap_or(0))
+        });
+        format!("healed: fault {}", Vec::from_iter(described).join(", "))
+    }
+
     async fn carry_out(&mut self, order: Order) -> Reply {
-        let joined =
-            |numbers: Vec<u32>| Vec::from_iter(numbers.iter().map(u32::to_string)).join(", ");
         match order {
             Order::Inject(action, topic) => {
-                self.obstacle.map_or(Ok(()), Err)?;
-                action.validate(self.brokers, u32::MAX)?;
-                let title = action.kind().title();
-                let (id, targets) = self.faults.inject(action, topic).await?;
-                let targets = joined(targets.iter().map(|it| it.0).collect());
-                Ok(format!(
-                    "fault {id} ({title}) took effect on broker {targets}"
-                ))
+                self.check(&action)?;
+                let (id, targets) = self.faults.inject(action.clone(), topic).await?;
+                Ok(describe_injected(id, &action, &targets))
+            }
+            Order::InjectForGroup(action, group) => {
+                self.check(&action)?;
+                let (id, targets) = self.faults.inject_for_group(action.clone(), &group).await?;
+                Ok(describe_injected(id, &action, &targets))
             }
             Order::Heal => match self.faults.heal().await {
                 Ok(ids) if ids.is_empty() => Ok("no fault was in effect".to_owned()),
-                Ok(ids) => Ok(format!("healed: fault {}", joined(ids))),
+                Ok(ids) => Ok(self.describe_healed(&ids)),
                 Err(error) => {
                     let why = error.to_string();
                     self.error.get_or_insert(error);
@@ -157,6 +187,17 @@ impl Orders {
             },
         }
     }
+}
+
+fn describe_injected(id: u32, action: &Action, targets: &[NodeId]) -> String {
+    let kind = action.kind();
+    let state = if kind.is_of_the_wire() {
+        "is installed"
+    } else {
+        "took effect"
+    };
+    let brokers = Vec::from_iter(targets.iter().map(|node| node.0.to_string())).join(", ");
+    format!("fault {id} ({}) {state} on broker {brokers}", kind.title())
 }
 
 /// Records the steps of faults that no client of the run meets, and that so prove nothing.
@@ -185,12 +226,8 @@ pub(super) struct Serving(oneshot::Sender<()>, JoinHandle<Served>);
 impl Run<'_> {
     /// Listens, in a run of `harness exec` without a schedule.
     pub(super) fn open_socket(&self) -> Option<Socket> {
-        let spec = &self.config.workload;
-        let has_command = spec.command().is_some() && self.session.schedule.faults.is_empty();
-        let folder = self
-            .backend
-            .folder()
-            .filter(|_| has_command || spec.stays_up())?;
+        let takes_orders = self.config.workload.takes_orders(&self.session.schedule);
+        let folder = self.backend.folder().filter(|_| takes_orders)?;
         let opened = Socket::open(folder.join(NEMESIS_SOCKET));
         opened
             .inspect_err(|it| notice!("warning: `harness fault` cannot reach this run: {it}"))
@@ -211,13 +248,12 @@ impl Run<'_> {
             self.executor(clients, Vec::new(), steps),
             !self.config.is_reference_broker(),
         );
-        let no_control =
-            "the run has no control of the brokers; use --driver FILE or --compose FILE";
         let orders = Orders {
             socket,
             faults: ManualFaults::new(executor, start, is_foreign),
             brokers: self.testbed.brokers.ids().len() as u32,
-            obstacle: self.backend.cluster().is_none().then_some(no_control),
+            controls_brokers: self.backend.cluster().is_some(),
+            has_proxy: !self.config.is_external() || self.config.workload.asks_for_proxy(),
             error: None,
         };
         if stays_up {

@@ -23,7 +23,7 @@ use std::sync::Mutex;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use checker_history::application::INPUT_TOPIC;
+use checker_history::application::{DESTINATIONS, INPUT_TOPIC};
 use checker_history::observation::NOTE;
 use harness_base::history::Recorder;
 use harness_workload::clients::ProtocolViolations;
@@ -298,6 +298,9 @@ impl Run<'_> {
             let of_application = spec.application_topics(&stem);
             if let Some(input) = &of_application.input {
                 settings[INPUT_TOPIC] = json!(input);
+            }
+            if let Some(destinations) = spec.application.declared_destinations() {
+                settings[DESTINATIONS] = json!(destinations);
             }
             for name in of_application.all() {
                 let provided = self.testbed.provide_application_topic(

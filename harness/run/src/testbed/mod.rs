@@ -219,6 +219,7 @@ impl Testbed {
                 testbed.check_ids(&named).await?;
             }
             if run.kinds.iter().any(|kind| kind.is_of_the_wire())
+                || config.workload.asks_for_proxy()
                 || config.workload.flags.get(&MAX_VERSIONS).is_some()
             {
                 driven.use_proxies(testbed.proxy_clients(&named).await?);
