@@ -162,7 +162,7 @@ jobs:
   slow:
     # What `cargo test` leaves out because it takes minutes.
     runs-on: ubuntu-latest
-    timeout-minutes: 90
+    timeout-minutes: 150
     strategy:
       fail-fast: false
       matrix:

@@ -225,10 +225,17 @@ fn a_test_orders_faults_and_they_are_in_the_history() {
         harness fault kill --leader orders:1 | grep "on broker $was"
         harness fault pause --node $was 2>&1 | grep "heal it first"
         harness fault heal
+        harness fault error-code produce | grep "installed on broker 1, 2, 3"
+        send() { echo 1 | kcat -b $KAFKA_BOOTSTRAP_SERVERS -P -t orders "$@"; }
+        if send -X message.timeout.ms=500; then exit 1; fi
+        harness fault heal | grep "requests affected: [1-9]"
+        send
+        harness fault pause --coordinator '<b>$(billing)' | grep "took effect on broker"
+        harness fault heal
         harness fault partition --follower orders
         harness fault kill --node 4 2>&1 | grep "no node 4""#;
     let output = exec_on_three(dir.path(), script);
-    assert_exit(&output, 0, "through 2 faults");
+    assert_exit(&output, 0, "through 4 faults");
     let history = stored_text(dir.path(), "history.jsonl");
     let verified = history
         .lines()
@@ -275,4 +282,54 @@ fn a_hunt_finds_what_breaks_an_application_and_stops_at_a_wrong_set_up() {
         5,
         "The hunt ended early: Infrastructure: the application's records were not",
     );
+}
+
+#[needs(kcat)]
+#[test]
+fn every_output_is_checked_and_a_sink_again_after_its_shutdown() {
+    let dir = tempdir().unwrap();
+    let file = r#"
+        input = { topic = "orders", key = "<b>all</b>" }
+        [[output]]
+        list = "cat store"
+        [[output]]
+        list = "sed -n '/[02468]$/p' copy"
+        when = "id % 2 == 0"
+        [[output]]
+        list = "echo '<b>all</b>' $(wc -l <copy)"
+        count = true"#;
+    let script = format!(
+        "{READ} | tee copy >store & trap 'wait; sed -i 6,\\$d store; echo 1 >>copy' TERM; wait"
+    );
+    let output = exec(
+        LOCAL,
+        dir.path(),
+        &format!("setup = 'touch copy'{file}"),
+        &script,
+    );
+    assert_exit(&output, 1, "have no output in output 1");
+    let anomalies = &stored(dir.path(), "verdict.json")["anomalies"];
+    let names = Vec::from_iter(anomalies.as_object().unwrap().keys());
+    assert_eq!(names, ["missing-output", "wrong-aggregate"]);
+    assert_eq!(anomalies["missing-output"].as_array().unwrap().len(), 1);
+    assert!(!stored_text(dir.path(), "report.html").contains("<b>all"));
+}
+
+#[test]
+fn a_codec_that_prints_nonsense_exits_or_hangs_is_quoted() {
+    for (codec, why) in [
+        ("yes '<b>hello'", "printed `<b>hello`, which "),
+        (
+            "echo no schema >&2; exit 3",
+            "exited with code 3: `no schema`",
+        ),
+        ("sleep 600", "printed no line within 2s"),
+    ] {
+        let dir = tempdir().unwrap();
+        let file = format!("input.encode = \"{codec}\"");
+        let flags = "--runtime local --brokers 1 --recovery-limit 6";
+        let output = exec(flags, dir.path(), &file, "sleep 600");
+        assert_exit(&output, 5, &format!("the `encode` command {why}"));
+        assert!(!stored_text(dir.path(), "report.html").contains("<b>hello"));
+    }
 }
