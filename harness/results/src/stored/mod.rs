@@ -31,6 +31,7 @@ pub fn find(dir: &Path, depth: usize) -> Found {
     let mut found = Found::default();
     found.search(dir, depth);
     found.runs.iter_mut().for_each(Run::tell_shrunk);
+    found.runs.iter_mut().for_each(Run::relocate_command);
     found
 }
 

@@ -7,6 +7,9 @@ use std::sync::Arc;
 use checker_report::digest::{self, Digest};
 use checker_verdict::Conclusion;
 use checker_verdict::Verdict;
+use harness_base::folder::Folder;
+use harness_base::invocation::program_name;
+use harness_base::program;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value as Json, json};
@@ -48,6 +51,14 @@ pub struct Setup {
 }
 
 impl Setup {
+    /// The key that is `true` for a hunt that is divided among shards or pods.
+    pub const DIVIDED: &str = "divided";
+
+    #[must_use]
+    pub fn is_divided(&self) -> bool {
+        self.json[Self::DIVIDED] == true
+    }
+
     #[must_use]
     pub fn new(mut json: Json) -> Arc<Self> {
         // A float's seventeenth digit can change when it is written and parsed again.
@@ -124,6 +135,27 @@ impl Run {
         }
         (own.sentence, own.incidents) = (shrunk.sentence, shrunk.incidents);
         (own.notes, own.command) = (shrunk.notes, shrunk.command);
+    }
+
+    /// Makes a command that replays the run's folder name the place where that is now. It may have
+    /// been written on another machine.
+    pub(super) fn relocate_command(&mut self) {
+        let Some(folder) = &self.folder else {
+            return;
+        };
+        let words = program::words(&self.digest.command).unwrap_or_default();
+        let stored = match &words[..] {
+            [.., command, stored] if command == "replay" => Path::new(stored),
+            _ => return,
+        };
+        let present = match stored.ends_with(super::SHRUNK) {
+            true => folder.join(super::SHRUNK),
+            false => folder.clone(),
+        };
+        if let Ok(present) = Folder::open(&present) {
+            let shown = program::quoted(&present.shown(""));
+            self.digest.command = format!("{} replay {shown}", program_name());
+        }
     }
 
     /// The UTC date on which the run started.

@@ -61,7 +61,11 @@ impl Writer {
         let stamp = jiff::Timestamp::now().strftime("%Y%m%dT%H%M%S%.6fZ");
         let (number, of) = plan.shard.into();
         let name = format!("{stamp}-{}-{number}of{of}.jsonl", plan.first);
-        let mut file = File::create_new(folder.join(name))?;
+        Self::begin(File::create_new(folder.join(name))?, plan)
+    }
+
+    /// Begins a record in an empty file.
+    pub fn begin(mut file: File, plan: &Plan) -> io::Result<Self> {
         file.write_all((serde_json::to_string(plan)? + "\n").as_bytes())?;
         Ok(Self {
             file,
@@ -113,7 +117,7 @@ pub(crate) fn migrate_released_acceptance(run: &mut Digest) {
 }
 
 /// Appends a record's runs to `runs`. Ignores a partial last line, which a killed job leaves.
-pub(super) fn read(path: &Path, runs: &mut Vec<Run>) -> anyhow::Result<Progress> {
+pub fn read(path: &Path, runs: &mut Vec<Run>) -> anyhow::Result<Progress> {
     let bytes = std::fs::read(path)?;
     let text = String::from_utf8_lossy(&bytes);
     let mut lines = text
