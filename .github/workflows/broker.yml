@@ -184,6 +184,8 @@ jobs:
           SEED: ${{ needs.build.outputs.seed }}
           SEEDS: ${{ inputs.seeds }}
           SHARD: ${{ matrix.shard }}/${{ inputs.shards }}
+          # Its place in the final artifact, so that printed commands work where that is unpacked.
+          OUT: results/${{ inputs.name }}.shard-${{ matrix.shard }}
         # The next job tells of all shards at once, and is the one that turns red.
         run: |
           read -ra flags <<< "${FLAGS//$'\n'/ }"
@@ -194,14 +196,14 @@ jobs:
             flags+=(--seeds "$SEEDS")
           fi
           GITHUB_STEP_SUMMARY=/dev/null harness "${flags[@]}" --seed "$SEED" \
-            --shard "$SHARD" --fail-on none --out "$RUNNER_TEMP/results"
+            --shard "$SHARD" --fail-on none --out "$OUT"
       - uses: actions/upload-artifact@v7
         if: always()
         with:
           name: ${{ inputs.name }}.shard-${{ matrix.shard }}
           path: |
-            ${{ runner.temp }}/results/2*/
-            ${{ runner.temp }}/results/series/
+            results/${{ inputs.name }}.shard-${{ matrix.shard }}/2*/
+            results/${{ inputs.name }}.shard-${{ matrix.shard }}/series/
           overwrite: true
           retention-days: 7
   verdict:

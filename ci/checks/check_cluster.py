@@ -1,35 +1,26 @@
-"""The pods of the Kubernetes manifest as processes on one folder, against the undivided series.
+"""The sixteen shards of an Indexed Job as processes on one folder, against the undivided series.
 
 SIZE holds other flags for the size of a run, where there is less time.
 """
 
 import os
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
-
-import yaml
 
 from common import SHORT, browser, fresh, index, run
 
-_, seeds, verdict = yaml.safe_load_all(Path("ci/examples/kubernetes.yaml").read_text())
+series = ["harness", "--runtime=sim", "--nemesis=kill,pause", "--seed=1", "--seeds=1000", "--fail-on=none"]
 size = os.environ.get("SIZE", "").split() or SHORT
 volume, whole = fresh("cluster/volume"), fresh("cluster/whole")
 
-
-def command(job, folder):
-    arguments = job["spec"]["template"]["spec"]["containers"][0]["args"]
-    return ["harness", *(word.replace("/results", str(folder)) for word in arguments)]
-
-
 with ThreadPoolExecutor(os.cpu_count()) as pool:
-    undivided = [word for word in command(seeds, whole) if not word.startswith("--shard")]
-    jobs = [pool.submit(run, *undivided, *size)]
-    for pod in range(seeds["spec"]["completions"]):
-        jobs.append(pool.submit(run, *command(seeds, volume), *size, JOB_COMPLETION_INDEX=str(pod)))
+    jobs = [pool.submit(run, *series, f"--out={whole}", *size)]
+    for pod in range(16):
+        shard = [*series, "--shard=auto/16", f"--out={volume}", *size]
+        jobs.append(pool.submit(run, *shard, JOB_COMPLETION_INDEX=str(pod)))
     for job in jobs:
         job.result()
 
-print(run(*command(verdict, volume)).stdout, end="")
+print(run("harness", "index", volume, "--fail-on=invalid,stalled,infrastructure,unknown").stdout, end="")
 together, alone = index(volume), index(whole)
 for field in ["runs", "fingerprint", "setups", "failures", "missing"]:
     assert together[field] == alone[field], field

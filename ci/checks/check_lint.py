@@ -14,7 +14,7 @@ for name, linter, spoil in [
     ("github.yml", ["actionlint"], ("flags:", "flag:")),
     ("github-secrets.yml", ["actionlint"], ("kubeconfig:", "kube-config:")),
     ("gitlab-ci.yml", ["check-jsonschema", "--builtin-schema=vendor.gitlab-ci"], ("junit:", "unit:")),
-    ("kubernetes.yaml", ["kubernetes-validate", "--strict"], ("completionMode", "mode")),
+    ("kubernetes.yaml", ["kubernetes-validate", "--strict"], ("apiGroups", "groups")),
     ("Jenkinsfile", GROOVY, ("} } }", "} }")),
 ]:
     text = Path("ci/examples", name).read_text()

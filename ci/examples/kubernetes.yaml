@@ -1,54 +1,30 @@
-# A thousand simulated seeds in sixteen pods, and a job that puts them together: see docs/ci.md.
+# A namespace for `harness hunt --pods`, and an account with the rights of its launcher, such as a
+# build server needs. See docs/many-pods.md.
 apiVersion: v1
-kind: PersistentVolumeClaim
-metadata: { name: harness-results }
-spec:
-  accessModes: [ReadWriteMany]
-  resources: { requests: { storage: 10Gi } }
+kind: Namespace
+metadata:
+  name: hunts
+  # The pods need an unconfined seccomp profile, which only this level allows.
+  labels: { pod-security.kubernetes.io/enforce: privileged }
 ---
-apiVersion: batch/v1
-kind: Job
-metadata: { name: harness-seeds }
-spec:
-  completionMode: Indexed
-  completions: 16
-  parallelism: 16
-  template:
-    spec:
-      restartPolicy: Never
-      automountServiceAccountToken: false
-      securityContext: { runAsNonRoot: true, fsGroup: 65532 }
-      volumes: [{ name: results, persistentVolumeClaim: { claimName: harness-results } }]
-      containers:
-        - name: harness
-          image: REGISTRY/harness
-          args:
-            - --runtime=sim
-            - --nemesis=kill,pause
-            - --seed=1
-            - --seeds=1000
-            - --shard=auto/16
-            # A pod that fails is run again, which is for lost machines and not for verdicts.
-            - --fail-on=none
-            - --out=/results
-          resources: { requests: { cpu: "1", memory: 1Gi } }
-          volumeMounts: [{ name: results, mountPath: /results }]
+apiVersion: v1
+kind: ServiceAccount
+metadata: { name: harness-launcher, namespace: hunts }
 ---
-apiVersion: batch/v1
-kind: Job
-metadata: { name: harness-index }
-spec:
-  # Until the seeds are done.
-  suspend: true
-  backoffLimit: 0
-  template:
-    spec:
-      restartPolicy: Never
-      automountServiceAccountToken: false
-      securityContext: { runAsNonRoot: true, fsGroup: 65532 }
-      volumes: [{ name: results, persistentVolumeClaim: { claimName: harness-results } }]
-      containers:
-        - name: harness
-          image: REGISTRY/harness
-          args: [index, /results, "--fail-on=invalid,stalled,infrastructure,unknown"]
-          volumeMounts: [{ name: results, mountPath: /results }]
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: { name: harness-launcher, namespace: hunts }
+rules:
+  - { apiGroups: [batch], resources: [jobs], verbs: [create, get, list, patch, delete] }
+  - { apiGroups: [""], resources: [pods], verbs: [get, list, delete] }
+  - { apiGroups: [""], resources: [pods/exec], verbs: [create] }
+  - { apiGroups: [""], resources: [pods/log], verbs: [get] }
+  - { apiGroups: [""], resources: [configmaps], verbs: [create, get, patch] }
+  - { apiGroups: [""], resources: [secrets], verbs: [create] }
+  - { apiGroups: [""], resources: [events], verbs: [list] }
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: { name: harness-launcher, namespace: hunts }
+roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: harness-launcher }
+subjects: [{ kind: ServiceAccount, name: harness-launcher, namespace: hunts }]

@@ -3,6 +3,10 @@
 //! The first failure of a group is shrunk. A later one belongs to that group if the first had its
 //! worst anomaly too, both name the same published bugs and fail the same conformance cases, and it
 //! had the sorts of faults that the shrunk plan needs.
+//!
+//! A hunt that is divided among shards or pods has so many runs that one bug shows each of its
+//! anomalies as the worst. There, groups that have an anomaly in common are *variants* of one
+//! finding. Each is still stored and listed, so none hides a worse bug.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -76,6 +80,50 @@ impl Symptoms {
         let had_needed_faults = sorts_of(needed).is_subset(&sorts_of(&later.fault_kinds));
         first_had_its_worst && names_same_bugs && fails_same_cases && had_needed_faults
     }
+
+    /// Whether a later failure belongs to the group of this one, whatever shrinking will show.
+    pub(crate) fn stand_for(&self, later: &Self) -> bool {
+        self.verdict == later.verdict
+            && self.worst() == later.worst()
+            && self.cover(&self.fault_kinds, later)
+    }
+}
+
+/// A group of a divided hunt.
+pub(crate) trait Joinable {
+    fn first(&self) -> &Symptoms;
+
+    /// The anomalies of all its failures.
+    fn all_anomalies(&self) -> &BTreeSet<String>;
+
+    fn is_shrunk(&self) -> bool;
+}
+
+fn are_variants(one: &impl Joinable, other: &impl Joinable) -> bool {
+    let (first, second) = (one.first(), other.first());
+    // A known bug must not take in an anomaly that it does not explain.
+    let are_unknown = first.resembles.is_empty() && second.resembles.is_empty();
+    are_unknown
+        && first.tickets == second.tickets
+        && first.cases == second.cases
+        && !one.all_anomalies().is_disjoint(other.all_anomalies())
+}
+
+/// The groups of each finding, which do not depend on their order. A shrunk one comes first.
+pub(crate) fn join_variants<G: Joinable>(mut groups: Vec<G>) -> Vec<Vec<G>> {
+    let mut findings = Vec::new();
+    while !groups.is_empty() {
+        let mut finding = vec![groups.remove(0)];
+        let mut compared = 0;
+        while let Some(member) = finding.get(compared) {
+            let more = Vec::from_iter(groups.extract_if(.., |other| are_variants(member, other)));
+            finding.extend(more);
+            compared += 1;
+        }
+        finding.sort_by_key(|group| !group.is_shrunk());
+        findings.push(finding);
+    }
+    findings
 }
 
 /// Whether a verdict blames the cluster or the application.
@@ -115,8 +163,10 @@ fn sorts_of(kinds: &[FaultKind]) -> BTreeSet<Sort> {
 /// Stored failures that probably have one cause.
 pub struct StoredGroup<'a> {
     pub first: Symptoms,
-    needed: Vec<FaultKind>,
-    /// In the order in which they were given.
+    shrunk: Option<ShrinkFile>,
+    /// The anomalies of those of its runs that are of a divided hunt.
+    joining_anomalies: BTreeSet<String>,
+    /// In the order in which they were given, for one variant after another.
     pub runs: Vec<&'a Run>,
 }
 
@@ -143,22 +193,50 @@ pub fn of_stored<'a>(runs: &[&'a Run]) -> Vec<StoredGroup<'a>> {
         if known.is_none() {
             let shrunk = runs[position].folder.as_deref().and_then(ShrinkFile::read);
             groups.push(StoredGroup {
-                first: symptoms,
-                needed: shrunk.map(|shrunk| shrunk.needs).unwrap_or_default(),
+                first: symptoms.clone(),
+                shrunk,
+                joining_anomalies: BTreeSet::new(),
                 runs: Vec::new(),
             });
+        }
+        if runs[position].sort.is_divided() {
+            let group = &mut groups[group_by_position[&position]];
+            group.joining_anomalies.extend(symptoms.anomalies);
         }
     }
 
     for (position, group) in group_by_position {
         groups[group].runs.push(runs[position]);
     }
-    groups
+    let findings = join_variants(groups).into_iter();
+    let joined = findings.filter_map(|variants| variants.into_iter().reduce(StoredGroup::joined));
+    joined.collect()
+}
+
+impl Joinable for StoredGroup<'_> {
+    fn first(&self) -> &Symptoms {
+        &self.first
+    }
+
+    fn all_anomalies(&self) -> &BTreeSet<String> {
+        &self.joining_anomalies
+    }
+
+    fn is_shrunk(&self) -> bool {
+        self.shrunk.is_some()
+    }
 }
 
 impl StoredGroup<'_> {
+    fn joined(mut self, variant: Self) -> Self {
+        self.first.verdict = self.first.verdict.min(variant.first.verdict);
+        self.runs.extend(variant.runs);
+        self
+    }
+
     fn covers(&self, later: &Symptoms) -> bool {
-        self.first.cover(&self.needed, later)
+        let needed = self.shrunk.as_ref().map(|shrunk| &shrunk.needs[..]);
+        self.first.cover(needed.unwrap_or_default(), later)
     }
 }
 

@@ -6,6 +6,7 @@ use std::io;
 use std::path::Path;
 
 use harness_base::source;
+use harness_results::ci::Shard;
 use nemesis_core::agent::disk::Operation;
 use nemesis_core::executor::ExecutedFault;
 use nemesis_core::{Action, FaultKind};
@@ -19,12 +20,18 @@ const FORMAT: u32 = 1;
 const MISSES_PER_TRY: u64 = 4;
 /// A plan gets at least this many points, so that a few that cannot be provoked do not idle it.
 const FEWEST_POINTS: usize = 20;
+/// A point of another shard counts as tried this often. It is not left out, because that shard may
+/// never see it.
+const TRIES_OF_OTHER_SHARDS: u64 = 3;
 
 /// The contents of the file of `--ledger`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ledger {
     format: u32,
     points: BTreeMap<String, Tries>,
+    /// The share of the points that this hunt tries first.
+    #[serde(skip)]
+    shard: Option<Shard>,
 }
 
 /// What has happened at one point.
@@ -62,11 +69,24 @@ impl Default for Ledger {
         Self {
             format: FORMAT,
             points: BTreeMap::new(),
+            shard: None,
         }
     }
 }
 
 impl Tries {
+    fn combined(self, other: Self, combine: fn(u64, u64) -> u64) -> Self {
+        Self {
+            occurrences: combine(self.occurrences, other.occurrences),
+            kills: combine(self.kills, other.kills),
+            power_losses: combine(self.power_losses, other.power_losses),
+            errors: combine(self.errors, other.errors),
+            parks: combine(self.parks, other.parks),
+            misses: combine(self.misses, other.misses),
+            missed_parks: combine(self.missed_parks, other.missed_parks),
+        }
+    }
+
     fn crashes(&self) -> u64 {
         self.kills + self.power_losses
     }
@@ -165,6 +185,34 @@ impl Ledger {
         self.points.is_empty()
     }
 
+    /// Divides the points among shards, and makes plans get those of this one.
+    pub fn divide(&mut self, shard: Shard) {
+        self.shard = Some(shard);
+    }
+
+    fn is_of_other_shard(&self, point: &str) -> bool {
+        self.shard.is_some_and(|shard| !shard.owns(point))
+    }
+
+    /// What has been added since it was `earlier`.
+    pub(crate) fn since(&self, earlier: &Self) -> Self {
+        let mut added = self.clone();
+        added.combine(earlier, u64::saturating_sub);
+        added.points.retain(|_, tries| *tries != Tries::default());
+        added
+    }
+
+    pub(crate) fn add(&mut self, other: &Self) {
+        self.combine(other, u64::saturating_add);
+    }
+
+    fn combine(&mut self, other: &Self, combine: fn(u64, u64) -> u64) {
+        for (point, theirs) in &other.points {
+            let tries = self.points.entry(point.clone()).or_default();
+            *tries = tries.combined(*theirs, combine);
+        }
+    }
+
     /// Up to `most` of the points that faults of a kind have tried least, the rarest first.
     /// `shuffle` orders those that tie.
     pub(crate) fn least_tried(
@@ -177,13 +225,17 @@ impl Ledger {
         for (point, tries) in &self.points {
             *tries_of_files.entry(operation_and_file(point)).or_insert(0) += tries.alike(kind);
         }
-        let effort = |point: &String| self.points[point].effort(kind);
+        let effort = |point: &String| {
+            let elsewhere = u64::from(self.is_of_other_shard(point)) * TRIES_OF_OTHER_SHARDS;
+            self.points[point].effort(kind) + elsewhere
+        };
 
         let mut points = Vec::from_iter(self.points.keys().filter(|point| suits(point, kind)));
         shuffle(&mut points);
         points.sort_by_key(|&point| (effort(point), tries_of_files[&operation_and_file(point)]));
 
         let least = points.first().map(|point| effort(point));
+        points.retain(|point| !self.is_of_other_shard(point) || Some(effort(point)) == least);
         let ties = points.iter().filter(|point| Some(effort(point)) == least);
         points.truncate(ties.count().max(FEWEST_POINTS).min(most));
         points.sort_by_key(|&point| self.points[point].occurrences);
@@ -340,6 +392,26 @@ mod tests {
         let two = |kind| ledger.least_tried(kind, 2, |_| {});
         assert_eq!(two(FaultKind::KillAtPoint), [rare, frequent]);
         assert_eq!(two(FaultKind::PowerLossAtPoint), [same_file, frequent]);
+    }
+
+    #[test]
+    fn shards_divide_the_points_until_they_have_tried_their_own() {
+        let seen = BTreeMap::from_iter((10..50).map(|file| (format!("write /{file} [t]"), 1)));
+        let mut of_all_shards = Vec::new();
+        for shard in Shard::try_from((1, 4)).unwrap().all() {
+            let mut ledger = Ledger::default();
+            ledger.divide(shard);
+            ledger.record(&seen, &[]);
+            let own = order(&ledger, FaultKind::KillAtPoint);
+            for point in &own {
+                let kills = vec![kill(&[point], Some(point)); TRIES_OF_OTHER_SHARDS as usize];
+                ledger.record(&BTreeMap::new(), &kills);
+            }
+            assert_eq!(order(&ledger, FaultKind::KillAtPoint).len(), seen.len());
+            of_all_shards.extend(own);
+        }
+        of_all_shards.sort();
+        assert_eq!(of_all_shards, Vec::from_iter(seen.into_keys()));
     }
 
     #[test]

@@ -12,7 +12,7 @@ use checker_verdict::Conclusion;
 use harness_hunt::groups::{self, Symptoms};
 use serde_json::Value as Json;
 
-use harness_results::stored::Run;
+use harness_results::stored::{Run, SHRUNK};
 
 pub struct Group<'a> {
     pub verdict: Conclusion,
@@ -179,7 +179,13 @@ impl<'a> Group<'a> {
         ];
         // A run may have only the lesser anomalies of its group.
         let is_typical = |run: &&&Run| self::symptom(&run.digest).as_ref() == Some(&symptom);
-        let example = runs.iter().find(is_typical).unwrap_or(&runs[0]);
+        // Only a stored run has a report, and can be replayed exactly.
+        let example = runs.iter().filter(is_typical).min_by_key(|run| {
+            let is_shrunk =
+                (run.folder.as_ref()).is_some_and(|folder| folder.join(SHRUNK).is_dir());
+            (run.folder.is_none(), Reverse(run.night()), !is_shrunk)
+        });
+        let example = example.unwrap_or(&runs[0]);
         Self {
             verdict,
             example,

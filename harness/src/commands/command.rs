@@ -16,7 +16,7 @@ use crate::bundle::BundleArgs;
 use crate::dry_run::DryRun;
 use crate::hunt::{self, HuntArgs, HuntFlags, OnRunArgs};
 use crate::matrix::MatrixArgs;
-use crate::pods::image::ImageArgs;
+use crate::pods::{CollectArgs, ImageArgs, InsideCommand, PodArgs};
 use crate::runs::replay::MovedFiles;
 use crate::runs::{PowerLossArgs, ReplayArgs, Sparing};
 use harness_base::exit;
@@ -70,10 +70,20 @@ pub enum Command {
         args: HuntArgs,
         #[command(flatten)]
         flags: HuntFlags,
+        #[command(flatten)]
+        pods: Box<PodArgs>,
         /// An application to search for faults that break it, as in `harness exec`.
         #[arg(last = true, conflicts_with = harness_options::flags::EXEC.name)]
         command: Vec<String>,
     },
+    /// Follow a Kubernetes Job whose launcher has died, and collect its results.
+    ///
+    /// It waits until the Job's pods have finished, and then removes the Job. It prints the same
+    /// result, and has the same exit code, as the command that started it. See docs/many-pods.md.
+    Collect(CollectArgs),
+    /// What the harness does inside the pods of its Jobs.
+    #[command(hide = true, subcommand)]
+    Pod(InsideCommand),
     /// Run your own application against a cluster under faults.
     #[command(mut_args = super::exec::arrange)]
     Exec(Box<ExecArgs>),

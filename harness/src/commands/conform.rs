@@ -117,6 +117,11 @@ impl ConformArgs {
         self.flags.0.get(&flags::RUNTIME) == RuntimeName::Sim
     }
 
+    /// The flags of its cluster, unless it runs no case.
+    pub fn cluster(&self) -> Option<&Settings> {
+        (!self.list && self.compare.is_empty()).then_some(&self.flags.0)
+    }
+
     /// Why a flag has no effect, given the others.
     pub fn why_unused(&self, flag: &str) -> Option<&'static str> {
         match flag {

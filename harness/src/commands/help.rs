@@ -46,7 +46,7 @@ pub fn examples() -> String {
 /// The subcommands by task.
 #[rustfmt::skip]
 const TASKS: [(&str, &[&str]); 6] = [
-    ("Commands that test a broker", &["conform", "hunt", "run", "bench"]),
+    ("Commands that test a broker", &["conform", "hunt", "collect", "run", "bench"]),
     ("Commands that test an application", &["exec", "fault"]),
     ("Commands for a failed run", &["explain", "replay", "shrink", "cause", "bundle"]),
     ("Commands for stored runs", &["check", "report", "diff", "index", "confidence"]),

@@ -10,6 +10,7 @@ mod diff;
 mod dry_runs;
 mod exec;
 mod fault;
+mod from_pod;
 mod help;
 mod list;
 mod pages;
@@ -94,13 +95,21 @@ fn print_usage(error: &clap::Error) -> Exit {
 /// Runs a command. An error has its exit code and its message.
 fn dispatch(command: Command, origins: &Origins) -> Result<Exit, (Exit, String)> {
     log_to_stderr(log_filter(&command));
+    if let Some(exit) = from_pod::run_if_needed(&command, origins)? {
+        return Ok(exit);
+    }
     let is_given = |cluster: &ClusterFlags| cluster.0.iter().len() > 0;
     Ok(match command {
         Command::Run(options) => runs::try_main(&options)?,
         Command::Exec(_) => unreachable!("`exec` is parsed as `run --exec`"),
         Command::Conform(args) => conform::main(*args, origins)?,
         Command::Fault(args) => fault::main(args)?,
-        Command::Hunt { args, flags, .. } => hunt::main(&args, &flags.0, origins)?,
+        Command::Hunt {
+            args, flags, pods, ..
+        } => match pods.pods {
+            Some(count) => pods::spread_hunt(count, &pods, &args, &flags.0, origins)?,
+            None => hunt::main(&args, &flags.0, origins, pods::inside::join_job)?,
+        },
         Command::Shrink(args) => hunt::shrink(&args)?,
         Command::Cause(args) => hunt::cause(&args)?,
         Command::Explain(args) => explain(&args)?,
@@ -123,14 +132,16 @@ fn dispatch(command: Command, origins: &Origins) -> Result<Exit, (Exit, String)>
         },
         Command::Confidence(args) => harness_results::confidence::main(&args),
         Command::Index(args) => harness_index::main(&args),
-        Command::Image(args) => pods::image::build(&args)?,
+        Command::Image(args) => pods::build_image(&args)?,
+        Command::Collect(args) => pods::collect(&args)?,
+        Command::Pod(command) => pods::inside::main(command)?,
         Command::Diff(args) => diff::diff(&args),
         Command::Completions { shell } => pages::completions(shell),
         Command::Man { command } => pages::manual(command.as_deref()),
         Command::Pages { dir } => pages::pages(&dir),
         Command::Heal { out, json, dry_run } => match dry_run.form {
             Some(form) => described(&dry_runs::heal(&out)?, form, json),
-            None => runs::heal(&out, json),
+            None => runs::heal_after(pods::heal(&out), &out, json),
         },
         Command::Doctor {
             json,

@@ -49,6 +49,9 @@ impl Taker<'_> {
             Command::Hunt { .. } => self.is_for_hunts(flag, setting),
             Command::Conform(_) => flag.in_hunts == InHunts::Anywhere,
             Command::Heal { .. } => is_one_of(&[flags::OUT.name, flags::JSON.name]),
+            Command::Collect(_) => {
+                is_one_of(&[flags::OUT.name, flags::JSON.name, flags::KUBERNETES.name])
+            }
             Command::Replay { .. } => {
                 flags::is_sparing(flag) || is_one_of(&[flags::OUT.name, flags::JSON.name])
             }

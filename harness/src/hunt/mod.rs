@@ -25,11 +25,20 @@ use harness_results::ci::FailOn;
 
 pub(crate) use args::DURATIONS;
 pub use args::{HuntArgs, HuntFlags, OnRunArgs};
-pub(crate) use stored_failure::{cause, quiet_shrink, shrink};
+pub(crate) use progress::shown_time;
+pub(crate) use setup::refuse_flags_of_single_runs;
+pub(crate) use stored_failure::{cause, quiet_shrink, shrink, smallest_failure, stored_options};
 
-/// `harness hunt`. `job` has all the flags that it shares with `run`.
-pub(crate) fn main(args: &HuntArgs, job: &Settings, origins: &Origins) -> Result<Exit, Refusal> {
-    let setup = setup::of(args, job.clone(), origins)?;
+/// `harness hunt`. `job` has all the flags that it shares with `run`. `adapt` makes a pod's
+/// hunt a part of its Job's.
+pub(crate) fn main(
+    args: &HuntArgs,
+    job: &Settings,
+    origins: &Origins,
+    adapt: fn(&mut Setup) -> Result<(), Refusal>,
+) -> Result<Exit, Refusal> {
+    let mut setup = setup::of(args, job.clone(), origins)?;
+    adapt(&mut setup)?;
     let as_json = job.get(&flags::JSON);
     if let Some(form) = job.get(&flags::DRY_RUN) {
         dry_run::describe(setup)?.print(form, as_json);
@@ -37,9 +46,12 @@ pub(crate) fn main(args: &HuntArgs, job: &Settings, origins: &Origins) -> Result
     }
 
     let outcome = run(setup, progress::of_hunt(args.time))?;
+    Ok(conclude(&outcome, job.get(&flags::FAIL_ON), as_json))
+}
 
+/// Prints the result of a hunt, and returns its exit code.
+pub(crate) fn conclude(outcome: &Outcome, fail_on: Option<FailOn>, as_json: bool) -> Exit {
     let summary = &outcome.summary;
-    let fail_on = job.get(&flags::FAIL_ON);
     let fails_job = |run: &Digest| match &fail_on {
         Some(list) => list.matches(run),
         None => run.verdict != Conclusion::Valid && summary.exit() != Exit::Valid,
@@ -49,10 +61,10 @@ pub(crate) fn main(args: &HuntArgs, job: &Settings, origins: &Origins) -> Result
         true => to_stdout!("{}", serde_json::json!(summary)),
         false => to_stdout_raw!("{}", summary::Text(summary)),
     }
-    Ok(match &fail_on {
-        Some(list) => exit_under(list, &outcome),
+    match &fail_on {
+        Some(list) => exit_under(list, outcome),
         None => summary.exit(),
-    })
+    }
 }
 
 /// Hunts on the cluster of `settings`, and prints no progress.

@@ -250,7 +250,7 @@ fn show_estimate(estimate: Estimate) {
 }
 
 /// `90 s`, `12 min` or `2.5 h`.
-pub(super) fn shown_time(time: Duration) -> String {
+pub(crate) fn shown_time(time: Duration) -> String {
     match time.as_secs_f64() {
         seconds @ ..10.0 => format!("{seconds:.1} s"),
         seconds @ ..120.0 => format!("{seconds:.0} s"),

@@ -88,14 +88,17 @@ pub(super) fn of(
         .next()
         .unwrap_or(first_seed);
     let new_ledger = || out.join(format!("ledger-{own_seed}.json"));
+    let mut ledger = ledger.unwrap_or_default();
+    ledger.divide(shard);
     Ok(Setup {
+        worker: None,
         command: command(args, &given, &turned_off),
         known_bugs: known_bugs(&subject),
         ledger_file: args.ledger.clone().unwrap_or_else(new_ledger),
         subject,
         choices: Choices {
             first_seed,
-            ledger: ledger.unwrap_or_default(),
+            ledger,
             kinds,
             turned_off,
             workloads_per_run,
@@ -123,7 +126,7 @@ fn known_bugs(subject: &Subject) -> Accepted {
     bugs.expect("a test reads this file")
 }
 
-fn refuse_flags_of_single_runs(given: &Settings) -> Result<(), Refusal> {
+pub(crate) fn refuse_flags_of_single_runs(given: &Settings) -> Result<(), Refusal> {
     let mut flags = given.iter().map(|setting| setting.flag);
     match flags.find(|flag| flag.in_hunts == InHunts::Nowhere) {
         Some(flag) => Err(usage(format!(

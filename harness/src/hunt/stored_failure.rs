@@ -10,7 +10,7 @@ use harness_hunt::investigation::{
     self, CauseFile, Failure, SHRUNK, ShrinkFile, SmallestRun, shrunk_verdict,
 };
 use harness_hunt::{Observer, Plan, Refusal};
-use harness_options::Form;
+use harness_options::{Form, RunOptions};
 use nemesis_core::{Action, Fault};
 
 use super::args::OnRunArgs;
@@ -100,17 +100,10 @@ fn refresh_index_above(run: &Path) {
     }
 }
 
-fn smallest_failure(args: &OnRunArgs) -> Result<Failure, Refusal> {
-    let run = SmallestRun::of(&args.dir, args.anomaly.as_deref())?;
-    if let Some(case) = run.verdict.cases.iter().find(|case| case.is_failure()) {
-        to_stderr!(
-            "note: a conformance run has no faults to remove; `harness conform --only {}` repeats \
-             its first failure alone",
-            case.name
-        );
-    }
+/// The flags that repeat a stored run.
+pub(crate) fn stored_options(run: &Path) -> Result<RunOptions, Refusal> {
     let options = replay::again(&ReplayArgs {
-        dir: run.folder.clone(),
+        dir: run.to_owned(),
         runtime: None,
         targets: ReplayTargets::Role,
         times: ReplayTimes::Scheduled,
@@ -121,7 +114,19 @@ fn smallest_failure(args: &OnRunArgs) -> Result<Failure, Refusal> {
         json: false,
         out: PathBuf::new(),
     });
-    let mut options = options.map_err(|error| (Exit::Usage, format!("{error:#}")))?;
+    options.map_err(|error| (Exit::Usage, format!("{error:#}")))
+}
+
+pub(crate) fn smallest_failure(args: &OnRunArgs) -> Result<Failure, Refusal> {
+    let run = SmallestRun::of(&args.dir, args.anomaly.as_deref())?;
+    if let Some(case) = run.verdict.cases.iter().find(|case| case.is_failure()) {
+        to_stderr!(
+            "note: a conformance run has no faults to remove; `harness conform --only {}` repeats \
+             its first failure alone",
+            case.name
+        );
+    }
+    let mut options = stored_options(&run.folder)?;
     let moved = args.moved.apply(&mut options);
     moved.map_err(|why| (Exit::Usage, why))?;
     args.sparing.apply(&mut options);

@@ -113,7 +113,10 @@ fn write_clients(f: &mut Formatter<'_>, clients: &Clients) -> fmt::Result {
     writeln!(f, "What clients did, in {workloads}:")?;
     write_counts(
         f,
-        clients.actions.iter().map(|(name, count)| (*name, *count)),
+        clients
+            .actions
+            .iter()
+            .map(|(name, count)| (name.as_str(), *count)),
     )?;
 
     let versions = clients.unused_versions.iter();
@@ -207,6 +210,15 @@ fn write_group(f: &mut Formatter<'_>, number: u32, group: &Group) -> fmt::Result
         suggest(if is_shrunk { "cause" } else { "shrink" }, folder)?;
     }
     suggest("bundle", folder)?;
+    if group.shrunk.is_none() {
+        writeln!(f, "  replay: {}", group.replay)?;
+    }
+    for variant in &group.variants {
+        let runs = plural(variant.runs, "run", "runs");
+        writeln!(f, "  variant, in {runs}: {}", variant.anomalies.join(", "))?;
+        writeln!(f, "    {}", variant.sentence)?;
+        writeln!(f, "    replay: {}", variant.replay)?;
+    }
 
     writeln!(f, "  to accept it, add this to the file of --accepted:")?;
     for line in accepting_entry(group) {

@@ -14,8 +14,13 @@ use harness_options::availability::Availability;
 /// Removes what killed runs left behind.
 #[must_use]
 pub fn heal(out: &Path, json: bool) -> Exit {
+    heal_after(Ok(runtime::Healed::default()), out, json)
+}
+
+/// The same, and it also reports what has been done about Jobs in Kubernetes.
+pub(crate) fn heal_after(of_jobs: Result<runtime::Healed, String>, out: &Path, json: bool) -> Exit {
     report_leftovers_in(out);
-    let (healed, left) = match block_on(heal_all(&journal_dir(out))) {
+    let (mut healed, mut left) = match block_on(heal_all(&journal_dir(out))) {
         Ok(Ok(done)) => done,
         Ok(Err(error)) => {
             to_stderr!("error: {error}");
@@ -26,6 +31,13 @@ pub fn heal(out: &Path, json: bool) -> Exit {
             return Exit::Internal;
         }
     };
+    match of_jobs {
+        Ok(of_jobs) => {
+            healed.removed.extend(of_jobs.removed);
+            healed.alive.extend(of_jobs.alive);
+        }
+        Err(why) => left.push(why),
+    }
     let (removed, alive) = (&healed.removed, &healed.alive);
     if json {
         to_stdout!(

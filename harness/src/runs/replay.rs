@@ -111,6 +111,12 @@ fn settings(args: &ReplayArgs, stored: &RunFile) -> anyhow::Result<RunOptions> {
     let there = config["runtime"].as_str().unwrap_or("auto");
     let there = RuntimeName::from_str(there, true);
     let there = there.map_err(|_| anyhow::anyhow!("{dir}: an unknown runtime is recorded"))?;
+    // Only in a pod do namespaces run an image. Elsewhere that needs containers.
+    let has_image = words.iter().any(|word| word.starts_with("--image="));
+    let there = match there {
+        RuntimeName::Namespaces if has_image => RuntimeName::Auto,
+        other => other,
+    };
     let runtime = args.runtime.unwrap_or(there);
     let ignored = there == RuntimeName::Sim && config["profile"].is_null();
     let otherwise = |word: &&str| {
@@ -178,6 +184,13 @@ fn resolve_path(word: &str, directory: &Path) -> String {
             if of_files.contains(&flag) && elsewhere && directory.join(file).is_file() =>
         {
             format!("{flag}={}", directory.join(file).display())
+        }
+        // A build server's checkout is gone, and the user is in another one.
+        Some((flag, file)) if of_files.contains(&flag) && !Path::new(file).exists() => {
+            match Path::new(file).strip_prefix(directory) {
+                Ok(here) if here.is_file() => format!("{flag}={}", here.display()),
+                _ => word.to_owned(),
+            }
         }
         _ => word.to_owned(),
     }

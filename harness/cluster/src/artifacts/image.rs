@@ -15,18 +15,23 @@ pub const USER: u32 = 65_532;
 /// The harness in the image.
 pub const PROGRAM: &str = "/.harness/harness";
 
+/// This program's architecture, as images and Kubernetes call it.
+#[must_use]
+pub fn architecture() -> &'static str {
+    match std::env::consts::ARCH {
+        "x86_64" => "amd64",
+        "aarch64" => "arm64",
+        other => other,
+    }
+}
+
 /// An image that has `files` in [`DIRECTORY`]. The same files always give the same image.
 pub fn archive(name: &str, files: &BTreeMap<String, Vec<u8>>) -> io::Result<Vec<u8>> {
     let layer = layer(files)?;
     let checksum = digest(&SHA256, &layer);
     let checksum = String::from_iter(checksum.as_ref().iter().map(|byte| format!("{byte:02x}")));
-    let architecture = match std::env::consts::ARCH {
-        "x86_64" => "amd64",
-        "aarch64" => "arm64",
-        other => other,
-    };
     let config = json!({
-        "architecture": architecture,
+        "architecture": architecture(),
         "os": "linux",
         "config": {
             "Entrypoint": [PROGRAM],

@@ -8,7 +8,7 @@ use checker_history::{Function, History, Op, Outcome};
 use harness_base::flag::Definition;
 use harness_options::flags::*;
 use harness_run::MIN_ISR;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
 use crate::Ran;
@@ -105,21 +105,21 @@ fn has_key_ending(history: &History, end: &str) -> bool {
     keys.iter().any(|key| keys.name(key).ends_with(end))
 }
 
-#[derive(Default, Serialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Clients {
     /// Several share a run on a real cluster.
     pub workloads: u64,
     /// The workloads in which clients did each thing.
-    pub actions: BTreeMap<&'static str, u64>,
+    pub actions: BTreeMap<String, u64>,
     /// The advertised APIs that the harness's own client never used. librdkafka is not counted.
     pub unused_apis: Vec<String>,
     /// The same for the versions of the other APIs.
     pub unused_versions: BTreeMap<String, Vec<i16>>,
     /// By API, the fields that the own client's requests had with at most one value.
-    pub unvaried_fields: BTreeMap<&'static str, Vec<String>>,
+    pub unvaried_fields: BTreeMap<String, Vec<String>>,
     /// Kafka's topic settings that no workload changed, and in which no two topics differed.
-    pub unvaried_topic_settings: Vec<&'static str>,
+    pub unvaried_topic_settings: Vec<String>,
     /// The value of each in the first workload.
     #[serde(skip)]
     first_topic_settings: Option<BTreeMap<&'static str, Json>>,
@@ -139,7 +139,8 @@ impl Clients {
 
         self.workloads += 1;
         for Action(name, is_shown) in ACTIONS {
-            *self.actions.entry(name).or_default() += u64::from(history.is_some_and(is_shown));
+            *self.actions.entry(name.to_owned()).or_default() +=
+                u64::from(history.is_some_and(is_shown));
         }
         if let Some(history) = history {
             self.note_topic_settings(history);
@@ -158,17 +159,49 @@ impl Clients {
         };
         let first = self.first_topic_settings.get_or_insert_with(|| {
             let names = TOPIC_SETTINGS.iter().map(|setting| setting.name);
-            self.unvaried_topic_settings = names.clone().collect();
+            self.unvaried_topic_settings = names.clone().map(str::to_owned).collect();
             names.map(|name| (name, value_of(name))).collect()
         });
         let changed = BTreeSet::from_iter(changed_settings(history));
+        self.unvaried_topic_settings.retain(|name| {
+            first[name.as_str()] == value_of(name) && !changed.contains(name.as_str())
+        });
+    }
+
+    /// Keeps as unused and unvaried only what is so for another worker's clients too.
+    pub(super) fn narrow_unused(&mut self, mut other: Self, is_first_worker: bool) {
+        self.refused.append(&mut other.refused);
+        if is_first_worker {
+            self.unused_apis = other.unused_apis;
+            self.unused_versions = other.unused_versions;
+            self.unvaried_fields = other.unvaried_fields;
+            self.unvaried_topic_settings = other.unvaried_topic_settings;
+            return;
+        }
+        narrow(
+            &mut self.unused_versions,
+            &other.unused_versions,
+            &other.unused_apis,
+        );
+        narrow(
+            &mut self.unvaried_fields,
+            &other.unvaried_fields,
+            &other.unused_apis,
+        );
+        for api in (self.unused_apis).extract_if(.., |api| !other.unused_apis.contains(api)) {
+            self.unused_versions
+                .extend(other.unused_versions.remove_entry(&api));
+            self.unvaried_fields
+                .extend(other.unvaried_fields.remove_entry(&api));
+        }
         self.unvaried_topic_settings
-            .retain(|name| first[name] == value_of(name) && !changed.contains(name));
+            .retain(|name| other.unvaried_topic_settings.contains(name));
     }
 
     pub(super) fn list_unused_versions(&mut self) {
         self.unvaried_fields = harness_kafka::schema::unvaried_fields()
             .into_iter()
+            .map(|(api, fields)| (api.to_owned(), fields))
             .collect();
         for (api, (versions, is_used)) in harness_kafka::kafka::unused_versions() {
             if is_used {
@@ -178,4 +211,22 @@ impl Clients {
             }
         }
     }
+}
+
+/// Keeps what another worker lists too for each API, unless it has not used that API at all.
+fn narrow<T: PartialEq>(
+    by_api: &mut BTreeMap<String, Vec<T>>,
+    of_other: &BTreeMap<String, Vec<T>>,
+    unused_by_other: &[String],
+) {
+    by_api.retain(|api, items| {
+        if !unused_by_other.contains(api) {
+            items.retain(|item| {
+                of_other
+                    .get(api)
+                    .is_some_and(|listed| listed.contains(item))
+            });
+        }
+        !items.is_empty()
+    });
 }

@@ -102,6 +102,7 @@ impl Hunt {
         for reason in cases.iter().filter_map(|case| case.accepted.clone()) {
             self.summary.accepted.insert(reason, 1);
         }
+        self.report_plan(None)?;
         Ok(cases)
     }
 

@@ -2,12 +2,13 @@
 //!
 //! [`Hunt::search`] is the loop. `survey` finds out what may be drawn, `conformance` and
 //! `unsupported` narrow that down, `overlap` runs plans on a real cluster, `results` takes in each
-//! run, and `record` and `summary` keep the accounts.
+//! run, and `record` and `summary` keep the accounts. [`divided`] spreads a hunt over workers.
 
 pub mod application;
 pub mod client_library;
 mod clients;
 mod conformance;
+pub mod divided;
 mod overlap;
 mod record;
 mod results;
@@ -31,6 +32,7 @@ use crate::investigation::{self, Failure};
 use crate::{Accepted, Event, Observer, Refusal, Subject, infrastructure};
 pub use clients::Clients;
 use conformance::Suspect;
+use divided::{Report, Worker};
 use record::Record;
 pub use summary::{Group, Summary};
 use survey::Choices;
@@ -59,6 +61,8 @@ pub struct Setup {
     pub out: PathBuf,
     /// The command of a hunt that draws the same plans.
     pub command: String,
+    /// Set if a launcher merges the results of this hunt with those of others.
+    pub worker: Option<Worker>,
 }
 
 /// When a hunt ends, and what it skips.
@@ -142,7 +146,7 @@ impl Hunt {
         let true_of_oddities = oddities.iter().flat_map(|oddity| oddity.truths());
         let time = setup.limits.time;
         Ok(Self {
-            record: Record::begin(&setup.out, &setup.command, time, first_seed, setup.shard)?,
+            record: Record::begin(&setup)?,
             summary: Summary::new(first_seed, &setup.accepted, &capabilities),
             began,
             deadline: began + time,
@@ -164,11 +168,18 @@ impl Hunt {
             first_seed: self.setup.choices.first_seed,
             capabilities: &self.capabilities,
         });
+        self.send(Report::Began {
+            first_seed: self.setup.choices.first_seed,
+            kinds: self.capabilities.kinds.clone(),
+        })?;
         if !self.capabilities.is_simulated && self.capabilities.application.is_none() {
             self.get_to_know_real_cluster(executor)?;
         }
         loop {
-            self.shrink_new_groups(executor)?;
+            match self.setup.worker {
+                Some(_) => self.follow_orders(executor)?,
+                None => self.shrink_new_groups(executor)?,
+            }
             if self.is_over() || executor.is_interrupted() {
                 return Ok(());
             }
@@ -189,8 +200,10 @@ impl Hunt {
             let began = Instant::now();
             let cases = self.run_cases(executor)?;
             self.avoid_what_fails(&cases)?;
-            // The cases do not count against the user's time.
-            self.deadline += began.elapsed();
+            // The cases do not count against the user's time, but all workers end together.
+            if self.setup.worker.is_none() {
+                self.deadline += began.elapsed();
+            }
         }
         if !self.has_failure_to_stop_at() {
             self.calibrate(executor)?;
@@ -208,6 +221,7 @@ impl Hunt {
         self.summary.speed = survey::adopt_speed(&ran, &mut self.capabilities);
         survey::adopt_replicas(&ran, &mut self.setup.subject, &mut self.capabilities);
         self.take_in_trial(ran)?;
+        self.report_plan(None)?;
         if let Some(speed) = self.summary.speed {
             self.report(Event::Calibrated(speed));
         }
@@ -234,8 +248,11 @@ impl Hunt {
         all.skip(self.seeds_used as usize)
     }
 
-    fn has_new_group(&self) -> bool {
-        self.summary.groups.iter().any(Group::awaits_shrinking)
+    fn has_failure_to_shrink(&self) -> bool {
+        match &self.setup.worker {
+            Some(worker) => worker.has_order(),
+            None => self.summary.groups.iter().any(Group::awaits_shrinking),
+        }
     }
 
     /// Simulates the plans of the next seeds, until the loop has something else to do: to shrink a
@@ -259,13 +276,14 @@ impl Hunt {
         executor.run_all(&subject, trials, |ran| {
             self.seeds_used += 1;
             let before = self.summary.tally();
+            let seed = ran.trial.seed;
             let taken_in = self.take_in_trial(ran);
             self.summary.count_drawn_plan(before);
-            taken_in?;
+            taken_in.and(self.report_plan(Some(seed)))?;
 
             let draws_less = self.capabilities.excluded != capabilities.excluded;
             let has_tried_points = self.capabilities.ledger != capabilities.ledger;
-            match self.has_new_group() || draws_less || has_tried_points {
+            match self.has_failure_to_shrink() || draws_less || has_tried_points {
                 true => Ok(ControlFlow::Break(())),
                 false => Ok(ControlFlow::Continue(())),
             }
@@ -296,7 +314,7 @@ impl Hunt {
                 result: &shrunk.file.sentence(),
                 headline: shrunk.headline.as_deref(),
             });
-            group.adopt(shrunk);
+            group.adopt(shrunk.file, &shrunk.plan.kinds(), shrunk.headline);
         }
         Ok(())
     }
@@ -329,16 +347,22 @@ impl Hunt {
         (self.observer)(event);
     }
 
-    fn end(self, searched: anyhow::Result<()>, was_interrupted: bool) -> anyhow::Result<Outcome> {
-        let mut summary = self.summary;
+    fn end(
+        mut self,
+        searched: anyhow::Result<()>,
+        was_interrupted: bool,
+    ) -> anyhow::Result<Outcome> {
+        let summary = &mut self.summary;
         summary.interrupted = was_interrupted;
         summary.has_missed_cases = self.are_cases_due;
         summary.error = searched.err().map(|error| format!("{error:#}"));
         summary.seconds = self.began.elapsed().as_secs_f64();
         summary.clients.list_unused_versions();
         summary.points = self.capabilities.ledger.coverage();
-        summary.ledger = summary.points.map(|_| self.setup.ledger_file);
+        summary.ledger = summary.points.map(|_| self.setup.ledger_file.clone());
+        self.report_end()?;
 
+        let mut summary = self.summary;
         let is_complete = summary.error.is_none() && !was_interrupted;
         let runs = self.record.end(is_complete, summary.drawn_plans > 0)?;
         summary.excused = Excused::of(runs.iter().map(|run| &run.digest));

@@ -40,7 +40,7 @@ impl Hunt {
     fn may_overlap(&self, last: &Unchecked, cluster: &ReusedCluster) -> bool {
         let has_next_plan = Instant::now() < self.deadline
             && self.plans_left() > 0
-            && !self.has_new_group()
+            && !self.has_failure_to_shrink()
             && !cluster.is_interrupted();
         has_next_plan
             && !self.setup.limits.stops_at_first_failure
@@ -94,9 +94,10 @@ impl Hunt {
             false => ClusterState::BrokenDown,
         };
         let tally = self.summary.tally();
+        let seed = ran.trial.seed;
         let taken_in = self.take_in_verdicts(ran);
         self.summary.count_drawn_plan(tally);
-        taken_in.map(|()| after)
+        taken_in.and(self.report_plan(Some(seed))).map(|()| after)
     }
 }
 

@@ -2,9 +2,8 @@
 //! number of seeds is not known in advance.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::Context as _;
 use checker_report::digest::Digest;
@@ -53,6 +52,7 @@ pub(super) struct Record {
     command: String,
     /// All runs are draws from one distribution, so they share a setup and a confidence bound.
     setup: Option<Arc<Setup>>,
+    is_divided: bool,
     runs: Vec<Run>,
     /// Whether any run has proven something.
     is_conclusive: bool,
@@ -61,14 +61,10 @@ pub(super) struct Record {
 }
 
 impl Record {
-    pub fn begin(
-        out: &Path,
-        command: &str,
-        time: Duration,
-        first_seed: u64,
-        shard: Shard,
-    ) -> anyhow::Result<Self> {
-        let seconds = time.as_secs().max(1);
+    pub fn begin(hunt: &super::Setup) -> anyhow::Result<Self> {
+        let (out, command, shard) = (&hunt.out, &hunt.command, hunt.shard);
+        let first_seed = hunt.choices.first_seed;
+        let seconds = hunt.limits.time.as_secs().max(1);
         let plan = series::Plan {
             schema: series::SCHEMA,
             first: first_seed,
@@ -83,6 +79,7 @@ impl Record {
             writer,
             command: command.to_owned(),
             setup: None,
+            is_divided: shard != Shard::WHOLE || hunt.worker.is_some(),
             runs: Vec::new(),
             is_conclusive: false,
             newest: None,
@@ -137,7 +134,15 @@ impl Record {
         let builds = summary.setup.as_ref().map(|setup| &setup["builds"]);
         let runtime = &summary.settings["runtime"];
         let settings = json!({"hunt": self.command, "nemesis": "hunt", "runtime": runtime});
-        self.setup = Some(Setup::new(json!({"settings": settings, "builds": builds})));
+        let mut setup = json!({"settings": settings, "builds": builds});
+        if self.is_divided {
+            setup[Setup::DIVIDED] = json!(true);
+        }
+        self.setup = Some(Setup::new(setup));
+    }
+
+    pub fn newest_run(&self) -> Option<&Run> {
+        self.runs.last()
     }
 
     /// Adds a run. One whose findings are all known counts as valid.

@@ -21,7 +21,7 @@ use crate::{Event, Ran, situations};
 /// A hunt gives up after this many runs in a row whose test bed failed.
 const TESTBED_FAILURES_IN_A_ROW: u32 = 5;
 /// This many of such runs are stored.
-const TESTBED_FAILURES_STORED: u64 = 3;
+pub(super) const TESTBED_FAILURES_STORED: u64 = 3;
 
 /// Whose faults a workload ran under.
 #[derive(Clone, Copy)]
@@ -139,6 +139,7 @@ impl Hunt {
         }
         self.sort_suspicions(&ran, &mut known);
         let mut entry = self.record.entry(&ran, &known);
+        let command_of_seed = entry.digest.command.clone();
         let given = &self.setup.subject.given;
         let resemblance = (self.setup.known_bugs).resemblance(&ran, given, &known.anomalies);
         entry.digest.resembles = resemblance.bugs;
@@ -149,7 +150,11 @@ impl Hunt {
         let symptoms = Symptoms::of(&entry.digest);
         let mut new_symptoms = None;
         if let Some(symptoms) = symptoms {
-            match self.summary.group_that_covers(&symptoms) {
+            let group = match self.setup.worker {
+                Some(_) => self.summary.group_that_stands_for(&symptoms),
+                None => self.summary.group_that_covers(&symptoms),
+            };
+            match group {
                 Some(group) => group.runs += 1,
                 None => new_symptoms = Some(symptoms),
             }
@@ -183,6 +188,7 @@ impl Hunt {
             progress: self.summary.progress(),
         });
         self.record.add(entry)?;
+        self.note_newest_run(command_of_seed);
 
         let sentence = &ran.outcome.verdict.sentence;
         if is_hopeless {

@@ -9,6 +9,7 @@ use checker_report::digest::Excused;
 use checker_verdict::{Conclusion, Verdict};
 use harness_base::exit::{Exit, exit_of};
 use harness_base::flag::Speed;
+use harness_base::folder::Folder;
 use harness_options::flags;
 use harness_options::store::Stored;
 use nemesis_core::FaultKind;
@@ -19,7 +20,7 @@ use super::record::Known;
 use super::suspicions::Suspected;
 use crate::draw::Capabilities;
 use crate::groups::Symptoms;
-use crate::investigation::{ShrinkFile, Shrunk};
+use crate::investigation::ShrinkFile;
 use crate::ledger::{Coverage, narrow_points};
 use crate::{Accepted, Progress, Ran, Trial, situations};
 
@@ -38,7 +39,7 @@ pub struct Summary {
     /// The total duration of the runs on their own clocks, simulated or real.
     pub run_seconds: f64,
     /// The runs by verdict, without those whose findings are all accepted.
-    pub verdicts: BTreeMap<&'static str, u64>,
+    pub verdicts: BTreeMap<String, u64>,
     pub accepted_runs: u64,
     /// The runs that each accepted finding occurred in, by its reason.
     pub accepted: BTreeMap<String, u64>,
@@ -52,11 +53,11 @@ pub struct Summary {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ledger: Option<PathBuf>,
     /// The faults of each kind that took effect.
-    pub faults: BTreeMap<&'static str, u64>,
+    pub faults: BTreeMap<String, u64>,
     /// The changes of leader that the first workload of each run saw.
     pub leader_changes: u64,
     /// The runs that reached each situation.
-    pub situations: BTreeMap<&'static str, u64>,
+    pub situations: BTreeMap<String, u64>,
     pub clients: Clients,
     /// The sentence of its conformance run.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -106,7 +107,7 @@ impl Summary {
         Self {
             seed,
             accepted: (accepted.reasons().map(|reason| (reason.to_owned(), 0))).collect(),
-            situations: situations.map(|name| (name, 0)).collect(),
+            situations: situations.map(|name| (name.to_owned(), 0)).collect(),
             application: cluster.application.is_some().then_some(held_to),
             ..Self::default()
         }
@@ -119,13 +120,13 @@ impl Summary {
             self.accepted_runs += 1;
         } else {
             let verdict = ran.outcome.verdict.verdict.word();
-            *self.verdicts.entry(verdict).or_default() += 1;
+            *self.verdicts.entry(verdict.to_owned()).or_default() += 1;
         }
         for reason in &known.reasons {
             *self.accepted.entry(reason.clone()).or_default() += 1;
         }
         for name in situations {
-            *self.situations.entry(name).or_default() += 1;
+            *self.situations.entry((*name).to_owned()).or_default() += 1;
         }
     }
 
@@ -135,7 +136,7 @@ impl Summary {
         let executed = primary.outcome.summary.executed.iter().flatten();
         for executed in executed.filter(|executed| executed.effective_ms.is_some()) {
             let kind = executed.fault.action.kind().name();
-            *self.faults.entry(kind).or_default() += 1;
+            *self.faults.entry(kind.to_owned()).or_default() += 1;
         }
     }
 
@@ -166,6 +167,11 @@ impl Summary {
     pub(super) fn group_that_covers(&mut self, later: &Symptoms) -> Option<&mut Group> {
         let mut groups = self.groups.iter_mut();
         groups.find(|group| group.symptoms.cover(&group.needed_kinds, later))
+    }
+
+    pub(super) fn group_that_stands_for(&mut self, later: &Symptoms) -> Option<&mut Group> {
+        let mut groups = self.groups.iter_mut();
+        groups.find(|group| group.symptoms.stand_for(later))
     }
 
     pub(super) fn progress(&self) -> Progress {
@@ -238,6 +244,9 @@ pub struct Group {
     /// The fault kinds that the shrunk plan is known to need.
     #[serde(rename = "faults")]
     pub needed_kinds: Vec<FaultKind>,
+    /// Only a divided hunt has them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub variants: Vec<Variant>,
     /// The drawn fault kinds that shrinking has not removed.
     #[serde(skip)]
     remaining_kinds: Vec<FaultKind>,
@@ -245,6 +254,30 @@ pub struct Group {
     symptoms: Symptoms,
     #[serde(skip)]
     unshrunk_trial: Option<Trial>,
+}
+
+/// Failures that an undivided hunt would make a group of their own, but that have an anomaly in
+/// common with the others. The fields describe the first of them.
+#[derive(Serialize)]
+#[non_exhaustive]
+pub struct Variant {
+    /// The most severe first.
+    pub anomalies: Vec<String>,
+    pub sentence: String,
+    pub runs: u64,
+    pub folder: PathBuf,
+    pub replay: String,
+}
+
+/// The stored failure that begins a group.
+pub(super) struct FirstFailure<'a> {
+    pub symptoms: Symptoms,
+    pub sentence: String,
+    pub seed: u64,
+    pub found_after: Duration,
+    pub folder: &'a Folder,
+    pub replay: &'a str,
+    pub kinds: Vec<FaultKind>,
 }
 
 /// The verdict's own headline may be about an anomaly that is accepted or explained.
@@ -268,25 +301,43 @@ impl Group {
         let mut trial = ran.trial.clone();
         let executed = ran.outcome.summary.executed.as_deref();
         narrow_points(&mut trial.plan, executed.unwrap_or_default());
+        let first = FirstFailure {
+            sentence: headline_about(verdict, symptoms.worst()),
+            symptoms,
+            seed: ran.trial.seed,
+            found_after: after,
+            folder: &stored.folder,
+            replay: &stored.replay,
+            kinds: ran.trial.plan.kinds(),
+        };
+        Self {
+            unshrunk_trial: can_shrink.then_some(trial),
+            ..Self::beginning_with(first)
+        }
+    }
+
+    pub(super) fn beginning_with(first: FirstFailure<'_>) -> Self {
+        let symptoms = first.symptoms;
         Self {
             resembles: symptoms.resembles.iter().cloned().collect(),
             unexplained: Vec::new(),
             anomalies: symptoms.anomalies().to_vec(),
             cases: symptoms.cases.clone(),
-            verdict: verdict.verdict,
-            sentence: headline_about(verdict, symptoms.worst()),
+            verdict: symptoms.verdict,
+            sentence: first.sentence,
             runs: 1,
-            seed: ran.trial.seed,
-            found_after_seconds: after.as_secs_f64(),
-            folder: stored.folder.path().to_owned(),
-            shown_folder: stored.folder.shown("").trim_end_matches('/').to_owned(),
-            report: stored.folder.shown("report.html"),
-            replay: stored.replay.clone(),
+            seed: first.seed,
+            found_after_seconds: first.found_after.as_secs_f64(),
+            folder: first.folder.path().to_owned(),
+            shown_folder: first.folder.shown("").trim_end_matches('/').to_owned(),
+            report: first.folder.shown("report.html"),
+            replay: first.replay.to_owned(),
             shrunk: None,
             needed_kinds: Vec::new(),
-            remaining_kinds: ran.trial.plan.kinds(),
+            variants: Vec::new(),
+            remaining_kinds: first.kinds,
             symptoms,
-            unshrunk_trial: can_shrink.then_some(trial),
+            unshrunk_trial: None,
         }
     }
 
@@ -303,14 +354,19 @@ impl Group {
         self.unshrunk_trial.take()
     }
 
-    pub(super) fn adopt(&mut self, shrunk: Shrunk) {
-        if let Some(headline) = shrunk.headline {
+    /// Takes in the result of shrinking. `kinds` and `headline` are those of the smallest run.
+    pub(super) fn adopt(
+        &mut self,
+        file: ShrinkFile,
+        kinds: &[FaultKind],
+        headline: Option<String>,
+    ) {
+        if let Some(headline) = headline {
             self.sentence = headline;
         }
-        let kinds = shrunk.plan.kinds();
         self.remaining_kinds.retain(|kind| kinds.contains(kind));
-        self.needed_kinds.clone_from(&shrunk.file.needs);
-        self.shrunk = Some(shrunk.file);
+        self.needed_kinds.clone_from(&file.needs);
+        self.shrunk = Some(file);
     }
 
     /// The fewest fault kinds that are known to describe it, and that its first failure had.
@@ -335,14 +391,17 @@ mod tests {
     fn exit_after(plans: &[Option<Conclusion>]) -> Exit {
         let mut summary = Summary {
             runs: 1,
-            verdicts: [(Conclusion::Valid.word(), 1)].into(),
+            verdicts: [(Conclusion::Valid.word().to_owned(), 1)].into(),
             ..Summary::default()
         };
         for verdict in plans {
             let before = summary.tally();
             if let Some(verdict) = verdict {
                 summary.runs += 1;
-                *summary.verdicts.entry(verdict.word()).or_default() += 1;
+                *summary
+                    .verdicts
+                    .entry(verdict.word().to_owned())
+                    .or_default() += 1;
             }
             summary.count_drawn_plan(before);
         }

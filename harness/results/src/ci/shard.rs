@@ -45,6 +45,12 @@ impl Shard {
         places.map(move |place| first.wrapping_add(place))
     }
 
+    /// Whether something with this name falls to this shard. It falls to exactly one.
+    #[must_use]
+    pub fn owns(self, name: &str) -> bool {
+        u64::from(crc32c::crc32c(name.as_bytes())) % self.of == self.number - 1
+    }
+
     pub fn all(self) -> impl Iterator<Item = Self> {
         (1..=self.of).map(move |number| Self { number, ..self })
     }

@@ -1,0 +1,129 @@
+//! Notices pods that do not start. At the beginning that ends the Job. Later it draws a warning,
+//! because the other pods have results by then.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use super::Job;
+use super::status::{Obstacle, Phase, Pod};
+
+/// A pull or a creation that has failed once may work at the next attempt.
+const SECOND_ATTEMPT: Duration = Duration::from_secs(12);
+
+pub struct Startup {
+    /// The indexes that have had a running pod.
+    started: BTreeSet<u64>,
+    /// Since when each pod has had an obstacle.
+    blocked_since: BTreeMap<String, Instant>,
+    warned_of: BTreeSet<String>,
+    most_pods: usize,
+    last_created: Instant,
+}
+
+impl Startup {
+    pub fn new() -> Self {
+        Self {
+            started: BTreeSet::new(),
+            blocked_since: BTreeMap::new(),
+            warned_of: BTreeSet::new(),
+            most_pods: 0,
+            last_created: Instant::now(),
+        }
+    }
+
+    pub fn note_start(&mut self, index: u64) {
+        self.started.insert(index);
+    }
+
+    pub fn has_any_started(&self) -> bool {
+        !self.started.is_empty()
+    }
+
+    /// Fails with a sentence if the Job should be given up.
+    pub fn check(&mut self, job: &Job, pods: &[Pod]) -> Result<(), String> {
+        for pod in pods.iter().filter(|pod| !pod.is_terminating) {
+            self.check_pod(job, pod)?;
+        }
+        if pods.len() > self.most_pods {
+            self.most_pods = pods.len();
+            self.last_created = Instant::now();
+        }
+        let is_stuck = (self.most_pods as u64) < job.assignment.pods()
+            && self.last_created.elapsed() > SECOND_ATTEMPT;
+        if job.is_new
+            && is_stuck
+            && let Ok(Some(why)) = job.refusal_of_pods()
+        {
+            let fix = match why.contains("PodSecurity") {
+                true => {
+                    "use a namespace with the label pod-security.kubernetes.io/enforce=privileged"
+                }
+                false => fix_for_lack_of_room(job),
+            };
+            return Err(format!(
+                "{} refuses a pod ({why}); {fix}",
+                job.kubectl.namespace()
+            ));
+        }
+        Ok(())
+    }
+
+    fn check_pod(&mut self, job: &Job, pod: &Pod) -> Result<(), String> {
+        let Some(obstacle) = &pod.obstacle else {
+            self.blocked_since.remove(&pod.name);
+            return Ok(());
+        };
+        let since = self.blocked_since.entry(pod.name.clone());
+        let waited = since.or_insert_with(Instant::now).elapsed();
+        let (patience, is_fatal) = match obstacle {
+            Obstacle::Unschedulable(_) => (
+                job.assignment.scheduling_timeout,
+                !self.started.contains(&pod.index),
+            ),
+            _ if pod.phase == Phase::Failed => (Duration::ZERO, !self.has_any_started()),
+            _ => (SECOND_ATTEMPT, !self.has_any_started()),
+        };
+        if waited < patience {
+            return Ok(());
+        }
+        let sentence = self.sentence(job, pod, obstacle);
+        if is_fatal && job.is_new {
+            return Err(sentence);
+        }
+        if self.warned_of.insert(pod.name.clone()) {
+            to_stderr!("warning: {sentence}");
+        }
+        Ok(())
+    }
+
+    fn sentence(&self, job: &Job, pod: &Pod, obstacle: &Obstacle) -> String {
+        const OWN_IMAGE: &str =
+            "`harness image` builds the harness's own, which --harness-image names";
+        let name = &pod.name;
+        match obstacle {
+            Obstacle::Unschedulable(why) => format!(
+                "the pod {name} cannot be scheduled ({why}); {}",
+                fix_for_lack_of_room(job)
+            ),
+            Obstacle::NotPulled { image, why } => format!(
+                "the image {image} cannot be pulled ({why}); push it to a registry that the nodes \
+                 can read ({OWN_IMAGE})"
+            ),
+            Obstacle::Failed(why) if self.has_any_started() => {
+                format!("the pod {name} has failed: {why}")
+            }
+            Obstacle::Failed(why) => {
+                format!("the pod {name} does not start ({why}); check its images ({OWN_IMAGE})")
+            }
+        }
+    }
+}
+
+fn fix_for_lack_of_room(job: &Job) -> &'static str {
+    match job.assignment.hunt {
+        Some(_) => {
+            "change --pods, --pod-cpu, --pod-memory or --pod-patch, or wait for new nodes with --scheduling-timeout"
+        }
+        None => "make room for it, or give the brokers addresses that this machine reaches",
+    }
+}

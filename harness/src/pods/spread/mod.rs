@@ -1,0 +1,182 @@
+//! `harness hunt --pods`: one hunt in many pods, each with a whole cluster.
+//!
+//! * `args`, `blueprint`: from the flags to a Job
+//! * `coordinator`: merges the pods' reports, and has each finding shrunk; `progress`: shows them
+
+mod args;
+mod blueprint;
+mod coordinator;
+mod progress;
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
+use checker_base::text::plural;
+use harness_base::exit::Exit;
+use harness_base::flag::Settings;
+use harness_base::folder::Folder;
+use harness_cluster::kubernetes::Kubectl;
+use harness_hunt::Refusal;
+use harness_hunt::hunt::Outcome;
+use harness_hunt::hunt::divided::Merger;
+use harness_hunt::ledger::Ledger;
+use harness_options::flags;
+use harness_options::settings::Origins;
+use harness_results::ci::Shard;
+use harness_results::stored::series::{self, Writer};
+
+use super::job::{self, Blueprint, Endings, Job};
+use super::protocol::{DividedHunt, OVERTIME};
+use crate::dry_run::Description;
+use crate::hunt::{self, HuntArgs, shown_time};
+pub use args::PodArgs;
+use coordinator::Coordinator;
+
+pub fn spread_hunt(
+    count: u64,
+    pods: &PodArgs,
+    args: &HuntArgs,
+    given: &Settings,
+    origins: &Origins,
+) -> Result<Exit, Refusal> {
+    let Some(namespace) = given.get(&flags::KUBERNETES) else {
+        let why =
+            "--pods needs --kubernetes CONTEXT/NAMESPACE; the current context is never assumed";
+        return Err((Exit::Usage, why.to_owned()));
+    };
+    let blueprint = blueprint::of(count, pods, args, given, origins)?;
+    let kubectl = Kubectl::new(namespace);
+    let as_json = given.get(&flags::JSON);
+    if let Some(form) = given.get(&flags::DRY_RUN) {
+        describe(&blueprint, &kubectl)?.print(form, as_json);
+        return Ok(Exit::Valid);
+    }
+    harness_kafka::secure::concealed::wipe_command_line();
+    job::require_rights(&kubectl, &job::RIGHTS)?;
+    let job = Job::create(kubectl, &blueprint, &given.get(&flags::OUT))?;
+    let hunt = job
+        .assignment
+        .hunt
+        .as_ref()
+        .expect("it is the Job of a hunt");
+    follow(&job, hunt, false, as_json)
+}
+
+fn describe(blueprint: &Blueprint, kubectl: &Kubectl) -> Result<Description, Refusal> {
+    let assignment = &blueprint.assignment;
+    let pods = plural(assignment.pods(), "pod", "pods");
+    let image = (blueprint.broker_image.as_ref()).unwrap_or(&blueprint.harness_image);
+    let steps = vec![
+        format!(
+            "create the Job below, with {pods} of {image}, and a ConfigMap and a Secret for it"
+        ),
+        "run a whole cluster inside each pod, and inject faults only there".to_owned(),
+        format!(
+            "end after {} at the latest",
+            shown_time(assignment.time + OVERTIME)
+        ),
+        "collect the results, and remove all that it has created".to_owned(),
+    ];
+    let heading = format!(
+        "In {}, a hunt of {} will",
+        kubectl.namespace(),
+        shown_time(assignment.time)
+    );
+    let manifest = blueprint.job(kubectl);
+    let manifest = manifest.map_err(|error| (Exit::BadInput, format!("{error:#}")))?;
+    let mut description = Description::new(heading, steps);
+    description.details = format!("{manifest:#}").lines().map(str::to_owned).collect();
+    Ok(description)
+}
+
+/// Follows the Job of a hunt to its end, prints the result, and removes the Job.
+pub fn follow(job: &Job, hunt: &DividedHunt, stops: bool, as_json: bool) -> Result<Exit, Refusal> {
+    let record = job
+        .out
+        .join(series::FOLDER)
+        .join(format!("{}.jsonl", job.name));
+    let merger = begin(job, hunt, &record).map_err(|error| job.left_after(&error))?;
+    let mut coordinator = Coordinator::new(job, hunt, merger);
+    let endings = job.follow(&mut coordinator, stops).inspect_err(|_| {
+        // The index would report a hunt that never began as cut short.
+        if coordinator.merger.summary().runs == 0 {
+            let _ = fs::remove_file(&record);
+        }
+    })?;
+    let outcome = end(job, hunt, coordinator, &endings, &record);
+    let outcome = outcome.map_err(|error| job.left_after(&error))?;
+    let fail_on = hunt.fail_on.as_ref().and_then(|list| list.parse().ok());
+    let exit = hunt::conclude(&outcome, fail_on, as_json);
+    job.remove();
+    Ok(exit)
+}
+
+/// A second launcher writes the record again, from the journal of the first.
+fn begin(job: &Job, hunt: &DividedHunt, record: &Path) -> anyhow::Result<Merger> {
+    let plan = series::Plan {
+        schema: series::SCHEMA,
+        first: hunt.first_seed,
+        seeds: 0,
+        shard: Shard::WHOLE,
+        flags: vec![job.name.clone()],
+        command: hunt.command.clone(),
+    };
+    let writer = fs::create_dir_all(job.out.join(series::FOLDER))
+        .and_then(|()| Writer::begin(File::create(record)?, &plan))
+        .with_context(|| format!("{} cannot be written", record.display()))?;
+    let ledger = given_ledger(hunt)
+        .map(|file| Ledger::read(&file))
+        .transpose();
+    let ledger = ledger.map_err(anyhow::Error::msg)?.unwrap_or_default();
+    Ok(Merger::new(
+        &job.out,
+        writer,
+        ledger,
+        job.assignment.began_unix_ms,
+    ))
+}
+
+/// `--ledger`, unless the Job is collected on a machine that lacks its folder.
+fn given_ledger(hunt: &DividedHunt) -> Option<PathBuf> {
+    let file = hunt.ledger_file.clone();
+    file.filter(|file| file.parent().is_some_and(Path::is_dir))
+}
+
+fn end(
+    job: &Job,
+    hunt: &DividedHunt,
+    coordinator: Coordinator,
+    endings: &Endings,
+    record: &Path,
+) -> anyhow::Result<Outcome> {
+    let error = coordinator.unfinished_pods(endings);
+    let ledger = coordinator.merger.ledger().clone();
+    let mut summary = coordinator.merger.end(error, endings.was_interrupted)?;
+    summary.seed = hunt.first_seed;
+    summary.index = job.out.join("index.html");
+    if summary.points.is_some() {
+        let new_ledger = || job.out.join(format!("ledger-{}.json", hunt.first_seed));
+        let file = given_ledger(hunt).unwrap_or_else(new_ledger);
+        let written = ledger.write(&file);
+        written.with_context(|| format!("the ledger {} cannot be written", file.display()))?;
+        summary.ledger = Some(file);
+    }
+    // `shrink` and `explain` have more to say about a plan than about a conformance case.
+    let latest = summary
+        .groups
+        .iter()
+        .max_by_key(|group| group.cases.is_empty());
+    if let Some(group) = latest {
+        Folder::open(&group.folder)?.make_latest()?;
+    }
+    harness_index::refresh(&job.out);
+
+    let mut runs = Vec::new();
+    series::read(record, &mut runs)?;
+    for run in runs.iter_mut().filter(|run| !run.digest.name.is_empty()) {
+        run.folder = Some(job.out.join(&run.digest.name));
+        run.tell_shrunk();
+    }
+    Ok(Outcome { summary, runs })
+}
