@@ -50,6 +50,7 @@ fn forwardable(command: &Command) -> Option<Forwarded<'_>> {
             hunt::stored_options(&args.dir).ok()?,
             Some(&args.dir),
         ),
+        Command::Doctor { cluster, .. } => ("doctor", RunOptions::new(cluster.0.clone()), None),
         _ => return None,
     };
     let time = match command {
@@ -60,6 +61,10 @@ fn forwardable(command: &Command) -> Option<Forwarded<'_>> {
     Some(Forwarded {
         name,
         options,
+        has_out: !matches!(
+            command,
+            Command::Shrink(_) | Command::Cause(_) | Command::Doctor { .. }
+        ),
         stored_run: stored_run.map(AsRef::as_ref),
         time,
     })

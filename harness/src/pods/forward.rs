@@ -18,7 +18,7 @@ use harness_results::stored::{RunFile, SHRUNK};
 use nemesis_core::journal::unix_ms;
 use serde_json::{Value as Json, json};
 
-use super::inputs::Inputs;
+use super::inputs::{Inputs, refuse_programs};
 use super::job::{self, Blueprint, Confinement, Entry, Follower, Job, Pod};
 use super::protocol::{Assignment, Message, RELEASE, RESULTS};
 use super::{archive, infrastructure};
@@ -39,6 +39,8 @@ pub struct Forwarded<'a> {
     pub name: &'static str,
     /// The flags that name its cluster.
     pub options: RunOptions,
+    /// Whether it takes `--out`.
+    pub has_out: bool,
     pub stored_run: Option<&'a Path>,
     /// `--for`.
     pub time: Option<Duration>,
@@ -46,11 +48,7 @@ pub struct Forwarded<'a> {
 
 pub fn forward(command: &Forwarded<'_>, origins: &Origins) -> Result<Exit, Refusal> {
     let options = &command.options;
-    if options.is_given(&flags::EXEC) {
-        let why = "the pod does not have your application; start the harness in a pod that has it, \
-                   or give the brokers addresses that this machine reaches";
-        return Err((Exit::Usage, why.to_owned()));
-    }
+    refuse_programs(options)?;
     let namespace = options.get(&flags::KUBERNETES);
     let namespace = namespace.ok_or((Exit::Usage, "--selector needs --kubernetes".to_owned()))?;
     let mut inputs = Inputs::of_command(command.name, origins, |flag| flag == flags::TUI.name)?;
@@ -60,16 +58,13 @@ pub fn forward(command: &Forwarded<'_>, origins: &Origins) -> Result<Exit, Refus
         .variables
         .insert("KUBECONFIG".to_owned(), config);
 
-    let mut out = options.get(&flags::OUT);
-    match command.stored_run.filter(|_| command.name != "replay") {
-        // `shrink` and `cause` have no --out, and write into the run's folder.
-        Some(run) => {
-            out = run
-                .parent()
-                .map_or(out, |parent| Path::new(".").join(parent))
-        }
-        None => inputs.line.arguments.push(format!("--out={RESULTS}")),
-    }
+    let out = if command.has_out {
+        inputs.line.arguments.push(format!("--out={RESULTS}"));
+        options.get(&flags::OUT)
+    } else {
+        let beside_run = command.stored_run.and_then(Path::parent);
+        beside_run.map_or_else(std::env::temp_dir, |parent| Path::new(".").join(parent))
+    };
     let stored_run = command
         .stored_run
         .map(|run| pack_stored_run(run, options, &mut inputs));

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use harness_base::exit::Exit;
+use harness_base::flag::Settings;
 use harness_base::invocation::{PROGRAM_NAME_VARIABLE, program_name};
 use harness_hunt::Refusal;
 use harness_kafka::secure::concealed;
@@ -126,6 +127,25 @@ impl Inputs {
         }
         Ok(self.add_copy(path, text.as_bytes()))
     }
+}
+
+/// A program of the user needs more than its own file, so it cannot be copied.
+pub fn refuse_programs(given: &Settings) -> Result<(), Refusal> {
+    let of_programs = [
+        "exec",
+        "client-command",
+        "producer-command",
+        "consumer-command",
+    ];
+    if given
+        .iter()
+        .any(|setting| of_programs.contains(&setting.flag.name))
+    {
+        let why = "the harness's pods do not have your application or client; start the harness \
+                   yourself in a pod that has it";
+        return Err((Exit::Usage, why.to_owned()));
+    }
+    Ok(())
 }
 
 fn files_named_by<'a>(key: &str, value: &'a str) -> Vec<&'a str> {

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::path::PathBuf;
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
@@ -106,6 +107,22 @@ impl Job {
             return Err(refusal);
         }
         Ok(rounds.endings)
+    }
+
+    /// Fetching a large run and drawing its report takes long, and its pod must not conclude that
+    /// the launcher is gone.
+    fn keep_in_touch<T>(&self, visit: &Visit, work: impl FnOnce() -> T) -> T {
+        let period = self.assignment.longest_silence() / 3;
+        std::thread::scope(|scope| {
+            let (_while_working, is_done) = mpsc::channel::<()>();
+            scope.spawn(move || {
+                while is_done.recv_timeout(period) == Err(RecvTimeoutError::Timeout) {
+                    // The next round reads the same lines, and reports any error.
+                    let _ = self.read(visit.pod, visit.position);
+                }
+            });
+            work()
+        })
     }
 
     /// For an error of the launcher, after which the Job stays.
@@ -231,10 +248,10 @@ impl Rounds<'_> {
         visit: &Visit,
         reading: anyhow::Result<Reading>,
     ) -> anyhow::Result<()> {
-        let pod = visit.pod;
+        let (job, pod) = (self.job, visit.pod);
         let had_exited = self.known[&pod.name].has_exited;
         let error = match reading {
-            Ok(reading) => self.store(pod, reading)?,
+            Ok(reading) => job.keep_in_touch(visit, || self.store(pod, reading))?,
             Err(error) => Some(error),
         };
         let known = self.known.entry(pod.name.clone()).or_default();

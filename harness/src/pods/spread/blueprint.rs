@@ -23,7 +23,7 @@ use serde_json::{Value as Json, json};
 
 use super::args::PodArgs;
 use crate::hunt::{HuntArgs, refuse_flags_of_single_runs};
-use crate::pods::inputs::Inputs;
+use crate::pods::inputs::{Inputs, refuse_programs};
 use crate::pods::job::{Blueprint, Confinement, SCHEDULING_TIMEOUT};
 use crate::pods::protocol::{Assignment, DividedHunt, LEDGER, NEXT_SEEDS, RELEASE, RESULTS, SEEDS};
 
@@ -156,11 +156,7 @@ fn refuse_other_clusters(given: &Settings) -> Result<(), Refusal> {
         &flags::BROKER_BINARY,
         "put that broker into an image, and describe it with --target",
     )?;
-    if given.is_given(&flags::EXEC) {
-        return Err(usage(
-            "--pods cannot test an application, because the pods do not have it",
-        ));
-    }
+    refuse_programs(given)?;
     if given.is_given(&flags::IMAGE) && !given.is_given(&flags::TARGET) {
         return Err(usage(
             "--image needs --target, which says how to start that image",
