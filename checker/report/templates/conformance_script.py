@@ -219,6 +219,9 @@ def prepare(to: list[Any], api: str, version: int, request: Any, expected: str =
         cannot_tell(f"The check was not reached: {failure}.")
     if error_of(response) not in ("NONE", expected):
         REFUSED.append(f"{api} v{version} returned {error_of(response)}")
+        # After another error the check may pass: a correct broker refuses what a faulty one took.
+        if error_of(response) in RETRIABLE | {"UNKNOWN_SERVER_ERROR"}:
+            cannot_tell(f"The check was not reached: {REFUSED[-1]}.")
     return response
 
 
