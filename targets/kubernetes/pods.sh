@@ -113,28 +113,32 @@ kill_stopped() {
   done
 }
 
-# Inside: whether one of the processes PIDS has an open file on the volume at one of the PATHS.
-has_open_file() {
-  local pids=$1 pid mount path key value info
+# Inside: whether most of the files that the processes PIDS have open for writing are on the
+# volumes at PATHS. A single file there may be only a log of the broker's messages.
+writes_mostly_to() {
+  local pids=$1 pid mounts mount path file info here=0 elsewhere=0
+  local writable='flags:.[0-7]*[12].mnt_id:.([0-9]+)'
   shift
   for pid in $pids; do
+    mounts=
     while read -r mount _ _ _ path _; do
-      [[ " $* " == *" $path "* ]] || continue
-      for info in /proc/"$pid"/fdinfo/*; do
-        while read -r key value; do
-          if [[ $key == mnt_id: && $value == "$mount" ]]; then echo yes; return; fi
-        done 2>/dev/null <"$info"
-      done
+      [[ " $* " != *" $path "* ]] || mounts+=" $mount "
     done <"/proc/$pid/mountinfo"
+    for file in /proc/"$pid"/fd/*; do
+      [[ -f $file ]] || continue
+      read -r -d '' info 2>/dev/null <"${file/fd/fdinfo}"
+      [[ $info =~ $writable ]] || continue
+      if [[ $mounts == *" ${BASH_REMATCH[1]} "* ]]; then ((++here)); else ((++elsewhere)); fi
+    done
   done
-  echo no
+  if ((here > elsewhere)); then echo yes; else echo no; fi
 }
 
 # Fails if deleting the pod would erase the data of the broker, whose processes are PIDS.
 require_persistent_data() {
-  [[ ${STATELESS:-} != true ]] || return 0
+  [[ ${DATA_OUTLIVES_PODS:-} != true ]] || return 0
   local pids=$1 kind query= found persistent name path paths=()
-  for kind in persistentVolumeClaim hostPath nfs; do
+  for kind in persistentVolumeClaim nfs; do
     query+="{.spec.volumes[?(@.$kind)].name} "
   done
   query+="{range .spec.containers[?(@.name=='$CONTAINER')].volumeMounts[*]}"
@@ -145,9 +149,9 @@ require_persistent_data() {
       [[ " $persistent " != *" $name "* ]] || paths+=("${path%/}")
     done
   } <<<"$found"
-  found=$(inside has_open_file "$pids" "${paths[@]}")
-  [[ $found == yes ]] || fail "deleting $pod would erase its data, since the broker has no open" \
-    "file on a persistent volume: give it such a volume, or set keeps-data = false in driver.toml"
+  found=$(inside writes_mostly_to "$pids" "${paths[@]}")
+  [[ $found == yes ]] || fail "deleting $pod would erase its data, since the broker writes" \
+    "outside its persistent volumes: give it such a volume, or set keeps-data = false in driver.toml"
 }
 
 # The log ends with its pod. What this prints is stored with the output of the commands.
