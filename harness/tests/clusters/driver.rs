@@ -270,6 +270,17 @@ fn an_upgrade_and_its_way_back_go_through_the_commands() {
 }
 
 #[test]
+fn brokers_that_keep_no_data_are_not_restarted_for_a_second_read() {
+    let cluster = Cluster::new("");
+    let path = cluster.path("driver.toml");
+    let text = std::fs::read_to_string(&path).expect("a file");
+    std::fs::write(&path, format!("keeps-data = false\n{text}")).expect("written");
+    let output = cluster.run(&["--nemesis", "none", "--time", "1"]);
+    assert_exit(&output, 0, "were read back;");
+    assert!(!String::from_utf8_lossy(&output.stderr).contains("restart:"));
+}
+
+#[test]
 fn a_command_that_does_nothing_is_found_out() {
     let cluster = Cluster::new("");
     let path = cluster.path("driver.toml");

@@ -12,8 +12,8 @@ use nemesis_core::agent::{AgentCommand, AgentReply, AgentRequest};
 use nemesis_core::cluster::ProcessCommand;
 use nemesis_core::wire::{WireOrder, WireStatus};
 use nemesis_core::{
-    Cluster, ClusterChange, ClusterError, DiskOrder, DiskReport, Firewall, Listener, NodeId,
-    NodeState, Ports, Service,
+    Cluster, ClusterChange, ClusterError, DiskOrder, DiskReport, FaultKind, Firewall, Listener,
+    NodeId, NodeState, Ports, Service,
 };
 use tokio::time::{Instant, sleep};
 
@@ -268,9 +268,8 @@ impl Runtime for Driven {
     }
 
     fn restarts(&self) -> bool {
-        self.driver.has(ProcessCommand::Kill)
-            && self.driver.has(ProcessCommand::Start)
-            && self.driver.reaches_brokers()
+        // A driver may have the commands, and know that a restart would lose the data.
+        self.driver.why_not(FaultKind::Kill).is_none() && self.driver.reaches_brokers()
     }
 
     fn copies_data(&self) -> bool {
