@@ -15,7 +15,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata: { name: harness-launcher, namespace: hunts }
 rules:
-  - { apiGroups: [batch], resources: [jobs], verbs: [create, get, list, patch, delete] }
+  - { apiGroups: [batch], resources: [jobs], verbs: [create, get, list, delete] }
   - { apiGroups: [""], resources: [pods], verbs: [get, list, delete] }
   - { apiGroups: [""], resources: [pods/exec], verbs: [create] }
   - { apiGroups: [""], resources: [pods/log], verbs: [get] }

@@ -21,7 +21,6 @@ from typing import Any
 
 SEEDS_PER_POD = 1_000_000
 JOB = "harness-hunt-load"
-EXITED = {"code": 0, "was-evicted": False, "was-stopped": False, "was-overdue": False}
 
 
 def entries(recorded: list[Any], pods: int, plans: int) -> Iterator[Any]:
@@ -42,7 +41,7 @@ def entries(recorded: list[Any], pods: int, plans: int) -> Iterator[Any]:
             run["digest"]["seed"] = report["plan"]["seed"]
         yield entry(index, {"hunt": report})
     for index in range(pods):
-        yield entry(index, {"exited": EXITED | {"last-words": ""}})
+        yield entry(index, {"exited": {"code": 0}})
 
 
 def enlarge(out: Path, pods: int, plans: int) -> None:

@@ -11,6 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use checker_report::digest::Digest;
+use checker_report::glossary;
 use checker_verdict::Conclusion;
 use harness_results::stored::Run;
 use nemesis_core::FaultKind;
@@ -102,14 +103,16 @@ pub(crate) trait Joinable {
 fn are_variants(one: &impl Joinable, other: &impl Joinable) -> bool {
     let (first, second) = (one.first(), other.first());
     // A known bug must not take in an anomaly that it does not explain.
-    let are_unknown = first.resembles.is_empty() && second.resembles.is_empty();
-    are_unknown
+    let is_explained = first.resembles.is_empty() || one.all_anomalies() == other.all_anomalies();
+    is_explained
+        && first.resembles == second.resembles
         && first.tickets == second.tickets
         && first.cases == second.cases
         && !one.all_anomalies().is_disjoint(other.all_anomalies())
 }
 
-/// The groups of each finding, which do not depend on their order. A shrunk one comes first.
+/// The groups of each finding, which do not depend on their order. A shrunk one comes first, and
+/// then the most severe.
 pub(crate) fn join_variants<G: Joinable>(mut groups: Vec<G>) -> Vec<Vec<G>> {
     let mut findings = Vec::new();
     while !groups.is_empty() {
@@ -120,7 +123,12 @@ pub(crate) fn join_variants<G: Joinable>(mut groups: Vec<G>) -> Vec<Vec<G>> {
             finding.extend(more);
             compared += 1;
         }
-        finding.sort_by_key(|group| !group.is_shrunk());
+        finding.sort_by_key(|group| {
+            (
+                !group.is_shrunk(),
+                glossary::severity(group.first().worst()),
+            )
+        });
         findings.push(finding);
     }
     findings

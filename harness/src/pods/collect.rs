@@ -109,17 +109,11 @@ fn remove(kubectl: &Kubectl, name: &str, out: &Path) -> anyhow::Result<()> {
     // A command on the user's own cluster must first heal its faults.
     let attached = Job::attach(kubectl.clone(), name, out).ok();
     if let Some(job) = attached.filter(|job| job.assignment.hunt.is_none()) {
-        stop_forwarded(&job);
+        forward::follow(&job, Manner::Healing).map_err(|(_, why)| anyhow::Error::msg(why))?;
     }
     let folder = JobFolder::open(out, name, kubectl.namespace())?;
     job::delete(kubectl, name)?;
     folder.remove()
-}
-
-fn stop_forwarded(job: &Job) {
-    if let Err((_, why)) = forward::follow(job, Manner::Healing) {
-        to_stderr!("warning: {why}");
-    }
 }
 
 /// Ends the commands that killed launchers have left on the user's clusters. A hunt in many pods

@@ -205,18 +205,19 @@ pub fn follow(job: &Job, manner: Manner) -> Result<Exit, Refusal> {
         has_stored: false,
     };
     let mut endings = job.follow(&mut relay, manner != Manner::Watching)?;
-    job.remove();
+    job.finish(&endings);
     if relay.has_stored {
         harness_index::refresh(&job.out);
     }
     let failed = |why: &str| Err((Exit::Infrastructure, why.to_owned()));
     let Some(ending) = endings.by_index.remove(&0) else {
-        return match endings.was_interrupted {
+        return match endings.was_interrupted && !endings.has_unread_pod {
             true => Ok(Exit::Unknown),
             false => failed("the pod was lost before the command ended; its topics may be left"),
         };
     };
-    if let Some(latest) = &ending.latest {
+    let latest = ending.latest.as_ref();
+    if let Some(latest) = latest.filter(|name| archive::check_name(name).is_ok()) {
         let linked = Folder::open(&job.out.join(latest)).and_then(|run| run.make_latest());
         linked.unwrap_or_else(|error| to_stderr!("warning: `latest` is not up to date: {error}"));
     }

@@ -132,15 +132,12 @@ impl Inputs {
 /// A program of the user needs more than its own file, so it cannot be copied.
 pub fn refuse_programs(given: &Settings) -> Result<(), Refusal> {
     let of_programs = [
-        "exec",
-        "client-command",
-        "producer-command",
-        "consumer-command",
+        &flags::EXEC,
+        &flags::CLIENT_COMMAND,
+        &flags::VERIFIABLE_PRODUCER,
+        &flags::VERIFIABLE_CONSUMER,
     ];
-    if given
-        .iter()
-        .any(|setting| of_programs.contains(&setting.flag.name))
-    {
+    if of_programs.iter().any(|flag| given.is_given(flag)) {
         let why = "the harness's pods do not have your application or client; start the harness \
                    yourself in a pod that has it";
         return Err((Exit::Usage, why.to_owned()));

@@ -134,11 +134,13 @@ pub enum Message {
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
+#[serde(default, rename_all = "kebab-case")]
 pub struct Ending {
     /// `None` if a signal has ended the command.
     pub code: Option<i32>,
     pub was_evicted: bool,
+    /// Whether a hunt was evicted or killed before its time was up.
+    pub needs_replacement: bool,
     /// Whether the launcher has asked for the end.
     pub was_stopped: bool,
     /// Whether the command was interrupted, because it went on for too long after its time.

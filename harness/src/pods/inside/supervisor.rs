@@ -46,12 +46,15 @@ pub fn main() -> anyhow::Result<Exit> {
         last_words: format!("{error:#}"),
         ..Ending::default()
     });
-    let was_evicted = interrupt::is_interrupted();
-    ending.was_evicted = was_evicted;
+    ending.was_evicted = interrupt::is_interrupted();
+    let was_cut_short = (ending.was_evicted || ending.code.is_none()) && !ending.was_stopped;
+    let has_work_left = assignment.hunt.is_some() && !assignment.time_left().is_zero();
+    let needs_replacement = was_cut_short && has_work_left;
+    ending.needs_replacement = needs_replacement;
     state::append(&Message::Exited(ending))?;
     handover::hand_over(&assignment)?;
     // The Job replaces a pod that fails, which is for evictions and not for verdicts.
-    Ok(if was_evicted {
+    Ok(if needs_replacement {
         Exit::Unknown
     } else {
         Exit::Valid
@@ -99,11 +102,11 @@ impl Supervisor<'_> {
         let latest = fs::read_link(Path::new(RESULTS).join("latest")).ok();
         Ok(Ending {
             code,
-            was_evicted: false,
             was_stopped: state::is_stop_requested(),
             was_overdue: self.is_overdue(),
             last_words: self.last_lines.make_contiguous().join("\n"),
             latest: latest.map(|name| name.display().to_string()),
+            ..Ending::default()
         })
     }
 

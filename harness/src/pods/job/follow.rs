@@ -59,6 +59,8 @@ pub struct Endings {
     /// How the last pod of each index has ended, if its last message has arrived.
     pub by_index: BTreeMap<u64, Ending>,
     pub was_interrupted: bool,
+    /// Whether a pod that could not be read may still have results.
+    pub has_unread_pod: bool,
 }
 
 /// What the launcher knows about one pod.
@@ -100,6 +102,7 @@ impl Job {
             endings: Endings {
                 by_index: BTreeMap::new(),
                 was_interrupted: stops,
+                has_unread_pod: false,
             },
         };
         if let Some(refusal) = rounds.run().map_err(|error| self.left_after(&error))? {
@@ -125,6 +128,15 @@ impl Job {
         })
     }
 
+    /// Removes the Job, unless it has the only copy of some results.
+    pub fn finish(&self, endings: &Endings) {
+        if !endings.has_unread_pod {
+            return self.remove();
+        }
+        let command = self.collect_command();
+        to_stderr!("warning: the Job is kept for the pods that could not be read; run: {command}");
+    }
+
     /// For an error of the launcher, after which the Job stays.
     pub fn left_after(&self, error: &anyhow::Error) -> Refusal {
         let why = format!("{error:#}; the Job is left for: {}", self.collect_command());
@@ -148,6 +160,7 @@ impl Rounds<'_> {
                 return Ok(Some(refusal));
             }
             if self.is_complete(&pods, state) {
+                self.endings.has_unread_pod = pods.iter().any(|pod| self.is_unread(pod));
                 return Ok(None);
             }
             let working = Vec::from_iter(pods.iter().filter(|pod| self.is_working(pod)));
@@ -190,13 +203,20 @@ impl Rounds<'_> {
         pod.phase != Phase::Pending && !self.known[&pod.name].is_exhausted
     }
 
+    fn is_unread(&self, pod: &Pod) -> bool {
+        let known = &self.known[&pod.name];
+        let has_results = matches!(pod.phase, Phase::Running | Phase::Succeeded);
+        has_results && !pod.is_terminating && !known.has_exited && known.failed_reads > 0
+    }
+
     fn is_complete(&self, pods: &[Pod], state: JobState) -> bool {
         let assignment = &self.job.assignment;
         let is_late = assignment.elapsed() > assignment.time + LATEST_START;
         let has_more = |pod: &Pod| {
             let known = &self.known[&pod.name];
-            // A pod on a dead node stays in this state for ever.
-            let is_lost = pod.is_terminating && known.failed_reads >= FAILED_READS;
+            // A pod on a dead node terminates for ever.
+            let is_given_up = pod.is_terminating || is_late || self.endings.was_interrupted;
+            let is_lost = is_given_up && known.failed_reads >= FAILED_READS;
             self.is_readable(pod) && !known.has_exited && !is_lost
         };
         if pods.iter().any(has_more) {
@@ -204,9 +224,8 @@ impl Rounds<'_> {
         }
         let succeeded = pods.iter().filter(|pod| pod.phase == Phase::Succeeded);
         let mut done = BTreeSet::from_iter(succeeded.map(|pod| pod.index));
-        let are_pods_replaced = assignment.hunt.is_some() && !assignment.time_left().is_zero();
         for (index, ending) in &self.endings.by_index {
-            if !(ending.was_evicted && are_pods_replaced) {
+            if !ending.needs_replacement {
                 done.insert(*index);
             }
         }
@@ -267,7 +286,8 @@ impl Rounds<'_> {
         };
         known.failed_reads += 1;
         if known.failed_reads == FAILED_READS {
-            to_stderr!("warning: the pod {} cannot be read: {error:#}", pod.name);
+            let why = format!("the pod {} cannot be read: {error:#}", pod.name);
+            self.startup.note_unreadable(job, pod, why);
             known.is_exhausted = pod.phase != Phase::Running;
         }
         Ok(())
@@ -277,6 +297,7 @@ impl Rounds<'_> {
     fn store(&mut self, pod: &Pod, reading: Reading) -> anyhow::Result<Option<anyhow::Error>> {
         for line in reading.lines {
             for name in self.follower.wanted_folders(&line.message) {
+                self.startup.note_results();
                 match reading.source.archive(self.job, &name) {
                     Ok(packed) => self.unpack(&name, packed)?,
                     Err(error) => return Ok(Some(error)),
@@ -300,7 +321,7 @@ impl Rounds<'_> {
         let Some(packed) = packed else {
             to_stderr!(
                 "warning: the files of {name} are not in the log of their pod; an earlier launcher \
-                 may have them in its --out"
+                 may have them in its --out, and the run's seed ends its name"
             );
             return std::fs::create_dir_all(place).with_context(unwritable);
         };
@@ -318,7 +339,7 @@ impl Rounds<'_> {
         // An eviction is the ending of its index only until the replacement is heard of.
         if endings
             .get(&entry.index)
-            .is_some_and(|ending| ending.was_evicted)
+            .is_some_and(|ending| ending.needs_replacement)
         {
             endings.remove(&entry.index);
         }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use anyhow::Context as _;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use harness_base::source;
-use harness_cluster::artifacts::image::{PROGRAM, USER};
+use harness_cluster::artifacts::image::{PROGRAM, USER, architecture};
 use harness_cluster::artifacts::portable;
 use harness_cluster::kubernetes::{Kubectl, Right};
 use serde_json::{Value as Json, json};
@@ -22,6 +22,8 @@ pub const LABEL: &str = "kafka-log-harness/job";
 pub const CONTAINER: &str = "harness";
 /// A finished Job that nobody collects is removed after a week.
 const KEPT_SECONDS: u64 = 7 * 86_400;
+/// One with rights on the user's cluster, and perhaps its passwords, is removed after a day.
+const KEPT_SECONDS_WITH_ACCOUNT: u64 = 86_400;
 /// How often a pod is replaced. Those that Kubernetes marks as disrupted do not count.
 const REPLACEMENTS: u32 = 10;
 const LARGEST_SECRET_BYTES: usize = 1_000_000;
@@ -71,8 +73,8 @@ impl Blueprint {
     pub fn job(&self, kubectl: &Kubectl) -> anyhow::Result<Json> {
         let mut pod = self.patched_pod(kubectl)?;
         pod["metadata"]["labels"][LABEL] = json!(self.name);
+        let metadata = self.metadata();
         let mut spec = json!({
-            "suspend": true,
             "completionMode": "Indexed",
             "completions": self.assignment.pods(),
             "parallelism": self.assignment.pods(),
@@ -90,10 +92,9 @@ impl Blueprint {
         } else {
             // A second pod would inject the faults into the user's cluster a second time.
             spec["backoffLimit"] = json!(0);
+            spec["ttlSecondsAfterFinished"] = json!(KEPT_SECONDS_WITH_ACCOUNT);
         }
-        Ok(
-            json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": self.metadata(), "spec": spec}),
-        )
+        Ok(json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "spec": spec}))
     }
 
     fn patched_pod(&self, kubectl: &Kubectl) -> anyhow::Result<Json> {
@@ -103,13 +104,16 @@ impl Blueprint {
             return Ok(pod);
         };
         let flag = || format!("--pod-patch {}", path.display());
-        let patch = source::read(path).with_context(flag)?;
+        // kubectl reads neither a byte order mark nor a pipe of this process.
+        let copy = tempfile::NamedTempFile::new()?;
+        std::fs::write(&copy, source::read(path).with_context(flag)?)?;
+        let patch = copy.path().to_string_lossy();
         let arguments = [
             "patch",
             "--local",
             "--filename=-",
             "--output=json",
-            "--patch",
+            "--patch-file",
             &patch,
         ];
         let patched = super::call(kubectl, &arguments, pod.to_string().as_bytes());
@@ -156,7 +160,7 @@ impl Blueprint {
             "serviceAccountName": if self.rights.is_empty() { "default" } else { &self.name },
             // A Service called `kafka` would set KAFKA_PORT, which images take for a setting.
             "enableServiceLinks": false,
-            "nodeSelector": {"kubernetes.io/arch": harness_cluster::artifacts::image::architecture()},
+            "nodeSelector": {"kubernetes.io/arch": architecture()},
             "imagePullSecrets": self.pull_secrets,
             "volumes": volumes,
             "initContainers": init_containers,
@@ -182,7 +186,8 @@ impl Blueprint {
         let line = archive::compress(&serde_json::to_vec(&self.line)?)?;
         anyhow::ensure!(
             line.len() <= LARGEST_SECRET_BYTES,
-            "the files that the command names do not fit into a Secret, which holds 1 MB; shorten them"
+            "the files that the command names do not fit into a Secret, which holds 1 MB; \
+             shorten them"
         );
         let secret = json!({COMMAND_LINE: BASE64_STANDARD.encode(line)});
         let mut objects = vec![
@@ -200,7 +205,13 @@ impl Blueprint {
 
     fn account(&self) -> [Json; 3] {
         let rules = self.rights.iter().map(|right| {
-            json!({"apiGroups": [right.group], "resources": [right.resource], "verbs": [right.verb]})
+            let Right {
+                group,
+                resource,
+                verb,
+                ..
+            } = right;
+            json!({"apiGroups": [group], "resources": [resource], "verbs": [verb]})
         });
         let version = format!("{RBAC}/v1");
         [

@@ -23,6 +23,7 @@ use harness_base::threads::block_on;
 use harness_cluster::artifacts::image::PROGRAM;
 use harness_cluster::kubernetes::{Kubectl, KubectlError, Right};
 use harness_hunt::Refusal;
+use harness_kafka::secure::concealed;
 use serde_json::{Value as Json, json};
 
 use super::infrastructure;
@@ -33,11 +34,10 @@ pub use follow::{Endings, Follower};
 pub use manifest::{Blueprint, Confinement, LABEL};
 pub use status::Pod;
 
-pub const RIGHTS: [Right; 15] = [
+pub const RIGHTS: [Right; 14] = [
     Right::new("create", "batch", "jobs"),
     Right::new("get", "batch", "jobs"),
     Right::new("list", "batch", "jobs"),
-    Right::new("patch", "batch", "jobs"),
     Right::new("delete", "batch", "jobs"),
     Right::new("get", "", "pods"),
     Right::new("list", "", "pods"),
@@ -153,6 +153,8 @@ impl Job {
         let bad_input = |error: anyhow::Error| (Exit::BadInput, format!("{error:#}"));
         let manifest = blueprint.job(&kubectl).map_err(bad_input)?;
         let companions = blueprint.companions().map_err(bad_input)?;
+        // The secrets among the flags have been copied for the pods.
+        concealed::wipe_command_line();
         let assignment = blueprint.assignment.clone();
         let mut job =
             Self::open(kubectl, &blueprint.name, assignment, out).map_err(infrastructure)?;
@@ -169,7 +171,7 @@ impl Job {
         Ok(job)
     }
 
-    /// The Job comes first, because it owns the others. It is suspended until they exist.
+    /// The Job comes first, because it owns the others. Its pods wait until those exist.
     fn submit(&self, manifest: &Json, mut companions: Vec<Json>) -> anyhow::Result<()> {
         let create = [
             "create",
@@ -183,7 +185,7 @@ impl Job {
         }
         let list = json!({"apiVersion": "v1", "kind": "List", "items": companions});
         self.call(&create, list.to_string().as_bytes())?;
-        self.patch("job", &json!({"spec": {"suspend": false}}))
+        Ok(())
     }
 
     /// Takes over a Job that another launcher has created.
@@ -208,11 +210,11 @@ impl Job {
         call(&self.kubectl, arguments, input)
     }
 
-    /// Changes the Job's object of this kind.
-    pub fn patch(&self, kind: &str, change: &Json) -> anyhow::Result<()> {
+    /// Changes the Job's ConfigMap.
+    pub fn patch_settings(&self, change: &Json) -> anyhow::Result<()> {
         let arguments = [
             "patch",
-            kind,
+            "configmap",
             &self.name,
             "--type=merge",
             "--patch-file=/dev/stdin",
@@ -245,7 +247,7 @@ impl Job {
     }
 
     /// Removes it from Kubernetes and from `--out`. A failure must not cost the user the result.
-    pub fn remove(&self) {
+    fn remove(&self) {
         if let Err(error) = delete(&self.kubectl, &self.name).and_then(|()| self.folder.remove()) {
             to_stderr!(
                 "warning: {error:#}; run: {} --remove",

@@ -8,7 +8,9 @@ use super::Job;
 use super::status::{Obstacle, Phase, Pod};
 
 /// A pull or a creation that has failed once may work at the next attempt.
-const SECOND_ATTEMPT: Duration = Duration::from_secs(12);
+const SECOND_ATTEMPT: Duration = Duration::from_secs(8);
+/// After this time, the pods that do run have done too much to be thrown away.
+const BEGINNING: Duration = Duration::from_secs(90);
 
 pub struct Startup {
     /// The indexes that have had a running pod.
@@ -16,6 +18,9 @@ pub struct Startup {
     /// Since when each pod has had an obstacle.
     blocked_since: BTreeMap<String, Instant>,
     warned_of: BTreeSet<String>,
+    has_results: bool,
+    /// Why the first pod that runs cannot be read.
+    unreadable: Option<String>,
     most_pods: usize,
     last_created: Instant,
 }
@@ -26,6 +31,8 @@ impl Startup {
             started: BTreeSet::new(),
             blocked_since: BTreeMap::new(),
             warned_of: BTreeSet::new(),
+            has_results: false,
+            unreadable: None,
             most_pods: 0,
             last_created: Instant::now(),
         }
@@ -35,12 +42,29 @@ impl Startup {
         self.started.insert(index);
     }
 
-    pub fn has_any_started(&self) -> bool {
+    pub fn note_results(&mut self) {
+        self.has_results = true;
+    }
+
+    pub fn note_unreadable(&mut self, job: &Job, pod: &Pod, why: String) {
+        match job.is_new && pod.phase == Phase::Running && !self.has_any_started() {
+            true => self.unreadable = Some(why),
+            false => to_stderr!("warning: {why}"),
+        }
+    }
+
+    fn has_nothing_to_lose(&self, job: &Job) -> bool {
+        let has_hardly_begun = !self.has_any_started() || job.assignment.elapsed() < BEGINNING;
+        job.is_new && has_hardly_begun && !self.has_results
+    }
+
+    fn has_any_started(&self) -> bool {
         !self.started.is_empty()
     }
 
     /// Fails with a sentence if the Job should be given up.
     pub fn check(&mut self, job: &Job, pods: &[Pod]) -> Result<(), String> {
+        self.unreadable.take().map_or(Ok(()), Err)?;
         for pod in pods.iter().filter(|pod| !pod.is_terminating) {
             self.check_pod(job, pod)?;
         }
@@ -52,6 +76,7 @@ impl Startup {
             && self.last_created.elapsed() > SECOND_ATTEMPT;
         if job.is_new
             && is_stuck
+            && !self.warned_of.contains(&job.name)
             && let Ok(Some(why)) = job.refusal_of_pods()
         {
             let fix = match why.contains("PodSecurity") {
@@ -60,10 +85,12 @@ impl Startup {
                 }
                 false => fix_for_lack_of_room(job),
             };
-            return Err(format!(
-                "{} refuses a pod ({why}); {fix}",
-                job.kubectl.namespace()
-            ));
+            let sentence = format!("{} refuses a pod ({why}); {fix}", job.kubectl.namespace());
+            if self.has_nothing_to_lose(job) {
+                return Err(sentence);
+            }
+            self.warned_of.insert(job.name.clone());
+            to_stderr!("warning: {sentence}");
         }
         Ok(())
     }
@@ -87,7 +114,7 @@ impl Startup {
             return Ok(());
         }
         let sentence = self.sentence(job, pod, obstacle);
-        if is_fatal && job.is_new {
+        if is_fatal && self.has_nothing_to_lose(job) {
             return Err(sentence);
         }
         if self.warned_of.insert(pod.name.clone()) {
@@ -122,7 +149,8 @@ impl Startup {
 fn fix_for_lack_of_room(job: &Job) -> &'static str {
     match job.assignment.hunt {
         Some(_) => {
-            "change --pods, --pod-cpu, --pod-memory or --pod-patch, or wait for new nodes with --scheduling-timeout"
+            "change --pods, --pod-cpu, --pod-memory or --pod-patch, or wait for \
+             new nodes with --scheduling-timeout"
         }
         None => "make room for it, or give the brokers addresses that this machine reaches",
     }

@@ -33,7 +33,7 @@ pub enum Obstacle {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum JobState {
     Active,
-    /// It has finished, was never started, or has been deleted.
+    /// It has finished, or has been deleted.
     Over,
 }
 
@@ -136,8 +136,7 @@ impl Job {
             matches!(text(&condition["type"]), "Complete" | "Failed")
                 && condition["status"] == "True"
         });
-        let is_over = has_finished || job["spec"]["suspend"] == true;
-        Ok(if is_over {
+        Ok(if has_finished {
             JobState::Over
         } else {
             JobState::Active
@@ -151,9 +150,10 @@ impl Job {
             self.name
         );
         let events = self.get(&["events", &fields])?;
-        let message = items(&events["items"])
-            .last()
-            .map(|event| text(&event["message"]));
+        let mut messages = items(&events["items"]).map(|event| text(&event["message"]));
+        // The Job's own account is created a moment after the Job.
+        let own_account = format!("serviceaccount \"{}\" not found", self.name);
+        let message = messages.find(|message| !message.contains(&own_account));
         let why = message.and_then(|message| message.rsplit("is forbidden: ").next());
         Ok(why.map(str::to_owned))
     }

@@ -88,7 +88,8 @@ impl<'a> Coordinator<'a> {
 
     fn note_ending(&mut self, job: &Job, pod: &str, index: u64, ending: &Ending) {
         let was_stopped = ending.was_evicted || ending.was_stopped;
-        if was_stopped {
+        if was_stopped || ending.needs_replacement {
+            // A cluster that is interrupted while it starts reports an error.
             self.errors.remove(&index);
         } else if ending.was_overdue {
             self.errors
@@ -124,7 +125,7 @@ impl<'a> Coordinator<'a> {
             change["data"][LEDGER] = json!(ledger);
         }
         if change != self.published {
-            job.patch("configmap", &change)?;
+            job.patch_settings(&change)?;
             self.published = change;
         }
         Ok(())
@@ -171,8 +172,14 @@ impl<'a> Coordinator<'a> {
     pub fn unfinished_pods(&self, endings: &Endings) -> Option<String> {
         let mut errors = self.errors.clone();
         if !endings.was_interrupted && !self.has_found_enough {
-            for index in (0..self.hunt.pods).filter(|index| !endings.by_index.contains_key(index)) {
-                let why = "it never started, or its last results were lost with it";
+            for index in (0..self.hunt.pods) {
+                let why = match endings.by_index.get(&index) {
+                    None => "it never started, or its last results have not arrived",
+                    Some(ending) if ending.needs_replacement => {
+                        "it was evicted or killed, and no other pod took over"
+                    }
+                    Some(_) => continue,
+                };
                 errors.entry(index).or_insert_with(|| why.to_owned());
             }
         }

@@ -52,7 +52,6 @@ pub fn spread_hunt(
         describe(&blueprint, &kubectl)?.print(form, as_json);
         return Ok(Exit::Valid);
     }
-    harness_kafka::secure::concealed::wipe_command_line();
     job::require_rights(&kubectl, &job::RIGHTS)?;
     let job = Job::create(kubectl, &blueprint, &given.get(&flags::OUT))?;
     let hunt = job
@@ -108,7 +107,7 @@ pub fn follow(job: &Job, hunt: &DividedHunt, stops: bool, as_json: bool) -> Resu
     let outcome = outcome.map_err(|error| job.left_after(&error))?;
     let fail_on = hunt.fail_on.as_ref().and_then(|list| list.parse().ok());
     let exit = hunt::conclude(&outcome, fail_on, as_json);
-    job.remove();
+    job.finish(&endings);
     Ok(exit)
 }
 
@@ -157,7 +156,9 @@ fn end(
     summary.index = job.out.join("index.html");
     if summary.points.is_some() {
         let new_ledger = || job.out.join(format!("ledger-{}.json", hunt.first_seed));
-        let file = given_ledger(hunt).unwrap_or_else(new_ledger);
+        // A Job that is kept will be collected again, which must not add its points twice.
+        let continued = given_ledger(hunt).filter(|_| !endings.has_unread_pod);
+        let file = continued.unwrap_or_else(new_ledger);
         let written = ledger.write(&file);
         written.with_context(|| format!("the ledger {} cannot be written", file.display()))?;
         summary.ledger = Some(file);

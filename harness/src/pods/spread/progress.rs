@@ -53,6 +53,10 @@ impl Progress {
                 "pod {} was evicted, and its results are here",
                 entry.index
             )),
+            Message::Exited(ending) if ending.needs_replacement => Some(format!(
+                "the harness in pod {} was killed; it may need more memory",
+                entry.index
+            )),
             _ => None,
         };
         if let Some(line) = line.filter(|_| is_new) {
