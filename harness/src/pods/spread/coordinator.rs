@@ -172,7 +172,7 @@ impl<'a> Coordinator<'a> {
     pub fn unfinished_pods(&self, endings: &Endings) -> Option<String> {
         let mut errors = self.errors.clone();
         if !endings.was_interrupted && !self.has_found_enough {
-            for index in (0..self.hunt.pods) {
+            for index in 0..self.hunt.pods {
                 let why = match endings.by_index.get(&index) {
                     None => "it never started, or its last results have not arrived",
                     Some(ending) if ending.needs_replacement => {
