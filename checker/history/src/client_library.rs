@@ -6,6 +6,8 @@ use std::collections::BTreeSet;
 use crate::transactions::UNANSWERED;
 use crate::{FaultStage, History, Op, Process};
 
+/// The setting that declares the brokers correct, unless a trusted client sees them fail.
+pub const TRUSTED_BROKERS: &str = "trusted-brokers";
 /// The observation whose message is the library's name.
 pub const LIBRARY_NAME: &str = "library-name";
 /// The observation that a `process` is a client of the library.
@@ -16,10 +18,14 @@ pub const CLIENT_FAILED: &str = "client-failed";
 pub const CLIENT_STALLED: &str = "client-stalled";
 /// The field of a stall that says whether the test bed's own clients worked meanwhile.
 pub const CLUSTER_WORKED: &str = "cluster-worked";
+/// The field of a stall that says whether the client has a group or a transactional id.
+pub const USES_COORDINATOR: &str = "uses-coordinator";
 /// The field of a stall with the time of the client's last success, in ns.
 pub const LAST_SUCCESS: &str = "last-success";
 /// The value of `unanswered` if a client cannot tell which of its requests got no response.
 pub const UNKNOWN: &str = "unknown";
+/// No client gives up on a request and repeats it sooner: the default of `retry.backoff.ms`.
+const RETRY_NS: i64 = 100_000_000;
 
 /// The processes that are clients of the library.
 #[derive(Debug)]
@@ -45,7 +51,7 @@ impl<'h> LibraryProcesses<'h> {
     }
 }
 
-/// Whether an operation met a fault, and its client cannot tell if all its requests got a response.
+/// Whether a fault may have left a request of this operation in transit, if its client cannot tell.
 #[must_use]
 pub fn may_have_retried(history: &History, op: &Op) -> bool {
     let unanswered = history
@@ -54,8 +60,19 @@ pub fn may_have_retried(history: &History, op: &Op) -> bool {
     if unanswered.is_none_or(|value| value != UNKNOWN) {
         return false;
     }
+    let is_slow = op.completed.time.saturating_sub(op.invoked.time) >= RETRY_NS;
+    let can_hold_back = |fault: &str| match fault {
+        "client-crash" | "zombie-client" => false,
+        // It closes the connection at once.
+        "delay-request" => true,
+        _ => is_slow,
+    };
     let mut in_effect = Vec::new();
-    for step in &history.nemesis {
+    for step in history
+        .nemesis
+        .iter()
+        .filter(|step| can_hold_back(&step.fault))
+    {
         match step.step {
             FaultStage::Asked if step.at.seq < op.completed.seq => in_effect.push(&step.id),
             FaultStage::Verified | FaultStage::Skipped if step.at.seq < op.invoked.seq => {
