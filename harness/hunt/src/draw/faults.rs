@@ -97,6 +97,7 @@ pub(super) fn draw(
         Theme::Coordinators => draft.add_coordinator_faults(),
         Theme::CrashRecovery => draft.add_chains(Chains::repeated_crashes),
         Theme::Requests => draft.add_request_faults(),
+        Theme::Mixed if capabilities.tests_only_library => draft.add_faults_for_library(),
         Theme::Mixed => draft.add_mixed_faults(),
         Theme::Services => draft.add_service_faults(),
         Theme::Outage => draft.add_outage(),
@@ -251,6 +252,26 @@ impl<'a> Draft<'a> {
         }
     }
 
+    /// A library needs no rare race between brokers, but failed requests and leaders that move. So
+    /// each plan is short, and has some of both.
+    fn add_faults_for_library(&mut self) {
+        self.has_elections = false;
+        for kind in self.chains.rng.some(&self.chains.offered, 1..=2) {
+            let action = self.chains.action(kind);
+            self.add_alone(action);
+        }
+        let steps = request_faults(&mut self.chains, is_of_clients);
+        self.add_chain(steps);
+        let mut steps = self.chains.only_elections();
+        steps.truncate(1);
+        self.add_chain(steps);
+        let steps = match self.chains.has_coordinator() {
+            true => self.chains.coordination(),
+            false => self.chains.failovers(),
+        };
+        self.add_chain(steps);
+    }
+
     fn add_mixed_faults(&mut self) {
         self.chains.kinds = self.chains.rng.some(&self.chains.offered, 1..=4);
         for kind in self.chains.kinds.clone() {
@@ -338,6 +359,10 @@ fn request_faults(chains: &mut Chains<'_>, is_wanted: fn(Request) -> bool) -> Ve
         steps.push(Step::new(action, for_ms).when(Trigger::PreviousFault, wait_ms));
     }
     steps
+}
+
+fn is_of_clients(request: Request) -> bool {
+    !matches!(request, Request::ReplicaFetch | Request::WriteTxnMarkers)
 }
 
 fn is_write(request: Request) -> bool {

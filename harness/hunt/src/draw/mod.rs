@@ -110,6 +110,8 @@ pub struct Capabilities {
     pub secondaries: u64,
     /// The points of the brokers' disks, and what has been tried there.
     pub ledger: Ledger,
+    /// A client library is under test, and the brokers are not.
+    pub tests_only_library: bool,
     /// The application under test. Its plans draw no settings.
     pub application: Option<application::Application>,
 }
@@ -319,6 +321,11 @@ fn draw_plan(
 
 /// Draws what a plan is mainly about.
 fn draw_theme(cluster: &Capabilities, streams: &mut Streams) -> Theme {
+    if cluster.tests_only_library {
+        let moves = u32::from(cluster.kinds.contains(&FaultKind::Reassign));
+        let themes = [(12, Theme::Mixed), (moves, Theme::Reassignment)];
+        return streams.get(MAIN_STREAM).weighted(&themes);
+    }
     if let Some(theme) = theme_of_shared_storage(cluster, streams.seed) {
         return theme;
     }

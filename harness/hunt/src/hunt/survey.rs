@@ -148,6 +148,7 @@ impl Choices {
             excluded: client_library::exclusions(args),
             least_time_ms: given_time.map(|time| time.as_millis() as u64),
             secondaries: self.workloads_per_run.map_or(0, |workloads| workloads - 1),
+            tests_only_library: client_library::is_sole_subject(args),
             application: self.application.clone(),
             ledger: self.ledger.clone(),
         };

@@ -8,7 +8,7 @@ use harness_kafka::kafka::TransactionVersion::{self, V1, V2};
 
 use super::WorkloadSpec;
 use super::formats::{RANDOM_ARGUMENTS, RANDOM_VERSIONS};
-use super::spec::one_of;
+use super::spec::{has_library, one_of};
 use crate::clients::TRANSACTION_SLACK;
 use crate::traffic::transactions::Variant;
 
@@ -29,6 +29,7 @@ harness_base::flags! {
                 Theme::DiskPoints => 60,
                 Theme::Coordinators => 75,
                 Theme::CrashRecovery => 35,
+                _ if has_library(draw) => 45,
                 _ => 20,
             };
             let is_on = draw.is_free(&TRANSACTIONS) && !is_timed && rng.percent(share);
