@@ -25,7 +25,7 @@ def create(client_class: Any, config: dict[str, str]) -> Any:
 def failure(error: KafkaError) -> Json:
     is_out_of_range = isinstance(error, OffsetOutOfRangeError)
     code = "OFFSET_OUT_OF_RANGE" if is_out_of_range else type(error).__name__
-    return {"error": {"code": code, "message": str(error)}}
+    return {"error": {"code": code, "message": str(error), "fatal": not error.retriable}}
 
 
 def result(future: Any) -> Json:
@@ -36,7 +36,7 @@ def result(future: Any) -> Json:
 
 
 def encode(record: Any) -> Json:
-    value = b64encode(record.value).decode()
+    value = None if record.value is None else b64encode(record.value).decode()
     return {"partition": record.partition, "offset": record.offset, "value": value}
 
 

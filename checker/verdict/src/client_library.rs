@@ -99,6 +99,17 @@ mod tests {
     }
 
     #[test]
+    fn a_duplicate_is_the_fault_of_the_library_only_on_trusted_brokers() {
+        let duplicate = |is_trusted: bool| {
+            let value = json!({"idempotence": true, "trusted-brokers": is_trusted});
+            let config = json!({"process": "sampler", "type": "ok", "f": "config", "value": value});
+            format!("{config}\n7 ok send x=1@1\n1 ok poll x:1@0,1@1")
+        };
+        assert_eq!(blame(&duplicate(true)), Some(Blame::Library));
+        assert_eq!(blame(&duplicate(false)), Some(Blame::Open));
+    }
+
+    #[test]
     fn a_valid_run_says_what_the_library_did() {
         let verdict = judged("7 ok send x=1@0\n0 ok send x=2@1\n1 ok poll x:1@0,2@1");
         assert!(
@@ -120,7 +131,7 @@ mod tests {
     #[test]
     fn an_offset_that_only_the_library_contradicts_is_not_the_brokers_fault() {
         let read = |by| format!("0 ok send x=1@0 x=2@1\n1 ok poll x:1@0,2@1\n{by} ok poll x:1@1");
-        assert_eq!(blame(&read(7)), Some(Blame::Library));
+        assert_eq!(blame(&read(7)), Some(Blame::Open));
         assert_eq!(blame(&read(2)), Some(Blame::Broker));
     }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 use checker_analysis::retention::UNKNOWN;
 use checker_base::suggest::nearest;
 use checker_history::LATE_INVOCATIONS;
+use checker_history::client_library::TRUSTED_BROKERS;
 use checker_history::transactions::TIMEOUT_MS;
 use serde_json::{Map, Value as Json, json};
 
@@ -98,7 +99,16 @@ pub fn planned(config: &Config, source: Option<&ClusterSource>, faults: usize) -
         .map(ToString::to_string);
     // A simulation records it among its own flags.
     let pipeline = config.clients.options.pipeline;
+    let is_unchanged_reference = config.is_reference_broker()
+        && cluster.seeded_bug.is_none()
+        && cluster.broker_binary.is_none()
+        && cluster.odd.is_empty();
     let optional = [
+        (
+            TRUSTED_BROKERS,
+            is_unchanged_reference && spec.has_client_library(),
+            json!(true),
+        ),
         ("pipeline", pipeline > 1 && !simulated, json!(pipeline)),
         ("members", spec.members > 0, json!(spec.members)),
         (

@@ -38,7 +38,9 @@ fn assert_blames_library(defect: &str, code: i32, text: &str) {
     let dir = tempdir().unwrap();
     assert_exit(&run_with_defect(defect, dir.path()), code, text);
     let verdict = stored(dir.path(), "verdict.json");
-    assert_eq!(verdict["incidents"][0]["blame"], "library", "{verdict}");
+    for incident in verdict["incidents"].as_array().unwrap() {
+        assert_eq!(incident["blame"], "library", "{incident}");
+    }
 }
 
 #[test]
@@ -67,6 +69,11 @@ fn endless_errors_are_blamed_on_the_library() {
 #[test]
 fn a_false_acknowledgement_is_blamed_on_the_library() {
     assert_blames_library("lose", 1, "in the client library, 20 ");
+}
+
+#[test]
+fn wrong_offsets_are_blamed_on_the_library() {
+    assert_blames_library("shift", 1, "in the client library, ");
 }
 
 #[test]

@@ -168,7 +168,7 @@ mod tests {
             let value = json!({"fault": "pause", "id": 1, "step": step});
             json!({"process": "nemesis", "type": "info", "f": "pause", "value": value})
         };
-        let regressions = |verified_at| {
+        let regressions = |verified_at, apart_ms: u64| {
             let mut lines = vec![step("asked")];
             for (f, offset) in [
                 ("commit-offsets", 1),
@@ -183,12 +183,20 @@ mod tests {
                 }
             }
             lines.insert(verified_at, step("verified"));
+            for (position, line) in (1_u64..).zip(&mut lines) {
+                line["time"] = json!(position * apart_ms * 1_000_000);
+            }
             let lines: String = lines.iter().map(|line| format!("{line}\n")).collect();
             own(&format!("0 ok send x=1@0 x=2@1 x=3@2\n{lines}"))
                 .total(Kind::CommittedOffsetRegression)
         };
-        assert_eq!(regressions(1), 1, "it ended before the first commit");
-        assert_eq!(regressions(2), 0, "it ended during the first commit");
+        assert_eq!(regressions(1, 100), 1, "it ended before the first commit");
+        assert_eq!(
+            regressions(2, 49),
+            1,
+            "the commit was too quick for a retry"
+        );
+        assert_eq!(regressions(2, 50), 0, "it ended during the first commit");
     }
 
     #[test]

@@ -66,7 +66,7 @@ impl Part<'_> {
     /// Decides between the broker and a client library, if one is under test.
     pub fn attributed(mut self, attribution: Option<&Attribution>) -> Self {
         if let Some(attribution) = attribution.filter(|_| self.blame.is_none()) {
-            let blame = attribution.blame(self.group, &self.draft);
+            let blame = attribution.blame(self.group);
             self.diagnosis = library::diagnose(self.diagnosis, blame, self.group.lead());
             self.blame = Some(blame);
         }

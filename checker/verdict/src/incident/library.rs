@@ -2,7 +2,7 @@
 //!
 //! The history's other clients are trusted. A finding that their reports prove by themselves is the
 //! broker's. One that needs a report of the library is probably the library's, unless the broker
-//! has failed elsewhere in the run, or no trusted client did the same kind of work.
+//! has failed elsewhere in the run, or its bug could have hit the library alone.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,8 +10,10 @@ use checker_analysis::Kind;
 use checker_analysis::definition::Tag;
 use checker_analysis::facts::NONE;
 use checker_base::text::clip;
-use checker_history::client_library::{CLUSTER_WORKED, LAST_SUCCESS, LibraryProcesses};
-use checker_history::{KeyId, Moment, OpId, RunKind};
+use checker_history::client_library::{
+    CLUSTER_WORKED, LAST_SUCCESS, LibraryProcesses, TRUSTED_BROKERS, USES_COORDINATOR,
+};
+use checker_history::{Function, KeyId, Moment, OpId, RunKind};
 use serde_json::Value as Json;
 
 use super::Sources;
@@ -19,7 +21,6 @@ use super::cause::Diagnosis;
 use super::draft::{Draft, What};
 use super::faults::Scope;
 use super::groups::{Family, Group, Member};
-use super::records::Fate;
 use crate::Blame;
 
 /// Where the trusted clients saw the messages of one partition that findings concern.
@@ -155,7 +156,7 @@ impl<'a> Attribution<'a> {
         writers.peek().is_some() && writers.all(|op| self.library.executed(facts.history.op(op)))
     }
 
-    pub fn blame(&self, group: &Group, draft: &Draft) -> Blame {
+    pub fn blame(&self, group: &Group) -> Blame {
         if self.proven_without_library(group).next().is_some() {
             return Blame::Broker;
         }
@@ -163,17 +164,33 @@ impl<'a> Attribution<'a> {
         // A cluster that does not recover explains a stall or an exit, but no wrong record.
         let is_of_progress = lead.kind.is(Tag::Liveness) || lead.kind == Kind::ClientFailed;
         let explains = |kind: &Kind| is_of_progress || !kind.is(Tag::Liveness);
-        // A broker loses only what is in flight at a failover, which may be all the library's.
-        let is_lost_in_failover = group.family() == Family::Rewrite
-            && lead.offsets.is_some()
-            && draft.scope.change.is_some()
-            && draft.fate() != Some(Fate::WrongOffset);
+        let setting = self.sources.facts.history.config.get(TRUSTED_BROKERS);
+        let are_brokers_trusted = setting.is_some_and(|value| value == true);
         let is_open = self.failures_of_broker.iter().any(explains)
             || observation(self.sources, lead)[CLUSTER_WORKED] == false
-            || is_lost_in_failover
-            || group.family() == Family::Watermark
-            || is_of_group(lead);
+            || !are_brokers_trusted && self.may_have_hit_only_library(group);
         if is_open { Blame::Open } else { Blame::Library }
+    }
+
+    /// Whether a broker's bug of this kind could well have missed the trusted clients. Most need a
+    /// request in flight at the right moment, or a coordinator that only the library uses.
+    fn may_have_hit_only_library(&self, group: &Group) -> bool {
+        let history = self.sources.facts.history;
+        let lead = group.lead();
+        let has_transactions = history.ops().iter().any(|op| op.transactional);
+        let has_group = history
+            .ops()
+            .iter()
+            .any(|op| op.function == Function::Subscribe);
+        match lead.kind {
+            Kind::ClientFailed => false,
+            Kind::ClientStalled => observation(self.sources, lead)[USES_COORDINATOR] == true,
+            Kind::IntPollSkip | Kind::IntNonmonotonicPoll => has_transactions,
+            Kind::PollSkip | Kind::NonmonotonicPoll => has_transactions || has_group,
+            // No broker has given these records an offset.
+            _ if group.family() == Family::Rewrite => lead.offsets.is_some() || has_transactions,
+            _ => true,
+        }
     }
 }
 
@@ -183,16 +200,16 @@ fn is_of_group(member: &Member) -> bool {
 }
 
 fn depends_on_order(member: &Member) -> bool {
-    use Kind::{
-        IntNonmonotonicPoll, IntNonmonotonicSend, IntPollSkip, IntSendSkip, NonmonotonicPoll,
-        NonmonotonicSend, PollSkip,
-    };
-    let kind = member.kind;
-    matches!(
-        kind,
-        PollSkip | IntPollSkip | NonmonotonicPoll | IntNonmonotonicPoll
-    ) || matches!(kind, IntSendSkip | NonmonotonicSend | IntNonmonotonicSend)
-        || !member.details["cycle"].is_null()
+    const OF_ORDER: [Kind; 7] = [
+        Kind::PollSkip,
+        Kind::IntPollSkip,
+        Kind::NonmonotonicPoll,
+        Kind::IntNonmonotonicPoll,
+        Kind::IntSendSkip,
+        Kind::NonmonotonicSend,
+        Kind::IntNonmonotonicSend,
+    ];
+    OF_ORDER.contains(&member.kind) || !member.details["cycle"].is_null()
 }
 
 /// The value of the observation on which a finding rests, or null.
@@ -213,13 +230,7 @@ pub(super) fn tell(sources: &Sources, group: &Group) -> Draft {
     let client = clip(observed["client"].as_str().unwrap_or("consumers"), 40);
     let step = |member: &Member| {
         let message = member.details["message"].as_str().unwrap_or_default();
-        (
-            member.to,
-            format!(
-                "The library's {}.",
-                clip(message.trim_start_matches("the "), 500)
-            ),
-        )
+        (member.to, format!("{}.", clip(message, 500)))
     };
     let mut steps = Vec::from_iter(group.members.iter().map(step));
     // Empty polls succeed to the end, so only a success during the faults dates a stall.
@@ -229,7 +240,7 @@ pub(super) fn tell(sources: &Sources, group: &Group) -> Draft {
         let seq = next.at.seq.saturating_sub(1);
         Some(Moment { seq, time })
     });
-    steps.extend(last_success.map(|at| (at, format!("The library's {client} last succeeded."))));
+    steps.extend(last_success.map(|at| (at, format!("{client} last succeeded."))));
     let began = last_success.unwrap_or(lead.to);
     let verb = match lead.kind {
         Kind::ClientFailed => "crashed",
@@ -283,11 +294,12 @@ fn defect_of_library(lead: &Member) -> &'static str {
         Kind::ClientFailed => "does not handle an error, which its log in the run's folder shows",
         Kind::ClientStalled => {
             "waits or retries without end, or stays unusable after an error that it does not \
-             report as fatal"
+             report as fatal (if it only has long timeouts, raise --recovery-limit)"
         }
         Kind::Duplicate => {
-            "retries without idempotence (--no-idempotence allows that), changes its producer id \
-             or sequence number for a retry, or reports a wrong offset"
+            "retries without idempotence (--no-idempotence allows that), changes its producer id, \
+             epoch or sequence number for a retry (`epoch_bumped` declares that), or reports a \
+             wrong offset"
         }
         Kind::InconsistentOffsets => "reports wrong offsets",
         Kind::UnwrittenRead => "changes records, or sends them to another partition",

@@ -1,4 +1,4 @@
-"""faulty.py HARNESS DEFECT: `harness client` as an adapter, with a defect at its third send."""
+"""faulty.py HARNESS DEFECT: `harness client` as an adapter, with a defect in its sends."""
 
 import json
 import subprocess
@@ -28,4 +28,8 @@ for line in sys.stdin:
             print(json.dumps({"results": [{} for _ in command["records"]]}), flush=True)
         case _:
             print(line, end="", file=client.stdin, flush=True)
-            print(client.stdout.readline(), end="", flush=True)
+            response = json.loads(client.stdout.readline())
+            if defect == "shift":
+                for record in response.get("results", []):
+                    record["offset"] += 1
+            print(json.dumps(response), flush=True)

@@ -5,10 +5,12 @@ use std::time::{Duration, Instant};
 
 use checker_base::text::{clip, visible};
 
-use super::{DeliveryOutcome, Outgoing, Received};
+use super::{AssignmentChange, DeliveryOutcome, Outgoing, Received};
 
 /// After a failed commit, a member that still has partitions tries another within this time.
 const COMMITS_AGAIN_WITHIN: Duration = Duration::from_secs(10);
+/// A verifiable producer has recovered only if it has had no error for this long.
+const WITHOUT_ERRORS: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub(crate) struct Health {
@@ -22,6 +24,13 @@ pub(crate) struct Health {
     commit_failed_at: Option<Instant>,
     /// How far a consumer without a group has read each of its partitions.
     positions: BTreeMap<i32, i64>,
+    /// The partitions of a member; `None` until its adapter has reported a rebalance.
+    assignment: Option<BTreeSet<i32>>,
+    /// After the faults, its group has a partition for every member.
+    pub needs_assignment: bool,
+    /// It has a group or a transactional id.
+    pub uses_coordinator: bool,
+    failed_at: Option<Instant>,
     recovery: Option<Recovery>,
 }
 
@@ -39,6 +48,7 @@ struct Recovery {
     /// The last event after which the client gets the whole recovery limit again.
     counted_from: Instant,
     has_begun_operation: bool,
+    has_restarted: bool,
     has_succeeded: bool,
 }
 
@@ -61,6 +71,40 @@ impl Health {
         }
     }
 
+    /// The time that one new process has needed to start does not count against it.
+    pub fn started(&mut self) {
+        if let Some(recovery) = &mut self.recovery
+            && !std::mem::replace(&mut recovery.has_restarted, true)
+        {
+            recovery.counted_from = Instant::now();
+        }
+    }
+
+    /// A verifiable producer's errors name no partition, so one may fail between its successes.
+    pub fn reported_success(&mut self) {
+        let is_failing = self
+            .failed_at
+            .is_some_and(|at| at.elapsed() < WITHOUT_ERRORS);
+        if self.recovery.is_none() || !is_failing {
+            self.succeeded();
+        }
+    }
+
+    pub fn subscribed(&mut self) {
+        self.uses_coordinator = true;
+        self.assignment.iter_mut().for_each(BTreeSet::clear);
+    }
+
+    pub fn rebalanced(&mut self, changes: &[AssignmentChange]) {
+        for change in changes {
+            let assignment = self.assignment.get_or_insert_default();
+            match change.assigned {
+                true => assignment.extend(&change.partitions),
+                false => assignment.retain(|partition| !change.partitions.contains(partition)),
+            }
+        }
+    }
+
     pub fn responded(&mut self) {
         self.pending = None;
     }
@@ -69,6 +113,7 @@ impl Health {
         let code = code.filter(|code| !message.contains(code));
         let text = format!("{} {message}", code.unwrap_or_default());
         self.errors += 1;
+        self.failed_at = Some(Instant::now());
         self.last_error = Some(visible(&clip(text.trim(), 160)));
     }
 
@@ -117,7 +162,10 @@ impl Health {
             *position = record.offset + 1;
         }
         let is_recent = |failure: Instant| failure.elapsed() < COMMITS_AGAIN_WITHIN;
-        if received.problems.is_empty() && !self.commit_failed_at.is_some_and(is_recent) {
+        if received.problems.is_empty()
+            && !self.lacks_assignment()
+            && !self.commit_failed_at.is_some_and(is_recent)
+        {
             self.succeeded();
         }
     }
@@ -140,20 +188,27 @@ impl Health {
             ends,
             counted_from: Instant::now(),
             has_begun_operation: false,
+            has_restarted: false,
             has_succeeded: false,
         });
     }
 
     pub fn owes_success(&self) -> bool {
         let recovery = self.recovery.as_ref();
-        recovery.is_some_and(|recovery| !recovery.has_succeeded || self.lag().is_some())
+        recovery
+            .is_some_and(|recovery| !recovery.has_succeeded || self.lagging_partition().is_some())
     }
 
-    /// The first partition in which a consumer is behind, and its position there.
-    fn lag(&self) -> Option<(&i32, &i64)> {
+    /// The first partition in which a consumer is behind.
+    fn lagging_partition(&self) -> Option<i32> {
         let recovery = self.recovery.as_ref()?;
-        let mut positions = self.positions.iter();
-        positions.find(|(partition, position)| recovery.is_behind(**partition, **position))
+        let mut partitions = self.positions.keys().copied();
+        partitions.find(|partition| recovery.is_behind(*partition, self.positions[partition]))
+    }
+
+    fn lacks_assignment(&self) -> bool {
+        let is_empty = self.assignment.as_ref().is_some_and(BTreeSet::is_empty);
+        self.needs_assignment && self.recovery.is_some() && is_empty
     }
 
     /// For how long it has tried in vain since the faults. The workload's own pauses do not count.
@@ -176,12 +231,14 @@ impl Health {
             .pending
             .as_ref()
             .filter(|pending| pending.since.elapsed() >= noticeable);
-        match (silent, &self.last_error, self.lag()) {
+        match (silent, &self.last_error, self.lagging_partition()) {
             (Some(pending), ..) => describe_silence(pending.command, pending.since),
             (None, Some(error), _) => format!("kept failing, last with `{error}`"),
-            (None, None, Some((partition, offset))) => {
+            (None, None, Some(partition)) => {
+                let offset = self.positions[&partition];
                 format!("stayed at offset {offset} of partition {partition}")
             }
+            (None, None, None) if self.lacks_assignment() => "did not rejoin its group".to_owned(),
             (None, None, None) => "completed no operation".to_owned(),
         }
     }
@@ -225,6 +282,25 @@ mod tests {
         });
         health.began(Some("poll"));
         health.polled(&received);
+    }
+
+    #[test]
+    fn a_member_must_get_partitions_again() {
+        let change = |assigned| AssignmentChange {
+            assigned,
+            partitions: vec![0],
+        };
+        let mut health = Health {
+            needs_assignment: true,
+            ..Health::default()
+        };
+        health.rebalanced(&[change(true), change(false)]);
+        health.faults_ended(vec![0]);
+        poll(&mut health, 0, 0);
+        assert!(health.owes_success());
+        health.rebalanced(&[change(true)]);
+        poll(&mut health, 0, 1);
+        assert!(!health.owes_success());
     }
 
     #[test]

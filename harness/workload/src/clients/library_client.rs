@@ -8,8 +8,9 @@ use std::time::{Duration, Instant};
 use checker_base::text::{clip, visible};
 use checker_history::client_library::{
     CLIENT_FAILED, CLIENT_STALLED, CLUSTER_WORKED, LAST_SUCCESS, LIBRARY_NAME, LIBRARY_PROCESS,
+    USES_COORDINATOR,
 };
-use checker_history::observation::TESTBED_FAILURE;
+use checker_history::observation::{NOTE, TESTBED_FAILURE};
 use harness_base::history::Recorder;
 use harness_base::process::Process;
 use harness_base::program::{Log, Program};
@@ -24,8 +25,8 @@ use super::health::{Health, describe_silence};
 /// A busy program must have started within this time, unless the machine is overloaded.
 const STARTS_WITHIN: Duration = Duration::from_secs(45);
 /// A program that uses less CPU time than this in [`CPU_WINDOW`] is waiting, not starting.
-const IDLE_CPU_TIME: Duration = Duration::from_millis(40);
-const CPU_WINDOW: Duration = Duration::from_secs(2);
+const IDLE_CPU_TIME: Duration = Duration::from_millis(160);
+const CPU_WINDOW: Duration = Duration::from_secs(4);
 const SLOWDOWN_MAX: f64 = 4.0;
 const LINES_SHOWN: usize = 8;
 
@@ -79,6 +80,7 @@ impl LibraryClient {
 
     /// Notes a start of its program, with the name that an adapter has announced.
     pub fn started(&self, process: &Process, library: Option<&str>) {
+        self.health().started();
         let is_first = lock(&self.process).replace(process.clone()).is_none();
         if let Some(library) = library.filter(|_| is_first) {
             self.recorder.observe(LIBRARY_NAME, library);
@@ -121,6 +123,12 @@ impl LibraryClient {
         self.is_dismissed() || (self.is_interrupted)()
     }
 
+    /// Adds a note about it to the verdict.
+    pub fn note(&self, what: &str) {
+        self.recorder
+            .observe(NOTE, format!("The library's {} {what}.", self.name));
+    }
+
     /// Its program breaks the protocol or does not start, which says nothing about the library.
     pub fn report_mistake(&self, what: &str) {
         let message = format!("the program of {} {what}", self.name);
@@ -139,7 +147,8 @@ impl LibraryClient {
     pub fn report_stall(&self, symptom: &str, cluster_worked: bool) {
         let age = self.health().time_since_success();
         let time = age.map(|age| self.recorder.elapsed().saturating_sub(age).as_nanos() as u64);
-        let details = json!({CLUSTER_WORKED: cluster_worked, LAST_SUCCESS: time});
+        let mut details = json!({CLUSTER_WORKED: cluster_worked, LAST_SUCCESS: time});
+        details[USES_COORDINATOR] = json!(self.health().uses_coordinator);
         self.report(CLIENT_STALLED, &format!("{} {symptom}", self.name), details);
     }
 
@@ -201,19 +210,23 @@ impl StartupTimer {
         }
         let before = std::mem::replace(&mut self.cpu_time, supervisor::cpu_time(process.pid()));
         self.sampled_at = Instant::now();
-        let is_idle = self.cpu_time.abs_diff(before) < IDLE_CPU_TIME;
+        let is_idle = self.cpu_time.abs_diff(before) < IDLE_CPU_TIME.div_f64(slowdown());
         self.elapsed() >= if is_idle { self.least } else { startup_limit() }
     }
 }
 
-/// The time in which a busy program must start. It grows as other processes compete for the cores.
+/// The time in which a busy program must start.
 pub(crate) fn startup_limit() -> Duration {
+    STARTS_WITHIN.mul_f64(slowdown().min(SLOWDOWN_MAX))
+}
+
+/// How many times longer than usual work takes, because other processes compete for the cores.
+fn slowdown() -> f64 {
     let averages = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
     let load = averages
         .split(' ')
         .next()
         .and_then(|load| load.parse().ok());
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let slowdown: f64 = load.unwrap_or(0.0_f64) / cores as f64;
-    STARTS_WITHIN.mul_f64(slowdown.clamp(1.0, SLOWDOWN_MAX))
+    (load.unwrap_or(0.0_f64) / cores as f64).max(1.0)
 }

@@ -7,14 +7,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use checker_history::client_library::{CLIENT_STALLED, CLUSTER_WORKED};
+use checker_history::client_library::{CLIENT_STALLED, CLUSTER_WORKED, USES_COORDINATOR};
 use harness_base::program::Program;
 use harness_base::threads::lock;
 use nemesis_core::Client;
 use serde_json::json;
 use tokio::time::sleep;
 
-use super::{CLIENT_COMMAND, Context, VERIFIABLE_CONSUMER};
+use super::{CLIENT_COMMAND, Context, GROUP_CHURN, SubVia, VERIFIABLE_CONSUMER};
 use crate::clients::Features;
 use crate::clients::library_client::{LibraryClient, StartupTimer};
 use crate::traffic::{Clients, committed};
@@ -99,7 +99,10 @@ impl Context {
         let mut cluster = ClusterProgress::from_now(self);
         let mut waiting = self.watched_clients();
         for client in &waiting {
-            client.health().faults_ended(cluster.ends.clone());
+            let mut health = client.health();
+            health.needs_assignment =
+                matches!(client.name, Client::Consumer { .. }) && self.assigns_to_every_member();
+            health.faults_ended(cluster.ends.clone());
         }
         while !waiting.is_empty() && !self.has_library_failed() && !self.is_interrupted() {
             sleep(AGAIN).await;
@@ -110,7 +113,7 @@ impl Context {
             for client in &waiting {
                 if has_had_time && client.health().time_without_progress() >= limit {
                     let symptom = client.health().symptom(limit / 2);
-                    client.report_stall(&symptom, cluster.works_since.is_some());
+                    client.report_stall(&symptom, cluster.is_working(limit));
                 }
             }
             if self.clients.recorder.failure().is_some() {
@@ -122,6 +125,19 @@ impl Context {
         }
     }
 
+    /// Whether each member gets a partition within seconds. In the consumer protocol the brokers
+    /// decide how long a killed member keeps its partitions.
+    fn assigns_to_every_member(&self) -> bool {
+        let spec = &self.spec;
+        let members = match spec.sub_via {
+            SubVia::Subscribe => spec.consumers,
+            SubVia::Assign => spec.members,
+        };
+        members <= self.clients.partitions.unsigned_abs()
+            && !spec.flags.get(&GROUP_CHURN)
+            && !spec.uses_consumer_protocol()
+    }
+
     /// Reports a group that makes no progress as a stall of the library, if its members are the
     /// library's and its coordinator responds. Otherwise it returns `what`, for the cluster.
     pub(super) async fn attribute_stall(&self, group: &Clients, what: String) -> Option<String> {
@@ -130,7 +146,7 @@ impl Context {
         if !is_of_library || committed::peek(group).await.is_err() {
             return Some(what);
         }
-        let details = json!({CLUSTER_WORKED: true});
+        let details = json!({CLUSTER_WORKED: true, USES_COORDINATOR: true});
         group.recorder.observe_with(CLIENT_STALLED, what, details);
         None
     }
@@ -146,6 +162,8 @@ impl Context {
 /// Watches for a new record to be written to and read from every partition.
 struct ClusterProgress {
     ends: Vec<i64>,
+    /// By partition, when a new record was last read.
+    advanced_at: Vec<Option<Instant>>,
     deadline: Instant,
     works_since: Option<Instant>,
 }
@@ -160,20 +178,30 @@ impl ClusterProgress {
         }
         Self {
             ends: context.clients.seen_to(),
+            advanced_at: vec![None; context.clients.partitions as usize],
             deadline,
             works_since: None,
         }
     }
 
-    /// Whether the cluster has worked for the time `limit`, or is not expected to work any more.
+    /// Whether every partition has had a new record in the second half of the time `limit`.
+    fn is_working(&self, limit: Duration) -> bool {
+        let is_recent = |at: Instant| at.elapsed() < limit / 2;
+        self.advanced_at.iter().all(|at| at.is_some_and(is_recent))
+    }
+
+    /// Whether the cluster has worked for the time `limit`, or is not expected to any more.
     fn has_left_time(&mut self, clients: &Clients, limit: Duration) -> bool {
-        let mut partitions = clients.seen_to().into_iter().zip(&self.ends);
-        if partitions.all(|(seen, end)| seen > *end) {
-            self.works_since.get_or_insert_with(Instant::now);
+        let now = Instant::now();
+        for (partition, seen) in clients.seen_to().into_iter().enumerate() {
+            if seen > std::mem::replace(&mut self.ends[partition], seen) {
+                self.advanced_at[partition] = Some(now);
+            }
         }
-        Instant::now()
-            >= self
-                .works_since
-                .map_or(self.deadline, |since| since + limit)
+        if !self.is_working(limit) {
+            self.works_since = None;
+            return now >= self.deadline;
+        }
+        now >= *self.works_since.get_or_insert(now) + limit
     }
 }

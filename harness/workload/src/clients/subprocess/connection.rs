@@ -17,7 +17,7 @@ use harness_base::threads::lock;
 use super::protocol::{Announcement, Command, Response, VERSION, parse_object};
 use super::work::Work;
 use crate::clients::Features;
-use crate::clients::library_client::{LibraryClient, StartupTimer, last_output};
+use crate::clients::library_client::{LibraryClient, StartupTimer, last_output, startup_limit};
 
 /// How often a waiting call checks whether to give up.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -115,7 +115,10 @@ impl Connection {
 
     /// For the harness's own subprocess. If that has exited, the first command shows it.
     pub fn skip_announcement(&self) {
-        let _ = self.next_line(|| false);
+        let deadline = Instant::now() + startup_limit();
+        if self.next_line(|| Instant::now() >= deadline).is_err() {
+            self.end();
+        }
     }
 
     /// Reads the first line. The error says what the process did instead.
@@ -167,11 +170,19 @@ impl Connection {
                 Err(why) => {
                     let why = visible(&clip(&why, 200));
                     let what = format!("responded to `{name}` with `{}`: {why}", quoted(&line));
-                    library.inspect(|library| library.report_mistake(&what));
+                    match library {
+                        Some(library) => library.report_mistake(&what),
+                        None => notice!("warning: a client's process {what}"),
+                    }
                 }
             },
             (Err(NoLine::OutputEnded), Some(library)) if !self.work.was_killed() => {
                 library.report_exit(&format!("{} during `{name}`", self.await_exit()));
+            }
+            (Err(NoLine::GaveUp), Some(library)) if command.closes() && !library.must_end() => {
+                library.note(&format!(
+                    "was killed, since `{name}` took over {CLOSES_WITHIN:?}"
+                ));
             }
             (Err(_), _) => {}
         }

@@ -62,6 +62,7 @@ impl SubprocessClient {
     ) -> Result<Self, String> {
         let client = Self::connect(slot, settings, 0)?;
         let creation = client.creation(settings, config::of_producer(settings, id));
+        client.update_health(|health| health.uses_coordinator |= id.is_some());
         let hosted = id.map_or(Hosted::Producer, |_| Hosted::TransactionalProducer);
         client.create(hosted, &Command::CreateProducer(creation))
     }
@@ -93,6 +94,7 @@ impl SubprocessClient {
         run: u64,
     ) -> Result<Self, String> {
         let client = Self::connect(slot, settings, run)?;
+        client.update_health(Health::subscribed);
         let command = Command::Subscribe {
             topic: topic.to_owned(),
             creation: client.creation(settings, config::of_consumer(settings, Some(group))),
@@ -309,12 +311,16 @@ impl SubprocessClient {
             received.add(&record.borrowed(), position, (self.run, &self.format));
         }
         received.problems.extend(response.error.map(read_problem));
-        self.update_health(|health| health.polled(&received));
+        let rebalances = response.rebalances.unwrap_or_default();
+        self.update_health(|health| {
+            health.rebalanced(&rebalances);
+            health.polled(&received);
+        });
         // An adapter that returns at once must not flood the history with empty polls.
         if self.is_adapter() && received.records.is_empty() {
             std::thread::sleep(within.saturating_sub(began.elapsed()));
         }
-        (received, response.rebalances.unwrap_or_default())
+        (received, rebalances)
     }
 
     /// See [`crate::clients::GroupReader::commit`].

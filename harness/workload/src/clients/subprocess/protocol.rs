@@ -11,6 +11,7 @@ use base64::engine::general_purpose::STANDARD;
 use harness_base::record::Record;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::clients::outcome::{code_name, code_of};
 use crate::clients::{AssignmentChange, ClientSettings, Outgoing, Received};
 
 pub const VERSION: u32 = 1;
@@ -154,16 +155,34 @@ impl Command {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, expecting = "an object with a `message`")]
 pub struct Failure {
+    #[serde(deserialize_with = "default_if_null")]
     pub message: String,
-    /// Kafka's name of the error, or else the library's.
+    /// Kafka's name or number of the error, or else the library's.
+    #[serde(deserialize_with = "name_or_number")]
     pub code: Option<String>,
     /// No attempt can have taken effect.
+    #[serde(deserialize_with = "default_if_null")]
     pub definite: bool,
     /// The library demands a new client.
+    #[serde(deserialize_with = "default_if_null")]
     pub fatal: bool,
     /// After a failed commit the transaction was aborted, so the producer can begin another.
+    #[serde(deserialize_with = "default_if_null")]
     pub aborted: bool,
     pub partition: Option<i32>,
+}
+
+fn default_if_null<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
+    deserializer: D,
+) -> Result<T, D::Error> {
+    Ok(Option::<T>::deserialize(deserializer)?.unwrap_or_default())
+}
+
+fn name_or_number<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+    let code = serde_json::Value::deserialize(deserializer)?;
+    let number = code.as_i64().and_then(|number| i32::try_from(number).ok());
+    let name = number.map(|number| code_name(code_of(number)));
+    Ok(name.or(code.as_str()).map(str::to_owned))
 }
 
 impl Failure {
@@ -337,6 +356,13 @@ impl<'de> Deserialize<'de> for Base64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_error_may_have_nulls_and_a_numeric_code() {
+        let failure: Failure = parse_object(br#"{"message":null,"code":1,"fatal":null}"#).unwrap();
+        assert_eq!(failure.code(), "OFFSET_OUT_OF_RANGE");
+        assert!(!failure.fatal);
+    }
 
     #[test]
     fn a_line_that_could_pass_for_a_success_is_refused_with_the_reason() {

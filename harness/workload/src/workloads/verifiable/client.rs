@@ -149,6 +149,7 @@ impl Launcher {
                 let is_spare = matches!(client, Client::Consumer { .. })
                     && clients.group_seen_to().iter().any(|it| *it > 0);
                 let was_killed = reports.slot.iter().any(|(_, work)| work.was_killed());
+                let has_shut_down = reports.has_shut_down;
                 // Its output has ended, so it is about to exit.
                 reports.instance.stop(GRACE);
                 match (defect, process.ended().flatten().unwrap_or(KILLED)) {
@@ -158,7 +159,7 @@ impl Launcher {
                     }
                     _ if clients.stopping() => "reported no send or assignment".to_owned(),
                     _ if was_killed => return true,
-                    (None, code @ 1..) if works => {
+                    (None, code) if works && (code != 0 || !has_shut_down) => {
                         self.client.report_exit(&format!("exited with code {code}"));
                         return false;
                     }
@@ -257,7 +258,7 @@ impl Reports {
         }
         let mut health = self.client.health();
         match report.name.as_str() {
-            "producer_send_success" | "partitions_assigned" => health.succeeded(),
+            "producer_send_success" | "partitions_assigned" => health.reported_success(),
             "producer_send_error" => {
                 let message = report.message.as_deref().unwrap_or_default();
                 health.failed(report.exception.as_deref(), message);
