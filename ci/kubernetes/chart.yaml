@@ -58,6 +58,7 @@ spec:
                 node.id=100
                 listeners=CONTROLLER://:9094
           readinessProbe: { tcpSocket: { port: 9094 }, periodSeconds: 3 }
+          resources: { requests: { cpu: 150m } }
           volumeMounts: [{ name: data, mountPath: /data, subPathExpr: $(NAMESPACE) }]
   volumeClaimTemplates:
     - metadata: { name: data }
@@ -100,6 +101,7 @@ spec:
             - { name: interbroker, containerPort: 9093 }
           startupProbe: { tcpSocket: { port: inside }, periodSeconds: 3, failureThreshold: 100 }
           livenessProbe: { tcpSocket: { port: inside } }
+          resources: { requests: { cpu: 150m } }
           volumeMounts: [{ name: data, mountPath: /data }]
   volumeClaimTemplates:
     - metadata: { name: data }

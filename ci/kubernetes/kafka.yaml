@@ -56,6 +56,7 @@ spec:
               fi
               exec java kafka.Kafka /tmp/server.properties
           readinessProbe: { tcpSocket: { port: 9092 }, periodSeconds: 3 }
+          resources: { requests: { cpu: 150m } }
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

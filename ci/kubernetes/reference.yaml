@@ -41,6 +41,7 @@ spec:
             - --controller-listen=0.0.0.0:9094
             - --admin-listen=0.0.0.0:9095
           readinessProbe: { tcpSocket: { port: 9092 }, periodSeconds: 3 }
+          resources: { requests: { cpu: 150m } }
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
