@@ -45,6 +45,8 @@ impl Taker<'_> {
         let is_one_of = |names: &[&str]| names.contains(&flag.name);
         let is_applied = match self.command {
             _ if flag.name == flags::DRY_RUN.name => true,
+            // It selects no cluster, and `doctor` must try the image that runs will use.
+            _ if flag.name == flags::HARNESS_IMAGE.name => true,
             _ if stops_brokers(flag, setting) => false,
             Command::Hunt { .. } => self.is_for_hunts(flag, setting),
             Command::Conform(_) => flag.in_hunts == InHunts::Anywhere,

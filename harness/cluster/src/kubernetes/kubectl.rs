@@ -135,7 +135,7 @@ impl Kubectl {
         let message = format!("`kubectl {verb}` failed in {}: {reason}", self.namespace);
         if printed.contains("(NotFound)") {
             KubectlError::NotFound(message)
-        } else if printed.contains("(Forbidden)") {
+        } else if printed.contains("(Forbidden)") || printed.contains("denied the request") {
             KubectlError::Forbidden(message)
         } else if printed.contains("(Conflict)") || printed.contains("(AlreadyExists)") {
             KubectlError::Conflict(message)

@@ -1,7 +1,7 @@
 //! Kills and pauses a process from inside its container, even if it is PID 1, to which the kernel
 //! delivers neither SIGKILL nor SIGSTOP from there.
 //!
-//! Both use `ptrace`, whose effects end with the tracing thread. So no fault outlives the agent.
+//! Both prefer `ptrace`, whose effects end with the tracing thread, even if the agent is killed.
 //! The kubelet would restart a killed broker at once. Its main thread is therefore held at the
 //! beginning of its exit, where it can never run again, and its sockets are shut down for it.
 
@@ -136,7 +136,10 @@ fn stop_threads(pid: i32) -> io::Result<()> {
 pub(super) fn end(pid: i32, grace: Duration) -> io::Result<Hold> {
     Hold::by(move || {
         let can_take_sockets = matches!(duplicate(pid, 0), Ok(_) | Err(Errno::EBADF));
-        let is_held = can_take_sockets && seize(pid, libc::PTRACE_O_TRACEEXIT).is_ok();
+        // Killing PID 1 takes a second tracer, on another of its threads.
+        let has_spare_thread = pid != INIT || threads_of(pid).count() > 1;
+        let is_held =
+            can_take_sockets && has_spare_thread && seize(pid, libc::PTRACE_O_TRACEEXIT).is_ok();
         let ends_within = |limit| {
             let deadline = Instant::now() + limit;
             while Instant::now() < deadline {

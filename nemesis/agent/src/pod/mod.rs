@@ -25,7 +25,7 @@ pub use session::{ProcessRequest, report_of};
 
 /// The subcommand.
 pub const COMMAND: &str = "pod";
-/// An ephemeral container cannot be restarted or removed, so it waits this long for another session.
+/// An ephemeral container cannot be restarted, so it waits this long for another session.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 

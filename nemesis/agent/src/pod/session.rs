@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::control::{self, Hold};
 use super::inspection::{self, ProcessKey};
 use crate::serve::{self, Greeting, PROTOCOL, Request};
-use crate::{AgentReply, connections, relay, work};
+use crate::{AgentReply, connections, host, relay, work};
 
 /// Only one session in a pod can bind it.
 const LOCK: &str = "nemesis-agent.process";
@@ -43,6 +43,8 @@ pub enum ProcessRequest {
     },
     /// Resumes a paused process, or lets the container of an ended one restart.
     Release,
+    /// Resumes a process that a killed agent had paused by a signal.
+    Continue(ProcessKey),
 }
 
 impl ProcessRequest {
@@ -53,7 +55,8 @@ impl ProcessRequest {
     }
 }
 
-/// What the reply to a [`ProcessRequest`] reports.
+/// What the reply to a [`ProcessRequest`] reports. A rule carries it, because [`AgentReply`] is a
+/// released type that cannot get a field.
 pub fn report_of<T: DeserializeOwned>(reply: &AgentReply) -> Result<T, String> {
     let Some(carrier) = reply.rules.first() else {
         return Err(reply.error.clone().unwrap_or_default());
@@ -104,6 +107,7 @@ fn respond(arguments: Vec<String>, hold: &mut Option<Hold>) -> io::Result<AgentR
             *hold = Some(control::end(pid, grace)?);
         }
         ProcessRequest::Release => *hold = None,
+        ProcessRequest::Continue(process) => host::resume_listeners(process.port),
     }
     Ok(AgentReply::carrying(report.to_string()))
 }

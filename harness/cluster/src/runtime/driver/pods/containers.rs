@@ -13,8 +13,8 @@ use serde_json::{Value as Json, json};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::objects::{Container, Pod};
-use super::selection::{CREATE_PODS, RETRY_BACKOFF, Selection};
-use crate::kubernetes::Right;
+use super::selection::{CREATE_PODS, DELETE_PODS, RETRY_BACKOFF, Selection};
+use crate::kubernetes::{KubectlError, Right};
 use crate::runtime::driver::exec::session::{Pipes, Session};
 
 const AGENT: [&str; 3] = ["harness", "agent", pod::COMMAND];
@@ -23,6 +23,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(180);
 const TRIAL_TIMEOUT: Duration = Duration::from_secs(45);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const TRIAL_LABEL: &str = "kafka-harness/image-trial";
 const ROOT: User = User { uid: 0, gid: 0 };
 const NOBODY: u32 = 65_532;
 
@@ -97,7 +98,12 @@ impl Launcher {
         };
         let containers =
             [duty, Duty::ANY_NETWORK].map(|duty| launcher.container(duty, &new_name(duty.word())));
-        if let Err(why) = launcher.add(pod, &containers, "--dry-run=server").await {
+        if let Err(error) = launcher.add(pod, &containers, "--dry-run=server").await {
+            let why = error.to_string();
+            // Admission webhooks and policies choose their own status, and say that they deny.
+            if !matches!(error, KubectlError::Forbidden(_)) && !why.contains("denied") {
+                return Err(why);
+            }
             launcher.restriction = Some(match why.contains("violates PodSecurity") {
                 true => format!(
                     "Pod Security denies the agent NET_ADMIN and SYS_PTRACE; label the namespace \
@@ -108,7 +114,9 @@ impl Launcher {
             });
         }
         let runs_image = |pod: &Pod| launcher.running_containers(pod).next().is_some();
-        if !pods.iter().any(runs_image) && !missing_rights.contains(&CREATE_PODS) {
+        let may_try =
+            !missing_rights.contains(&CREATE_PODS) && !missing_rights.contains(&DELETE_PODS);
+        if may_try && !pods.iter().any(runs_image) {
             launcher.try_image(pod).await?;
         }
         Ok(launcher)
@@ -121,11 +129,16 @@ impl Launcher {
             uid: NOBODY,
             gid: NOBODY,
         };
+        // A harness that was killed during a trial has left its pod.
+        let of_trials = format!("--selector={TRIAL_LABEL}={}", neighbor.metadata.uid);
+        kubectl
+            .run(&["delete", "pods", &of_trials, "--wait=false"])
+            .await?;
         let command = [&AGENT[..], &["--help"]].concat();
         let trial = json!({
             "apiVersion": "v1",
             "kind": "Pod",
-            "metadata": {"name": name, "labels": {"app.kubernetes.io/managed-by": "harness"}},
+            "metadata": {"name": name, "labels": {TRIAL_LABEL: neighbor.metadata.uid}},
             "spec": {
                 "nodeName": neighbor.spec.node_name,
                 "tolerations": neighbor.spec.tolerations,
@@ -180,7 +193,7 @@ impl Launcher {
         })
     }
 
-    async fn add(&self, pod: &Pod, containers: &[Json], dry_run: &str) -> Result<(), String> {
+    async fn add(&self, pod: &Pod, containers: &[Json], dry_run: &str) -> Result<(), KubectlError> {
         let patch = format!(
             "--patch={}",
             json!({"spec": {"ephemeralContainers": containers}})

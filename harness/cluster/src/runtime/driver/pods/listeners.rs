@@ -26,7 +26,7 @@ pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 pub const REPLICATION_NAMES: [&str; 3] = ["replication", "interbroker", "inter-broker"];
 const TUNNEL_TIMEOUT: Duration = Duration::from_secs(20);
 /// A pod can be ready a little before its broker is listed.
-const FORMATION_TIMEOUT: Duration = Duration::from_secs(15);
+const FORMATION_TIMEOUT: Duration = Duration::from_secs(8);
 const USUAL_PORT: u16 = 9092;
 const PODS_AT_ONCE: usize = 4;
 
@@ -73,8 +73,14 @@ impl Outline {
         if outline.listeners.is_empty() {
             finder.check_refusals()?;
             if selection.purpose != Purpose::Description {
-                let launcher = Launcher::tried(selection, &outline.pods, &outline.missing_rights);
-                finder.launcher = Some(launcher.await?);
+                let launcher =
+                    Launcher::tried(selection, &outline.pods, &outline.missing_rights).await?;
+                // If the selector is wrong, only one pod gets an agent.
+                let with_data = outline.pods.iter().find(|pod| !pod.claims().is_empty());
+                let responses = finder
+                    .ask_by_agent(&launcher, with_data.unwrap_or(&outline.pods[0]))
+                    .await?;
+                finder.launcher = responses.iter().any(Option::is_some).then_some(launcher);
             }
         }
         let deadline = Instant::now() + FORMATION_TIMEOUT;
@@ -82,6 +88,9 @@ impl Outline {
             outline.listeners = finder.ask_all(&outline.pods).await;
             let responding = outline.listeners.iter().map(|found| found.pod.clone());
             outline.broker_pods = responding.collect();
+            if selection.is_leaderless {
+                outline.unite_listeners();
+            }
             match outline.check(selection) {
                 Err(_) if Instant::now() < deadline => sleep(RETRY_BACKOFF).await,
                 checked => return checked.map(|()| outline),
@@ -100,6 +109,17 @@ impl Outline {
         let brokers = self.pods.iter().filter(is_broker);
         self.broker_pods = brokers.map(|pod| pod.name().to_owned()).collect();
         self.check(finder.selection)
+    }
+
+    /// Gives each listener the brokers that any pod lists at its port.
+    fn unite_listeners(&mut self) {
+        let all = self.listeners.clone();
+        for listener in &mut self.listeners {
+            let alike = all.iter().filter(|other| other.port == listener.port);
+            listener.brokers = alike.flat_map(|other| other.brokers.clone()).collect();
+            listener.brokers.sort_by_key(|broker| broker.id);
+            listener.brokers.dedup_by_key(|broker| broker.id);
+        }
     }
 
     /// Checks that the pods are one whole cluster.
@@ -125,7 +145,8 @@ impl Outline {
         if let Some(foreign) = self.listeners.iter().find(is_foreign) {
             return Err(format!(
                 "the selector {selection} matches two clusters, since the pods {} and {} list \
-                 different brokers; add a label that only one cluster has",
+                 different brokers; add a label that only one cluster has, or --leaderless if each \
+                 lists only its zone",
                 foreign.pod, fullest.pod
             ));
         }
@@ -156,10 +177,11 @@ impl Outline {
                 join_all(brokers.map(|broker| brokers_at(&broker.address, connector)))
             });
             for (listener, responses) in complete.iter().zip(join_all(tries).await) {
-                let agreeing = responses
-                    .iter()
-                    .flatten()
-                    .filter(|all| **all == listener.brokers);
+                let agreeing = responses.iter().flatten().filter(|listed| {
+                    listed
+                        .iter()
+                        .all(|broker| listener.brokers.contains(broker))
+                });
                 if agreeing.count() == responses.len() {
                     return Ok(Some(listener.clone()));
                 }
@@ -245,8 +267,12 @@ impl Finder<'_> {
     }
 
     /// For ports that are not declared, or not bound to the loopback address, where tunnels end.
-    async fn ask_by_agent(&self, launcher: &Launcher, pod: &Pod) -> Option<Vec<Option<Listener>>> {
-        let inspected = launcher.inspect(pod, None).await.ok()?;
+    async fn ask_by_agent(
+        &self,
+        launcher: &Launcher,
+        pod: &Pod,
+    ) -> Result<Vec<Option<Listener>>, String> {
+        let inspected = launcher.inspect(pod, None).await?;
         let session = &inspected.session;
         let relayed = |port: u16| async move {
             let relay = ProcessRequest::Relay(SocketAddrV4::new(pod.address()?, port));
@@ -256,7 +282,7 @@ impl Finder<'_> {
         let listeners = inspected.inspection.survey.listeners.iter();
         let responses = join_all(listeners.map(|(port, _)| relayed(*port))).await;
         session.close().await;
-        Some(responses)
+        Ok(responses)
     }
 
     /// Each port has a tunnel of its own, because kubectl exits when a connection is refused.

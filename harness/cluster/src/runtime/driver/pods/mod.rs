@@ -30,7 +30,7 @@ use serde_json::{Value as Json, json};
 use self::attached::{Attached, SCHEDULING_TIME};
 use self::containers::Launcher;
 use self::listeners::Outline;
-use self::objects::{Pod, Workload};
+use self::objects::Pod;
 use self::obstacles::Obstacles;
 use self::survey::{Node, Topology};
 use super::file::NodeEntry;
@@ -47,7 +47,9 @@ pub(super) const STORED_NAME: &str = "kubernetes";
 pub enum Reach {
     FromHere,
     /// They do not respond from here, but may from a pod.
-    OnlyFromPod { addresses: Vec<String> },
+    OnlyFromPod {
+        addresses: Vec<String>,
+    },
 }
 
 impl Reach {
@@ -152,8 +154,9 @@ impl PodDriver {
     fn role(&self, pod: &Pod) -> String {
         let Some(node) = self.all_nodes().find(|node| node.runs_in(pod)) else {
             let role = match self.topology {
-                Some(_) => "no broker uses it, so no fault targets it",
+                Some(_) => "no fault targets it",
                 None if self.outline.broker_pods.contains(pod.name()) => "a broker",
+                None if !pod.has_state() => "no fault targets it",
                 None => "faults target it if it is a controller, or a broker is connected to it",
             };
             return role.to_owned();
@@ -333,10 +336,10 @@ impl Driver for PodDriver {
     fn services(&self) -> Vec<Service> {
         if self.selection.purpose == Purpose::Description {
             // Without agents, this is the best guess at what a run will find.
-            let likely = self.outline.pods.iter().filter(|pod| {
-                !self.outline.broker_pods.contains(pod.name())
-                    && pod.workload().is_some_and(Workload::keeps_names)
-            });
+            let likely =
+                self.outline.pods.iter().filter(|pod| {
+                    !self.outline.broker_pods.contains(pod.name()) && pod.has_state()
+                });
             let numbered = likely.zip(Service::FIRST_NODE..);
             return numbered
                 .map(|(pod, id)| Service::new(pod.group(), NodeId(id), None))

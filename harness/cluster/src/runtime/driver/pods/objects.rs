@@ -157,6 +157,11 @@ impl Pod {
         self.workload().map_or(self.name(), |owner| &owner.name)
     }
 
+    /// Whether it has a lasting name or a claim, as controllers and stores do.
+    pub fn has_state(&self) -> bool {
+        self.workload().is_some_and(Workload::keeps_names) || !self.claims().is_empty()
+    }
+
     pub fn claims(&self) -> Vec<String> {
         let volumes = self.spec.volumes.iter();
         let claims = volumes.flat_map(|volume| &volume.persistent_volume_claim);
@@ -171,7 +176,9 @@ impl Pod {
     /// Whether a mount's files outlive the pod.
     pub fn is_persistent(&self, mount: &Mount) -> bool {
         let volume = self.volume(mount);
-        volume.is_some_and(|volume| volume.persistent_volume_claim.is_some())
+        volume.is_some_and(|volume| {
+            volume.persistent_volume_claim.is_some() || volume.other_source.contains_key("nfs")
+        })
     }
 
     pub fn address(&self) -> Option<Ipv4Addr> {
@@ -227,6 +234,21 @@ impl Pod {
             Some(waiting) => format!("pod {name} is not running: {}", waiting.reason),
             None => format!("pod {name} is not ready"),
         }
+    }
+}
+
+impl ContainerStatus {
+    pub fn last_end(&self) -> Option<&StateDetails> {
+        let earlier = self.last_state.terminated.as_ref();
+        self.state.terminated.as_ref().or(earlier)
+    }
+}
+
+impl StateDetails {
+    /// Whether the program has failed or exceeded its memory, and was not ended from outside.
+    pub fn is_own_failure(&self) -> bool {
+        let is_signalled = [128 + 15, 128 + 9].contains(&self.exit_code);
+        self.reason == "OOMKilled" || (self.reason == "Error" && !is_signalled)
     }
 }
 

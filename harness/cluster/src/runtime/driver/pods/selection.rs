@@ -18,6 +18,7 @@ const READY_TIMEOUT: Duration = Duration::from_secs(40);
 pub(super) const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
 pub(super) const CREATE_PODS: Right = Right::new("create", "", "pods");
+pub(super) const DELETE_PODS: Right = Right::new("delete", "", "pods");
 pub(super) const PATCH_PODS: Right = Right::new("patch", "", "pods");
 pub(super) const GET_SETS: Right = Right::new("get", "apps", "statefulsets");
 pub(super) const PATCH_SETS: Right = Right::new("patch", "apps", "statefulsets");
@@ -33,7 +34,7 @@ pub const RIGHTS: &[Right] = &[
     LIST_SERVICES,
     FORWARD_PORTS,
     Right::new("watch", "", "pods"),
-    Right::new("delete", "", "pods"),
+    DELETE_PODS,
     Right::new("get", "", "pods/log"),
     Right::new("create", "", "pods/exec"),
     Right::new("get", "", "pods/ephemeralcontainers"),
@@ -72,6 +73,9 @@ pub struct Selection {
     /// The user has declared that the records are not on the brokers' own disks.
     #[serde(skip)]
     pub has_shared_storage: bool,
+    /// A Metadata response need not list every broker.
+    #[serde(skip)]
+    pub is_leaderless: bool,
 }
 
 impl fmt::Display for Selection {
@@ -89,6 +93,7 @@ impl Selection {
             image,
             purpose: Purpose::default(),
             has_shared_storage: false,
+            is_leaderless: false,
         }
     }
 

@@ -114,9 +114,16 @@ pub async fn survey(
         let is_broker = outline.broker_pods.contains(Pod::name(pod));
         launcher.inspect(pod, is_broker.then_some(listener.port))
     };
+    // Exporters, consoles and operators have no state, and get no agent.
+    let candidates = Vec::from_iter(
+        outline
+            .pods
+            .iter()
+            .filter(|pod| outline.broker_pods.contains(pod.name()) || pod.has_state()),
+    );
     // If agents cannot run, only one pod gets a container that has failed.
-    let mut all = vec![inspect(&outline.pods[0]).await?];
-    all.extend(try_join_all(outline.pods[1..].iter().map(inspect)).await?);
+    let mut all = vec![inspect(candidates[0]).await?];
+    all.extend(try_join_all(candidates[1..].iter().copied().map(inspect)).await?);
     let mut arrivals = BTreeMap::new();
     for broker in &listener.brokers {
         let arrival = trace(broker, &all, connector).await?;
@@ -214,6 +221,11 @@ async fn trace(
                         peer.pod.spec.host_network || peer.pod.address() != Some(*source)
                     })
                 });
+                // Ours have one source, unless a load balancer spreads them over the nodes.
+                sources.sort_unstable();
+                let mut by_source = sources.chunk_by(Ipv4Addr::eq);
+                let ours = by_source.find(|same| same.len() >= TRACING_CONNECTIONS);
+                let sources = ours.unwrap_or(&sources).to_vec();
                 if sources.len() >= TRACING_CONNECTIONS {
                     arrivals.push(Arrival {
                         broker,

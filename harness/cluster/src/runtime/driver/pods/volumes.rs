@@ -19,16 +19,14 @@ pub fn why_erased(
     };
     let is_kept = |file: &&PathBuf| mount_of(file).is_some_and(|mount| pod.is_persistent(mount));
     let (kept, lost): (Vec<_>, Vec<_>) = written.iter().partition(is_kept);
-    // Beside data on a volume, other files are taken for diagnostic logs.
-    let is_safe = may_be_stateless
-        || !kept.is_empty()
-        || (lost.is_empty() && mounts().any(|mount| pod.is_persistent(mount)));
-    let of_kafka = lost.iter().find(|file| is_of_log_directory(file));
-    if is_safe && of_kafka.is_none() {
+    let is_data =
+        |file: &&&PathBuf| is_of_log_directory(file) || !(may_be_stateless || is_diagnostic(file));
+    let lost_data = lost.iter().find(is_data);
+    if lost_data.is_none() && (may_be_stateless || !kept.is_empty()) {
         return None;
     }
-    let evidence = match of_kafka.or(lost.first()) {
-        None => "it has no persistent volume".to_owned(),
+    let evidence = match lost_data.or(lost.first()) {
+        None => "its server has no open file on a persistent volume".to_owned(),
         Some(file) => match mount_of(file).and_then(|mount| pod.volume(mount)) {
             Some(volume) => {
                 let kind = String::from_iter(volume.other_source.keys().cloned());
@@ -46,6 +44,15 @@ pub fn why_erased(
          PersistentVolumeClaim",
         pod.name()
     ))
+}
+
+/// Whether it is plainly a log of messages, such as `gc.log.0`, or a JVM's counters.
+fn is_diagnostic(file: &Path) -> bool {
+    let name = file.file_name().unwrap_or_default().to_string_lossy();
+    let mut extensions = name.split('.').skip(1);
+    let is_named_so = extensions.any(|part| ["log", "out", "err", "jfr", "pid"].contains(&part));
+    (is_named_so && name.starts_with(char::is_alphabetic))
+        || file.to_string_lossy().contains("/hsperfdata_")
 }
 
 /// Whether it is a segment, or the lock that Apache Kafka holds even in an empty log directory.
@@ -86,6 +93,10 @@ mod tests {
     fn a_claim_does_not_protect_data_that_is_elsewhere() {
         let beside = why(&["/data2/wal"], false).unwrap();
         assert!(beside.contains("/data2/wal is on no volume"), "{beside}");
+        for data in ["/data/scratch/wal", "/zk/log.1", "/db/000003.log"] {
+            assert!(why(&["/data/app.log", data], false).unwrap().contains(data));
+        }
+        assert!(why(&[], false).is_some());
         let segment = "/data/scratch/__cluster_metadata-0/00000000000000000000.log";
         let nested = why(&["/data/.lock", segment], true).unwrap();
         assert!(nested.contains("emptyDir volume `scratch`"), "{nested}");

@@ -76,9 +76,14 @@ impl Attached {
         }
     }
 
+    /// It also returns if the server fails at its start, for which Kubernetes is not to blame.
     pub(super) async fn until_agents_run(&self, member: &Member) -> Result<(), String> {
-        let agents = self.agent_kinds().iter().map(|kind| member.agent(*kind));
-        try_join_all(agents).await.map(drop)
+        let is_settled = |state: &State| {
+            let mut kinds = self.agent_kinds().iter();
+            let has_agents = kinds.all(|kind| member.current(*kind, state).is_some());
+            (has_agents || member.has_failed(state)).then_some(())
+        };
+        member.until(SCHEDULING_TIME, is_settled).await
     }
 
     pub(super) async fn keep_agent(self: Arc<Self>, index: usize, kind: AgentKind) {

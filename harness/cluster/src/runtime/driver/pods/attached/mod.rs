@@ -6,7 +6,6 @@ mod processes;
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -21,7 +20,7 @@ use tokio::time::{Instant, sleep};
 
 use self::agents::{Agent, AgentKind};
 use self::processes::Outage;
-use super::objects::Pod;
+use super::objects::{ContainerStatus, Pod, StateDetails};
 use super::selection::{RETRY_BACKOFF, Selection};
 use super::survey::{Node, Topology};
 use crate::runtime::driver::NodeEvent;
@@ -30,8 +29,6 @@ use crate::runtime::lock;
 /// The time that Kubernetes gets to bring a container back. It exceeds the longest back-off.
 pub const SCHEDULING_TIME: Duration = Duration::from_secs(330);
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
-/// The exit codes after SIGTERM and SIGKILL, which the kubelet or the kernel may have sent.
-const ORDERED_EXITS: [i32; 3] = [0, 128 + 15, 128 + 9];
 
 struct Member {
     node: Node,
@@ -56,6 +53,8 @@ struct State {
     is_starting: bool,
     /// The container has ended without a fault, and may not be back yet.
     is_disturbed: bool,
+    /// The uid of the pod that a rollout replaces, until its successor is ready.
+    rolled_pod: Option<String>,
     /// The logs of containers that faults have ended.
     earlier_logs: Vec<u8>,
 }
@@ -63,6 +62,14 @@ struct State {
 impl Member {
     fn pod(&self) -> Pod {
         lock(&self.state).pod.clone()
+    }
+
+    /// Whether its container has exited with an error, and the kubelet has not restarted it yet.
+    fn has_failed(&self, state: &State) -> bool {
+        let status = state.pod.status_of(&self.node.container);
+        let status = status.filter(|status| status.state.running.is_none());
+        let end = status.and_then(ContainerStatus::last_end);
+        !state.pod.is_ending() && end.is_some_and(StateDetails::is_own_failure)
     }
 
     /// Waits until `found` returns something. The error says what the node is waiting for.
@@ -94,7 +101,8 @@ pub struct Attached {
     members: Vec<Member>,
     began: Instant,
     has_new_address: Notify,
-    is_rolling_out: AtomicBool,
+    /// Why the pods cannot be seen, while they cannot.
+    watch_error: Mutex<Option<String>>,
     events: Mutex<Vec<NodeEvent>>,
     tasks: Mutex<JoinSet<()>>,
 }
@@ -122,7 +130,7 @@ impl Attached {
             members: topology.nodes.iter().map(member).collect(),
             began: Instant::now(),
             has_new_address: Notify::new(),
-            is_rolling_out: AtomicBool::new(false),
+            watch_error: Mutex::default(),
             events: Mutex::default(),
             tasks: Mutex::default(),
         });
@@ -141,7 +149,7 @@ impl Attached {
         Ok(attached)
     }
 
-    /// Waits until every node has its agents.
+    /// Waits until every node has its agents, or has failed.
     pub async fn until_complete(&self) -> Result<(), String> {
         let each = self
             .members
@@ -180,17 +188,32 @@ impl Attached {
     pub async fn settle(&self) -> Vec<NodeEvent> {
         for member in &self.members {
             let is_disturbed = std::mem::take(&mut lock(&member.state).is_disturbed);
-            if is_disturbed && let Err(why) = self.revive(member).await {
+            if is_disturbed
+                && !harness_base::interrupt::is_interrupted()
+                && let Err(why) = self.revive(member).await
+            {
                 lock(&self.events).push(NodeEvent::TestbedFailure(why));
             }
         }
-        std::mem::take(&mut *lock(&self.events))
+        let mut events = std::mem::take(&mut *lock(&self.events));
+        events.extend(
+            lock(&self.watch_error)
+                .clone()
+                .map(NodeEvent::TestbedFailure),
+        );
+        events
     }
 
     async fn watch(self: Arc<Self>) {
         loop {
-            // The API server ends each watch after a while. The next begins with all pods.
+            // The API server ends each watch after a while. A list shows whether it still responds.
             self.watch_once().await;
+            let listed = self.selection().pods().await;
+            *lock(&self.watch_error) = listed.as_ref().err().cloned();
+            listed
+                .into_iter()
+                .flatten()
+                .for_each(|pod| self.update(pod));
             sleep(RETRY_BACKOFF).await;
         }
     }
@@ -235,11 +258,11 @@ impl Attached {
         let container = &member.node.container;
         let before = state.pod.running(container);
         if before.is_some() && before != pod.running(container) {
-            let is_ordered = self.is_rolling_out.load(Ordering::Relaxed)
+            let survivor = Some(&pod).filter(|pod| is_same_pod && !pod.is_ending());
+            let is_ordered = (survivor.is_none() && state.rolled_pod.is_some())
                 || state.outage.as_ref().is_some_and(Outage::is_end);
             if !is_ordered {
                 state.is_disturbed = true;
-                let survivor = Some(&pod).filter(|pod| is_same_pod && !pod.is_ending());
                 self.report_end(
                     &member.node,
                     survivor,
@@ -252,6 +275,9 @@ impl Attached {
             state.address = pod.address();
             self.has_new_address.notify_one();
         }
+        state
+            .rolled_pod
+            .take_if(|old| *old != pod.metadata.uid && pod.is_ready());
         state.pod = pod;
     }
 
@@ -265,7 +291,10 @@ impl Attached {
             .members
             .iter()
             .any(|member| !lock(&member.state).rules.is_empty());
-        services.any(|member| has_rules || lock(&member.state).outage.is_some())
+        services.any(|member| {
+            let state = lock(&member.state);
+            has_rules || state.outage.is_some() || state.rolled_pod.is_some()
+        })
     }
 
     /// Reports a container that no fault has ended. The kubelet's restart must not hide a crash.
@@ -276,14 +305,9 @@ impl Attached {
                 "Pod {name} was deleted or evicted, but not by a fault."
             ));
         };
-        let end = status
-            .state
-            .terminated
-            .clone()
-            .or(status.last_state.terminated.clone());
-        let end = end.unwrap_or_default();
+        let end = status.last_end().cloned().unwrap_or_default();
         let how = format!("exit code {}, {}", end.exit_code, end.reason);
-        if may_exit || node.service.is_some() || ORDERED_EXITS.contains(&end.exit_code) {
+        if may_exit || node.service.is_some() || !end.is_own_failure() {
             return self.note(format!(
                 "The container of pod {name} ended ({how}), but not by a fault."
             ));

@@ -4,7 +4,6 @@
 //! So a container that has been restarted before is brought back by deleting its pod.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
@@ -23,6 +22,8 @@ use crate::runtime::lock;
 /// The kubelet notices within this time that a container has ended, and restarts it.
 const KUBELET_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_GRACE: Duration = Duration::from_secs(100);
+/// A hunt replaces pods for hours.
+const MAX_LOG_BYTES: usize = 16 << 20;
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
 /// A pause ends this long before the liveness probe could restart the container.
 const LIVENESS_MARGIN: Duration = Duration::from_secs(2);
@@ -83,6 +84,9 @@ impl Attached {
             (NodeState::Running, Ok(member)) => {
                 lock(&member.state).is_starting = false;
                 NodeState::Running
+            }
+            (_, Ok(member)) if member.has_failed(&lock(&member.state)) => {
+                NodeState::Stopped { code: None }
             }
             _ => NodeState::Paused,
         }
@@ -170,6 +174,10 @@ impl Attached {
             return Err(why.clone());
         }
         self.keep_logs(member, pod).await;
+        if member.pod().metadata.uid != pod.metadata.uid {
+            // Its successor has the same name.
+            return Ok(());
+        }
         let arguments = [
             "delete",
             "pod",
@@ -184,12 +192,7 @@ impl Attached {
 
     /// Waits for a node that Kubernetes is restarting by itself.
     pub(super) async fn revive(&self, member: &Member) -> Result<(), String> {
-        let has_started = |state: &State| {
-            let status = state.pod.status_of(&member.node.container)?;
-            let keeps_failing = state.is_disturbed && status.restart_count > 0;
-            (keeps_failing || state.pod.running(&member.node.container).is_some()).then_some(())
-        };
-        member.until(SCHEDULING_TIME, has_started).await?;
+        self.until_agents_run(member).await?;
         // A broker that has been started and does not become ready is for the checker to judge.
         let is_ready = |state: &State| state.pod.is_ready().then_some(());
         let _ = member.until(READY_TIMEOUT, is_ready).await;
@@ -198,10 +201,16 @@ impl Attached {
 
     /// Waits until every node runs again after a killed run, and has lost that run's rules.
     pub async fn recover(&self) -> Result<(), String> {
-        self.until_complete().await?;
-        try_join_all(self.members.iter().map(|member| self.revive(member)))
-            .await
-            .map(drop)
+        for member in &self.members {
+            self.until_agents_run(member).await?;
+            let agent = member.current(AgentKind::Process, &lock(&member.state));
+            if let Some(agent) = agent {
+                let request = ProcessRequest::Continue(member.node.process);
+                ask::<()>(&agent.session, request).await?;
+            }
+        }
+        let each = self.members.iter().map(|member| self.revive(member));
+        try_join_all(each).await.map(drop)
     }
 
     /// See [`nemesis_core::Cluster::until_outage_ends`].
@@ -221,28 +230,23 @@ impl Attached {
 
     /// Has one workload after another replace its pods.
     pub async fn roll_out(&self) -> Result<(), String> {
-        self.is_rolling_out.store(true, Ordering::Relaxed);
-        for member in &self.members {
-            self.keep_logs(member, &member.pod()).await;
-        }
         let pods = self.members.iter().map(Member::pod).collect();
         for (workload, old) in rollout::by_workload(pods) {
+            for member in &self.members {
+                if let Some(pod) = old.iter().find(|pod| member.node.runs_in(pod)) {
+                    self.keep_logs(member, pod).await;
+                    lock(&member.state).rolled_pod = Some(pod.metadata.uid.clone());
+                }
+            }
             rollout::begin(&self.selection().kubectl(), &workload, &old).await?;
             let limit = old.iter().map(|_| SCHEDULING_TIME).sum();
-            let is_replaced = |state: &State| {
-                let is_new = old
-                    .iter()
-                    .all(|pod| pod.metadata.uid != state.pod.metadata.uid);
-                (is_new && state.pod.is_ready()).then_some(())
-            };
-            try_join_all(
-                self.members
-                    .iter()
-                    .map(|member| member.until(limit, is_replaced)),
-            )
-            .await?;
+            let is_replaced = |state: &State| state.rolled_pod.is_none().then_some(());
+            let each = self
+                .members
+                .iter()
+                .map(|member| member.until(limit, is_replaced));
+            try_join_all(each).await?;
         }
-        self.is_rolling_out.store(false, Ordering::Relaxed);
         self.until_complete().await
     }
 
@@ -267,7 +271,9 @@ impl Attached {
     async fn keep_logs(&self, member: &Member, pod: &Pod) {
         let logs = self.logs_of(member, pod).await;
         let logs = logs.unwrap_or_else(|why| format!("{why}\n").into_bytes());
-        lock(&member.state).earlier_logs.extend(logs);
+        let kept = &mut lock(&member.state).earlier_logs;
+        kept.extend(logs);
+        kept.drain(..kept.len().saturating_sub(MAX_LOG_BYTES));
     }
 
     /// A node's log, across its pods.
