@@ -53,8 +53,8 @@ impl Comparisons {
         let keys = aggregation::keys_of(facts, losses, self.position, &self.destination);
         self.keys = keys.len() as u64;
         for input in keys.values().flat_map(|key| &key.inputs) {
-            self.due += u64::from(input.is_due);
-            self.in_doubt += u64::from(!input.is_due);
+            self.due += u64::from(input.is_certain());
+            self.in_doubt += u64::from(!input.is_certain());
         }
     }
 

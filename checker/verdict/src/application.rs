@@ -30,7 +30,12 @@ fn inputs(facts: &Facts) -> (u64, u64) {
     if let Some((_, sent)) = history.sent_by_source() {
         return (sent.len() as u64, 0);
     }
-    let exempt = BTreeSet::from_iter(history.not_due("filtered").chain(history.not_due("early")));
+    let positions = 0..history.destinations().len();
+    let filtered = positions.map(|position| BTreeSet::from_iter(history.filtered_from(position)));
+    let mut exempt = filtered
+        .reduce(|one, other| &one & &other)
+        .unwrap_or_default();
+    exempt.extend(history.not_due("early"));
     let keys = facts.keys.iter().filter(|it| history.is_input(it.key));
     let acknowledged = keys
         .flat_map(|key| &key.messages)

@@ -63,7 +63,10 @@ impl Grounds {
         // The history does not say which transaction version the application uses.
         let may_be_late = kind != Kind::UnexpectedOutput && steps().any(delays_end_txn);
         let destinations = facts.history.destinations();
-        let has_transactions = destinations.iter().any(Destination::is_exactly_once);
+        let has_transactions = destinations
+            .iter()
+            .filter(|destination| destination.aggregate.is_none())
+            .any(Destination::is_exactly_once);
         match () {
             () if kind == Kind::ScatteredKey => Self::OwnPartitioner,
             () if findings.forbidden().any(|(it, _)| explains(it)) => Self::BrokersFailed,

@@ -333,3 +333,17 @@ fn a_codec_that_prints_nonsense_exits_or_hangs_is_quoted() {
         assert!(!stored_text(dir.path(), "report.html").contains("<b>hello"));
     }
 }
+
+#[needs(kcat)]
+#[test]
+fn a_sink_that_cannot_be_listed_after_its_shutdown_has_no_finding() {
+    for (at_shutdown, code, says) in [
+        ("rm store", 0, "store was not checked after its shutdown"),
+        (": >store", 2, "printed nothing after its shutdown"),
+    ] {
+        let dir = tempdir().unwrap();
+        let file = "input.topic = 'orders'\noutput.list = 'cat store'";
+        let script = format!("{READ} >store & trap 'wait; {at_shutdown}' TERM; wait");
+        assert_exit(&exec(LOCAL, dir.path(), file, &script), code, says);
+    }
+}

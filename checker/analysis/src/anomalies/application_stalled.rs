@@ -6,6 +6,7 @@
 
 use serde_json::Value as Json;
 
+use super::wrong_aggregate;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
 use crate::evidence::full_reads::FullReads;
 use crate::evidence::losses::ProvenLosses;
@@ -71,6 +72,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
             pipeline::outputs_of(raw, finding)? == 0,
             "no output names it",
         ),
+        None if finding.details.contains_key("aggregate") => wrong_aggregate::recheck(raw, finding),
         None => observed::recheck(raw, finding),
     }
 }
@@ -80,6 +82,8 @@ fn describe(witness: &Json) -> String {
         let inputs = pipeline::inputs(witness, "has", "have");
         let place = pipeline::place(witness);
         format!("{inputs} no output{place}, nor does any later input.")
+    } else if has(witness, "aggregate") {
+        wrong_aggregate::describe(witness) + " The last inputs have had no result."
     } else {
         observed::describe(witness)
     }

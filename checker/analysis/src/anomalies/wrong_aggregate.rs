@@ -3,6 +3,8 @@
 //! The application has stopped, and its output was then read to the end. Each acknowledged input
 //! must count once. One whose send was indeterminate, or that the brokers lost, may count or not,
 //! and one that is in its topic twice may count again. A key without a result has the value 0.
+//!
+//! A key whose last inputs the application has not got to is `application-stalled` instead.
 
 use checker_history::application::{END_OF_OUTPUT, LISTING};
 use serde_json::Value as Json;
@@ -62,16 +64,19 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
         };
         let keys = aggregation::keys_of(facts, losses, position.unwrap_or(0), &destination);
         for (name, key) in keys {
-            let last = key.last();
-            if key.bounds.allow(last.map_or(0.0, |last| last.total)) {
+            if key.is_right() {
                 continue;
             }
-            let shown = key.first_excess(facts).map_or(end.id, |total| total.op);
+            let kind = match key.is_stalled() {
+                true => Kind::ApplicationStalled,
+                false => Kind::WrongAggregate,
+            };
+            let shown = key.first_sign(facts).unwrap_or(end.id);
             let details = pipeline::details_about(history, position, &destination)
                 .json("aggregate", aggregate.name())
                 .json("record-key", name)
                 .op("op", Some(shown));
-            findings.add_whole(Kind::WrongAggregate, 1, || with_totals(details, &key));
+            findings.add_whole(kind, 1, || with_totals(details, &key));
         }
     }
 }
@@ -99,7 +104,7 @@ fn number(value: f64) -> Json {
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+pub(super) fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     let value = |name| finding.details.get(name).and_then(Json::as_f64);
     let totals = raw.history.totals(pipeline::destination_of(finding));
     let last = totals
@@ -117,7 +122,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     claim(is_too_low || is_too_high, "it is out of bounds")
 }
 
-fn describe(witness: &Json) -> String {
+pub(super) fn describe(witness: &Json) -> String {
     // Twelve digits hide the noise of adding decimal fractions.
     let [total, least, most] = ["total", "least", "most"].map(|name| match &witness[name] {
         value if value.is_i64() => value.as_f64(),

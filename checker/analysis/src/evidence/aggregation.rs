@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use checker_history::OpId;
 use checker_history::application::{Destination, Total, rounding_of};
+use checker_history::{KeyId, OpId};
 use rustc_hash::FxHashMap;
 
 use crate::evidence::losses::ProvenLosses;
@@ -42,11 +42,21 @@ impl Bounds {
 /// An input that the application may have read.
 pub struct Input {
     pub writer: OpId,
+    partition: KeyId,
     amount: f64,
+    /// The input topic has it more than once.
+    is_duplicated: bool,
     /// It was acknowledged, and the brokers have not lost it.
     pub is_due: bool,
     /// The input topic has it twice, or the application promises only at-least-once.
     may_repeat: bool,
+}
+
+impl Input {
+    /// Whether the application was given it exactly once.
+    pub fn is_certain(&self) -> bool {
+        self.is_due && !self.is_duplicated
+    }
 }
 
 /// The inputs and the results of one key.
@@ -57,6 +67,8 @@ pub struct KeyTotals<'h> {
     /// In the order in which they were read.
     pub totals: Vec<Total<'h>>,
     pub bounds: Bounds,
+    /// The application has not got to the end of a partition with inputs of this key.
+    is_waiting: bool,
 }
 
 impl<'h> KeyTotals<'h> {
@@ -81,8 +93,48 @@ impl<'h> KeyTotals<'h> {
         }
     }
 
+    fn final_value(&self) -> f64 {
+        self.last().map_or(0.0, |last| last.total)
+    }
+
+    pub fn is_right(&self) -> bool {
+        self.bounds.allow(self.final_value())
+    }
+
+    /// Whether the inputs that the application has not got to may explain a wrong final value.
+    pub fn is_stalled(&self) -> bool {
+        let is_too_high = self.only_grows() && self.bounds.are_exceeded_by(self.final_value());
+        self.is_waiting && !is_too_high
+    }
+
+    /// The observation in which a wrong final value first showed, if that was before the end.
+    pub fn first_sign(&self, facts: &Facts) -> Option<OpId> {
+        let signs = [self.first_excess(facts), self.first_stray()];
+        signs.into_iter().flatten().map(|total| total.op).min()
+    }
+
+    /// The first total that is not that of the first so many inputs, if those have a known order.
+    fn first_stray(&self) -> Option<Total<'h>> {
+        let partition = self.inputs.first()?.partition;
+        if !self.only_grows() || self.inputs.iter().any(|input| input.partition != partition) {
+            return None;
+        }
+        let mut so_far = Bounds::default();
+        let mut steps = vec![so_far];
+        for input in &self.inputs {
+            so_far.add(input);
+            steps.push(so_far);
+        }
+        self.totals.iter().copied().find(|total| {
+            let nearest = steps.partition_point(|step| step.are_exceeded_by(total.total));
+            steps
+                .get(nearest)
+                .is_none_or(|step| !step.allow(total.total))
+        })
+    }
+
     /// The first total that was higher than all inputs until then could explain.
-    pub fn first_excess(&self, facts: &Facts) -> Option<Total<'h>> {
+    fn first_excess(&self, facts: &Facts) -> Option<Total<'h>> {
         if !self.only_grows() {
             return None;
         }
@@ -126,6 +178,8 @@ pub fn keys_of<'h>(
             let is_duplicated = partition.first(message) != partition.last(message);
             let input = Input {
                 writer,
+                partition: partition.key,
+                is_duplicated,
                 amount: amount.amount,
                 is_due: message.acknowledged() && !losses.holds(partition.key, index),
                 may_repeat: is_duplicated || !destination.is_exactly_once(),
@@ -142,5 +196,31 @@ pub fn keys_of<'h>(
     for total in history.totals(position) {
         keys.entry(total.key).or_default().totals.push(total);
     }
+    mark_waiting(facts, &mut keys);
     keys
+}
+
+/// The application has not got to the end of a partition if the key of its last input is wrong, and
+/// has had no result since that was sent.
+fn mark_waiting(facts: &Facts, keys: &mut BTreeMap<&str, KeyTotals>) {
+    let history = facts.history;
+    // By partition, when its last input was sent, and whether that was processed.
+    let mut last_inputs = FxHashMap::<KeyId, (u32, bool)>::default();
+    for key in keys.values() {
+        let is_right = key.is_right();
+        let last_read = key
+            .totals
+            .last()
+            .map(|total| history.op(total.op).completed.seq);
+        for input in key.inputs.iter().filter(|input| input.is_due) {
+            let sent = history.op(input.writer).invoked.seq;
+            let last = last_inputs.entry(input.partition).or_default();
+            *last = (sent, is_right || last_read > Some(sent)).max(*last);
+        }
+    }
+    for key in keys.values_mut() {
+        let is_behind =
+            |input: &Input| matches!(last_inputs.get(&input.partition), Some((_, false)));
+        key.is_waiting = key.inputs.iter().any(is_behind);
+    }
 }

@@ -54,7 +54,7 @@ fn of_totals(compared: &Comparisons, aggregate: Aggregate) -> String {
     );
     if compared.in_doubt > 0 {
         claim += &format!(
-            ", and {} more that may or may not count",
+            ", and {} more that may not have been stored exactly once",
             grouped(compared.in_doubt)
         );
     }

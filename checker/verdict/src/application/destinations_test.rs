@@ -146,3 +146,15 @@ fn a_final_value_must_lie_within_what_indeterminate_sends_leave() {
         [false, true]
     );
 }
+
+#[test]
+fn an_aggregation_without_a_result_since_its_last_input_is_stalled() {
+    let count = json!([{"aggregate": "count"}]);
+    let amounts = json!({"kind": "amounts", "inputs": [[1, "a", 1], [2, "b", 1], [3, "b", 1]]});
+    let of_one_key = json!({"kind": "totals", "records": {"out-0": [[0, "b", 2]]}});
+    let observations = [amounts, of_one_key];
+    let silent = judged(&count, THREE_INPUTS, &observations[..1]);
+    assert_eq!(anomalies(&silent), "application-stalled");
+    let forgetful = judged(&count, THREE_INPUTS, &observations);
+    assert_eq!(anomalies(&forgetful), "wrong-aggregate");
+}

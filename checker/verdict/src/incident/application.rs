@@ -27,7 +27,7 @@ pub(super) fn tell(sources: &Sources, group: &Group) -> Draft {
     let records = plural(count.unsigned_abs(), "record", "records");
     let observed = lead.details["message"].as_str();
     let blame = Grounds::of(lead.kind, lead.to.time, sources.facts, sources.findings).blame();
-    let is_of_keys = matches!(lead.kind, Kind::ScatteredKey | Kind::WrongAggregate);
+    let is_of_keys = lead.details["record-key"].is_string();
     let what = match lead.kind {
         _ if is_of_keys || blame != Blame::Application => phrase(lead.kind, count.unsigned_abs()),
         Kind::MissingOutput => format!("the application lost {records}"),

@@ -108,10 +108,11 @@ pub(super) fn draw(
         facts,
         chained_ms: 0,
     };
+    episodes.kill_between_two_steps(seed);
+    // By now, even an instance that started slowly has joined its group.
     if application.has_several_instances {
         episodes.make_a_zombie();
     }
-    episodes.kill_between_two_steps(seed);
     if application.produces {
         episodes.disturb_writes(seed);
     }

@@ -16,6 +16,7 @@ use harness_base::record::Record;
 use serde_json::{Value as Json, json};
 
 use super::commands::Command;
+use crate::clients::library_client::StartupTimer;
 use crate::workloads::application_file::ids::quoted;
 
 /// A longer line is cut, and is then no JSON.
@@ -75,6 +76,7 @@ pub(super) struct Codec {
     instance: Option<Instance>,
     requests: Sender<String>,
     responses: Receiver<String>,
+    has_responded: bool,
 }
 
 impl Codec {
@@ -86,6 +88,7 @@ impl Codec {
             instance: Some(instance),
             requests: write_lines(input),
             responses: read_lines(output),
+            has_responded: false,
         })
     }
 
@@ -128,9 +131,20 @@ impl Codec {
         let key = self.command.key;
         let limit = self.command.recovery_limit / 3;
         let began = Instant::now();
-        while began.elapsed() < limit {
+        let mut startup = StartupTimer::new(limit);
+        while let Some(instance) = &self.instance {
+            let is_overdue = match self.has_responded {
+                true => began.elapsed() >= limit,
+                false => startup.has_expired(&instance.process),
+            };
+            if is_overdue {
+                break;
+            }
             match self.responses.recv_timeout(POLL) {
-                Ok(line) => return Ok(line),
+                Ok(line) => {
+                    self.has_responded = true;
+                    return Ok(line);
+                }
                 Err(RecvTimeoutError::Disconnected) => return Err(self.describe_exit()),
                 Err(RecvTimeoutError::Timeout) if (self.command.is_interrupted)() => {
                     return Err(format!("the `{key}` command was interrupted"));

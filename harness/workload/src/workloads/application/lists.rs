@@ -19,6 +19,10 @@ use crate::workloads::application_file::outputs::{Aggregation, Output, Total};
 /// A running sink's list that shrinks to fewer ids than this is an error message, and not a loss.
 const FEW_IDS: usize = 10;
 
+const EMPTY_AFTER_SHUTDOWN: &str = "the `list` command printed nothing after its shutdown: either \
+    that has emptied its store, or the command needs the running application, and must fail \
+    without it";
+
 /// An output in a sink's list.
 #[derive(Clone, Copy)]
 struct Stored {
@@ -31,6 +35,12 @@ struct Stored {
 struct Listing {
     outputs: Vec<Stored>,
     totals: Vec<Total>,
+}
+
+impl Listing {
+    fn is_empty(&self) -> bool {
+        self.outputs.is_empty() && self.totals.is_empty()
+    }
 }
 
 pub(super) struct Sink {
@@ -254,7 +264,7 @@ impl Lists {
 
     /// Lists each sink after its shutdown, in which it may have stored or harmed anything, and
     /// records its outputs. One that can be listed only while it runs keeps its earlier list.
-    pub async fn record_final_lists(&self, recorder: &Recorder) {
+    pub async fn record_final_lists(&self, recorder: &Recorder) -> Result<(), String> {
         for sink in &self.sinks {
             let began = Instant::now();
             let patience = sink.command.recovery_limit / 10;
@@ -263,12 +273,20 @@ impl Lists {
                 .run_patiently(|| began.elapsed() >= patience)
                 .await;
             let mut progress = lock(&self.progress);
-            match text.and_then(|text| sink.parse(&text, &mut progress)) {
-                Ok(listing) => sink.take(listing, &mut progress),
+            match text {
+                Ok(text) if text.trim().is_empty() && !lock(&sink.latest).is_empty() => {
+                    return Err(EMPTY_AFTER_SHUTDOWN.to_owned());
+                }
+                Ok(text) => {
+                    let listing = sink.parse(&text, &mut progress);
+                    let listing = listing.map_err(|why| format!("after its shutdown, {why}"))?;
+                    sink.take(listing, &mut progress);
+                }
                 Err(why) => recorder.observe(LISTED_EARLY, why),
             }
             sink.record(recorder, &progress);
         }
+        Ok(())
     }
 
     /// In the list of a sink that promises order, the first input that follows a later one of its

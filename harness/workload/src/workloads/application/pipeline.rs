@@ -327,7 +327,7 @@ impl Pipeline {
                 break;
             }
             // Totals, unlike inputs, can go on changing for ever.
-            if self.lists.file.aggregates() && began.elapsed() >= limit * SILENCES_MAX {
+            if self.progress().awaits_only_totals() && began.elapsed() >= limit * SILENCES_MAX {
                 let waited = began.elapsed().as_secs();
                 return Err(format!(
                     "its totals still changed {waited} s after the last input"
@@ -433,8 +433,9 @@ impl Pipeline {
         if let Some(consumer) = self.consumer.take() {
             let _ = consumer.await;
         }
-        if is_complete {
-            self.lists.record_final_lists(&self.readers.recorder).await;
+        let recorder = &self.readers.recorder;
+        if is_complete && let Err(why) = self.lists.record_final_lists(recorder).await {
+            return recorder.observe(APPLICATION_UNCHECKED, why);
         }
         if let Some((number, record)) = self.progress().first_missing().filter(|_| is_complete) {
             // The history has only numbers, for which nobody can search a service's logs.
@@ -476,8 +477,4 @@ impl Drop for Pipeline {
         self.input.iter().for_each(Clients::abandon);
         self.readers.abandon();
     }
-}
-
-fn lines(text: &str) -> impl Iterator<Item = &str> {
-    text.lines().map(str::trim).filter(|it| !it.is_empty())
 }

@@ -88,7 +88,7 @@ struct Slot {
     is_held: AtomicBool,
     /// It has exited with code 0, as it may.
     has_finished: AtomicBool,
-    /// When its present process came back from a pause, beside other instances.
+    /// When other instances took over the work of its present process, which was paused.
     zombie_since: Mutex<Option<Instant>>,
 }
 
@@ -306,14 +306,25 @@ impl Application {
         had_its_time
     }
 
-    async fn wait_for_output(&self) -> Option<bool> {
-        let is_one_paused = self
-            .slots
+    fn paused(&self) -> impl Iterator<Item = &Slot> {
+        self.slots
             .iter()
-            .any(|slot| slot.state() == Some(NodeState::Paused));
+            .filter(|slot| slot.state() == Some(NodeState::Paused))
+    }
+
+    /// The exit code of a command that is expected to end counts in any case.
+    fn mark_zombies(&self) {
+        for slot in self.paused().filter(|_| self.ends != Ends::ByItself) {
+            *lock(&slot.zombie_since) = Some(Instant::now());
+        }
+    }
+
+    async fn wait_for_output(&self) -> Option<bool> {
+        let is_one_paused = self.paused().next().is_some();
         let Some(resumption) = &self.resumption else {
             if is_one_paused {
                 sleep(SESSION).await;
+                self.mark_zombies();
             }
             return None;
         };
@@ -321,7 +332,9 @@ impl Application {
             return None;
         }
         let has_resumed = resumption.wait(|| self.has_ended()).await;
-        if !has_resumed && !self.has_ended() {
+        if has_resumed {
+            self.mark_zombies();
+        } else if !self.has_ended() {
             let what = match is_one_paused {
                 true => "No instance took over all the work of the paused one",
                 false => "The application's output did not resume after a fault",
@@ -347,12 +360,7 @@ impl ApplicationControl for Slot {
         let done = match (command, self.process()) {
             (ProcessCommand::Start, None) => application.spawn(self).await,
             (ProcessCommand::Pause, Some(process)) => signals::freeze(&process).await,
-            (ProcessCommand::Resume, Some(process)) => {
-                let has_successor =
-                    application.slots.len() > 1 && application.ends != Ends::ByItself;
-                *lock(&self.zombie_since) = has_successor.then(Instant::now);
-                signals::send(&process, Signal::SIGCONT)
-            }
+            (ProcessCommand::Resume, Some(process)) => signals::send(&process, Signal::SIGCONT),
             (ProcessCommand::Kill | ProcessCommand::Stop, _) => {
                 let grace = GRACE * u32::from(command == ProcessCommand::Stop);
                 application.stop(self, grace).await;

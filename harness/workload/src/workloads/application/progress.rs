@@ -315,6 +315,10 @@ impl Progress {
         self.totals.values().map(Totals::keys_behind).sum()
     }
 
+    pub fn awaits_only_totals(&self) -> bool {
+        !self.totals.is_empty() && self.pending().next().is_none()
+    }
+
     pub fn has_caught_up(&self) -> bool {
         let is_stable = |totals: &Totals| match totals.has_excess() {
             true => self.silence() >= EXCESS_STABLE_FOR,
@@ -347,25 +351,20 @@ impl Progress {
         self.worked_at.values().all(|last| *last > moment)
     }
 
-    /// The number of inputs that the application is known not to have got to. The output that is
-    /// furthest counts, so that one which is written rarely, or never, does not starve the others.
+    /// The number of inputs by which the slowest output is known to be behind. One that is still
+    /// empty does not count, since it may be waiting for a large first batch.
     pub fn backlog(&self) -> usize {
-        // It may be waiting for a large first batch.
-        if self.first_output_at.is_none() {
-            return 0;
-        }
         let is_listed = self.listed_at.elapsed() < LIST_VALID_FOR;
         let outputs = self.file.outputs.iter().enumerate();
         let known = outputs.filter(|(_, output)| is_listed || output.list.is_none());
-        let backlogs = known.map(|(position, output)| {
-            let backlog = match self.totals.get(&position) {
-                Some(totals) => totals.backlog(),
-                None => self.deliveries[&position].backlog(),
-            };
-            // An output with a condition sees only a part of the backlog, so it comes last.
-            (output.when.is_some(), backlog)
+        let backlogs = known.filter_map(|(position, _)| match self.totals.get(&position) {
+            Some(totals) => totals.has_begun.then(|| totals.backlog()),
+            None => {
+                let deliveries = &self.deliveries[&position];
+                (deliveries.done() > 0).then(|| deliveries.backlog())
+            }
         });
-        backlogs.min().map_or(0, |(_, backlog)| backlog)
+        backlogs.max().unwrap_or(0)
     }
 
     /// The first acknowledged input without an output, and its record.

@@ -166,6 +166,10 @@ fn expected_in(
             );
             return Err(file.source().error_at(template.at.clone(), why));
         }
+        if amount < 0.0 && !output.destination.is_exactly_once() {
+            let why = "with negative amounts, at-least-once allows any total; remove `guarantee`";
+            return Err(file.source().error_at(template.at.clone(), why));
+        }
     }
     let key = aggregation.group_by.as_ref().map(text).transpose()?;
     Ok(Expected::Amount { key, amount })
