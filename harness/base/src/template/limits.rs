@@ -23,6 +23,8 @@ const MEMORY_MIB: u64 = 64;
 const STACK_MIB: usize = 8;
 /// Ends a child that waits for a lock which another thread held at the fork.
 const STUCK_SECONDS: u32 = 10;
+/// How many children may get stuck on one template.
+const ATTEMPTS: u8 = 3;
 
 /// The inputs that are known to be within the limits. A hunt checks a file for each of its plans.
 static TRIED: Mutex<BTreeSet<u64>> = Mutex::new(BTreeSet::new());
@@ -38,7 +40,7 @@ pub(super) fn within<T: Send>(input: impl Hash, work: impl Fn() -> T + Sync) -> 
 
 /// Whether `work` stays within the limits of one template. Only a child process runs it.
 pub fn fits(work: impl Fn() + Sync) -> bool {
-    matches!(on_large_stack(|| try_in_child(&work, 2)), Ok(Ok(())))
+    matches!(on_large_stack(|| try_in_child(&work, ATTEMPTS)), Ok(Ok(())))
 }
 
 /// [`fits`] for a pure function of `input`, which need not be tried again.
@@ -67,7 +69,7 @@ fn hash(input: impl Hash) -> u64 {
 
 fn try_once(key: u64, work: &dyn Fn()) -> Result<(), String> {
     if !lock(&TRIED).contains(&key) {
-        try_in_child(work, 2)?;
+        try_in_child(work, ATTEMPTS)?;
         lock(&TRIED).insert(key);
     }
     Ok(())
@@ -104,6 +106,8 @@ fn try_in_child(work: &dyn Fn(), attempts: u8) -> Result<(), String> {
 }
 
 fn run_as_child(work: &dyn Fn()) -> ! {
+    // This comes first, since even an allocation can wait for a lock that nobody will release.
+    nix::unistd::alarm::set(STUCK_SECONDS);
     if let Some(limit) = data_bytes().map(|it| it + (MEMORY_MIB << 20)) {
         // It fails only where the limit is lower already.
         let _ = setrlimit(Resource::RLIMIT_DATA, limit, limit);
@@ -129,7 +133,6 @@ fn run_as_child(work: &dyn Fn()) -> ! {
             &raw const timer,
             0_usize,
         );
-        libc::alarm(STUCK_SECONDS);
     }
     let failed = catch_unwind(AssertUnwindSafe(work)).is_err();
     // SAFETY: it only ends the process.

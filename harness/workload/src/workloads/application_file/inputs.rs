@@ -13,7 +13,7 @@ use harness_base::threads::lock;
 
 use super::ApplicationFile;
 use super::ids;
-use super::rendering::{self, Expected};
+use super::rendering::{self, Expected, Lookahead};
 
 /// A longer key is recorded as its beginning and a hash.
 const KEY_BYTES_MAX: usize = 64;
@@ -69,6 +69,7 @@ pub(in crate::workloads) struct Inputs {
     first: i64,
     partitions: i32,
     made: Mutex<Made>,
+    lookahead: Mutex<Lookahead>,
 }
 
 /// An input that is about to be sent.
@@ -136,6 +137,7 @@ impl Inputs {
             first,
             partitions,
             made: Mutex::default(),
+            lookahead: Mutex::default(),
         }
     }
 
@@ -148,7 +150,8 @@ impl Inputs {
     ) -> Result<Vec<NewInput>, String> {
         let next = self.first + lock(&self.made).partitions.len() as i64;
         let now = broker::clock::unix_millis();
-        let rendered = rendering::batch(&self.file, next..next + size as i64, now);
+        let numbers = next..next + size as i64;
+        let rendered = rendering::batch(&self.file, numbers, now, &mut lock(&self.lookahead));
         let rendered = rendered.map_err(|error| in_one_line(&error))?;
         let mut batch = Vec::new();
         let mut records = Vec::new();

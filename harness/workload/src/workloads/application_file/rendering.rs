@@ -23,6 +23,7 @@ const INPUTS_TRIED: i64 = 10_000;
 const TRIAL_TIME: Duration = Duration::from_millis(200);
 /// How long the input is searched for that has failed such a trial.
 const SEARCH_TIME: Duration = Duration::from_secs(10);
+const INPUTS_TRIED_AHEAD: i64 = 200;
 const INPUTS_PER_SEARCH_STEP: usize = 50;
 /// A timestamp of the usual size, in 2027.
 const TRIAL_TIMESTAMP: i64 = 1_800_000_000_000;
@@ -58,6 +59,35 @@ enum Guard {
     Caller,
 }
 
+/// Tries inputs before they are needed, since a child process for each small batch is costly.
+#[derive(Debug, Default)]
+pub(super) struct Lookahead {
+    /// The inputs below this number are within the limits.
+    end: i64,
+    has_failed: bool,
+}
+
+impl Lookahead {
+    /// Whether these inputs, which follow those of the last call, are known to fit the limits.
+    fn covers(&mut self, file: &ApplicationFile, numbers: &Range<i64>) -> bool {
+        let mut templates = file
+            .input
+            .value
+            .iter()
+            .chain(templates_after_the_value(file));
+        if self.has_failed || templates.any(|template| template.uses("timestamp")) {
+            return false;
+        }
+        if numbers.end > self.end {
+            let ahead = numbers.start.max(self.end)..numbers.end + INPUTS_TRIED_AHEAD;
+            let attempt = |number| drop(render(file, number, TRIAL_TIMESTAMP, Guard::Caller));
+            self.has_failed = !template::fits(|| ahead.clone().for_each(attempt));
+            self.end = ahead.end;
+        }
+        !self.has_failed
+    }
+}
+
 /// Renders input `number`.
 pub(super) fn one(file: &ApplicationFile, number: i64, timestamp: i64) -> Parsed<Input> {
     render(file, number, timestamp, Guard::EachTemplate)
@@ -68,6 +98,7 @@ pub(super) fn batch(
     file: &ApplicationFile,
     numbers: Range<i64>,
     timestamp: i64,
+    lookahead: &mut Lookahead,
 ) -> Parsed<Vec<Input>> {
     let render_all = |guard| {
         let mut inputs = Vec::new();
@@ -82,7 +113,10 @@ pub(super) fn batch(
         }
         Ok(inputs)
     };
-    if !has_templates(file) || template::fits(|| drop(render_all(Guard::Caller))) {
+    if !has_templates(file)
+        || lookahead.covers(file, &numbers)
+        || template::fits(|| drop(render_all(Guard::Caller)))
+    {
         let rendered = template::on_large_stack(|| render_all(Guard::Caller));
         return rendered.map_err(|why| file.source().error_at(0..0, why))?;
     }
