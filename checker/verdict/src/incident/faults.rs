@@ -125,6 +125,14 @@ impl<'a> Suspect<'a> {
         self.is(&["application-pause"]) && self.value["instance"].is_u64()
     }
 
+    /// The application, or the instance of it that the fault hit.
+    fn application(&self) -> String {
+        match self.value["instance"].as_u64() {
+            Some(instance) => format!("instance {instance} of the application"),
+            None => "the application".to_owned(),
+        }
+    }
+
     pub fn is_crash(&self) -> bool {
         (self.is_power_loss() || self.is(&["kill", "chase", "io-error"])) && !self.is_of_service()
     }
@@ -289,9 +297,9 @@ impl<'a> Suspect<'a> {
             (_, Some(_)) => self.links().unwrap_or_else(|| format!("hit {whom}")),
             _ if self.is_power_loss() => format!("cut the power of {whom}"),
             _ if is_of(kind, &["kill"]) => format!("killed {whom}"),
-            ("application-kill", _) => "killed the application".to_owned(),
-            ("application-pause", _) => "paused the application".to_owned(),
-            ("application-stop", _) => "shut the application down".to_owned(),
+            ("application-kill", _) => format!("killed {}", self.application()),
+            ("application-pause", _) => format!("paused {}", self.application()),
+            ("application-stop", _) => format!("shut {} down", self.application()),
             ("client-crash", _) => format!("killed a {}", self.role_of_client()),
             ("zombie-client", _) => format!("paused a {}", self.role_of_client()),
             ("upgrade", _) if self.value["back"] == true => format!("downgraded {whom}"),
