@@ -2,8 +2,9 @@
 //! partitions of a topic.
 //!
 //! Kafka has no order across partitions, so consumers may get that key's records in any order. Each
-//! key of a topic is one finding.
+//! key is one finding, however many topics have it.
 
+use rustc_hash::FxHashSet;
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
@@ -44,14 +45,19 @@ const IN_LOGS: InLogs = InLogs {
 };
 
 fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &mut Findings) {
+    let mut reported = FxHashSet::default();
     for pipeline in Pipeline::all(context.facts, losses) {
         if pipeline.destination.partitioned_by_key {
-            find_in(&pipeline, findings);
+            find_in(&pipeline, &mut reported, findings);
         }
     }
 }
 
-fn find_in(pipeline: &Pipeline, findings: &mut Findings) {
+fn find_in<'h>(
+    pipeline: &Pipeline<'h>,
+    reported: &mut FxHashSet<&'h str>,
+    findings: &mut Findings,
+) {
     for ((_, key), outputs) in pipeline.outputs_by_key() {
         let first = outputs[0];
         let Some(other) = outputs
@@ -60,6 +66,9 @@ fn find_in(pipeline: &Pipeline, findings: &mut Findings) {
         else {
             continue;
         };
+        if !reported.insert(key) {
+            continue;
+        }
         findings.add_whole(Kind::ScatteredKey, 1, || {
             pipeline
                 .details()
