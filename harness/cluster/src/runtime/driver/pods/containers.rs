@@ -20,7 +20,6 @@ use crate::runtime::driver::exec::session::{Pipes, Session};
 const AGENT: [&str; 3] = ["harness", "agent", pod::COMMAND];
 /// A node may have to pull the image.
 const START_TIMEOUT: Duration = Duration::from_secs(180);
-const TRIAL_TIMEOUT: Duration = Duration::from_secs(45);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const TRIAL_LABEL: &str = "kafka-harness/image-trial";
@@ -150,6 +149,8 @@ impl Launcher {
                     "name": name,
                     "image": self.selection.image,
                     "command": command,
+                    // Without a request, it gets no CPU time on a busy node.
+                    "resources": {"requests": {"cpu": "100m"}},
                     "securityContext": security_context(user, &[]),
                 }],
             },
@@ -170,7 +171,7 @@ impl Launcher {
             let status = pod.status_of(&name);
             pod.has_finished() || status.is_some_and(|status| status.state.terminated.is_some())
         };
-        let tried = self.wait_for(&name, &name, TRIAL_TIMEOUT, has_ended).await;
+        let tried = self.wait_for(&name, &name, has_ended).await;
         kubectl
             .run(&["delete", "pod", &name, "--force", "--grace-period=0"])
             .await?;
@@ -209,13 +210,16 @@ impl Launcher {
         &self,
         pod: &str,
         container: &str,
-        limit: Duration,
         is_done: impl Fn(&Pod) -> bool,
     ) -> Result<(), String> {
-        let deadline = Instant::now() + limit;
+        let deadline = Instant::now() + START_TIMEOUT;
         let why = loop {
             sleep(POLL_INTERVAL).await;
-            let found: Pod = self.selection.kubectl().json(&["get", "pod", pod]).await?;
+            let found: Pod = match self.selection.kubectl().json(&["get", "pod", pod]).await {
+                // Giving up after one slow response would add a second container.
+                Err(KubectlError::Failed(_)) if Instant::now() < deadline => continue,
+                found => found?,
+            };
             let state = found
                 .status_of(container)
                 .map(|status| status.state.clone());
@@ -233,7 +237,10 @@ impl Launcher {
             } else if is_done(&found) {
                 return Ok(());
             } else if Instant::now() >= deadline {
-                break format!("was not pulled and started within {} s", limit.as_secs());
+                break format!(
+                    "was not pulled and started within {} s",
+                    START_TIMEOUT.as_secs()
+                );
             }
         };
         let Selection {
@@ -274,8 +281,7 @@ impl Launcher {
                 self.add(pod, &[self.container(duty, &name)], "--dry-run=none")
                     .await?;
                 let is_running = |pod: &Pod| pod.running(&name).is_some();
-                self.wait_for(pod.name(), &name, START_TIMEOUT, is_running)
-                    .await?;
+                self.wait_for(pod.name(), &name, is_running).await?;
                 self.exec(pod, &name, duty).await?
             }
         };

@@ -107,7 +107,7 @@ impl Attached {
                         tracing::debug!("no agent in pod {}: {why}", member.node.pod);
                         lock(&member.state).agent_error = Some(why);
                         // Each attempt may leave a container in the pod.
-                        backoff = (backoff * 2).min(SCHEDULING_TIME);
+                        backoff = (backoff * 2).min(SCHEDULING_TIME / 10);
                     }
                 }
                 // If the container has ended, the watch will soon show it.
