@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use harness_base::interrupt::{self, Deferral};
 use nemesis_core::agent::pod::{self, Inspection, ProcessRequest, User, report_of};
 use nemesis_core::agent::serve::{Greeting, LEASE, PROTOCOL};
 use serde::de::DeserializeOwned;
@@ -22,7 +23,7 @@ const AGENT: [&str; 3] = ["harness", "agent", pod::COMMAND];
 const START_TIMEOUT: Duration = Duration::from_secs(180);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-const TRIAL_LABEL: &str = "kafka-harness/image-trial";
+const TRIAL_LABEL: &str = "kafka-log-harness/image-trial";
 const ROOT: User = User { uid: 0, gid: 0 };
 const NOBODY: u32 = 65_532;
 
@@ -128,6 +129,8 @@ impl Launcher {
             uid: NOBODY,
             gid: NOBODY,
         };
+        notice!("trying the image {} in pod {name}", self.selection.image);
+        let _until_deleted = Deferral::begin().map_err(|error| error.to_string())?;
         // A harness that was killed during a trial has left its pod.
         let of_trials = format!("--selector={TRIAL_LABEL}={}", neighbor.metadata.uid);
         kubectl
@@ -169,7 +172,9 @@ impl Launcher {
         }
         let has_ended = |pod: &Pod| {
             let status = pod.status_of(&name);
-            pod.has_finished() || status.is_some_and(|status| status.state.terminated.is_some())
+            interrupt::is_interrupted()
+                || pod.has_finished()
+                || status.is_some_and(|status| status.state.terminated.is_some())
         };
         let tried = self.wait_for(&name, &name, has_ended).await;
         kubectl
@@ -237,10 +242,12 @@ impl Launcher {
             } else if is_done(&found) {
                 return Ok(());
             } else if Instant::now() >= deadline {
-                break format!(
-                    "was not pulled and started within {} s",
-                    START_TIMEOUT.as_secs()
-                );
+                return Err(format!(
+                    "the container {container} has not started within {} s ({}); check the load \
+                     of the node, and the events of pod {pod}",
+                    START_TIMEOUT.as_secs(),
+                    waiting.reason
+                ));
             }
         };
         let Selection {

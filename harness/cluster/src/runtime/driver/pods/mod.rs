@@ -205,8 +205,9 @@ impl Driver for PodDriver {
         lines.extend(pods.map(|pod| format!("  {}: {}", pod.name(), self.role(pod))));
         if self.topology.is_none() {
             lines.push(format!(
-                "Runs and hunts add ephemeral containers of {} to them, and DELETE PODS to restart \
-                 them. `harness doctor` shows which faults they will refuse.",
+                "`conform` only sends them requests. `run` and `hunt` try the image {} in a pod, \
+                 add ephemeral containers of it, and DELETE PODS to restart them. `doctor` shows \
+                 which faults they will refuse.",
                 self.selection.image
             ));
         }
