@@ -120,15 +120,18 @@ writes_mostly_to() {
   local writable='flags:.[0-7]*[12].mnt_id:.([0-9]+)'
   shift
   for pid in $pids; do
-    mounts=
+    mounts=()
     while read -r mount _ _ _ path _; do
-      [[ " $* " != *" $path "* ]] || mounts+=" $mount "
+      mounts[mount]=$path
     done <"/proc/$pid/mountinfo"
     for file in /proc/"$pid"/fd/*; do
       [[ -f $file ]] || continue
       read -r -d '' info 2>/dev/null <"${file/fd/fdinfo}"
       [[ $info =~ $writable ]] || continue
-      if [[ $mounts == *" ${BASH_REMATCH[1]} "* ]]; then ((++here)); else ((++elsewhere)); fi
+      # Some kernels call an epoll descriptor a regular file, but it is on no mount.
+      path=${mounts[BASH_REMATCH[1]]}
+      [[ $path ]] || continue
+      if [[ " $* " == *" $path "* ]]; then ((++here)); else ((++elsewhere)); fi
     done
   done
   if ((here > elsewhere)); then echo yes; else echo no; fi
