@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand, ValueEnum};
 use harness_base::exit::Exit;
 use harness_run::Order;
@@ -120,7 +121,7 @@ struct Whom {
     #[arg(long, value_name = "TOPIC[:PARTITION]", value_parser = parse_partition)]
     follower: Option<(String, u32)>,
     /// The coordinator of this consumer group.
-    #[arg(long, value_name = "GROUP", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    #[arg(long, value_name = "GROUP", value_parser = NonEmptyStringValueParser::new())]
     coordinator: Option<String>,
     /// The active controller.
     #[arg(long)]

@@ -347,3 +347,27 @@ fn a_sink_that_cannot_be_listed_after_its_shutdown_has_no_finding() {
         assert_exit(&exec(LOCAL, dir.path(), file, &script), code, says);
     }
 }
+
+#[needs(kcat)]
+#[test]
+fn binary_records_pass_through_both_codecs() {
+    let dir = tempdir().unwrap();
+    // Eight digits are valid Base64, so `cat` encodes them as six bytes, and decodes those again.
+    let file = r#"
+        in-order = true
+        partitioned-by-key = true
+        output = { topic = "invoices", decode = "cat" }
+        [input]
+        topic = "orders"
+        key = "AAAA"
+        value = "{{ 10000000 + id }}"
+        id = { pattern = '\d+' }
+        encode = "cat""#;
+    let write = r#"printf %s "$line" | kcat -b $KAFKA_BOOTSTRAP_SERVERS -P -t invoices"#;
+    let script = format!("{READ} | tee seen | while read -r line; do {write}; done");
+    let words = format!("exec {QUICK} {LOCAL} --partitions 1 --input-rate 5");
+    let output = command(&words, dir.path(), file, &script).output().unwrap();
+    assert_exit(&output, 0, "each key in one partition (1 key compared)");
+    let seen = std::fs::read(dir.path().join("seen")).unwrap();
+    assert!(seen.starts_with(b"\xd7\x4d\x34\xd3\x4d\x35\n"), "{seen:?}");
+}

@@ -226,7 +226,7 @@ pub(super) struct Serving(oneshot::Sender<()>, JoinHandle<Served>);
 impl Run<'_> {
     /// Listens, in a run of `harness exec` without a schedule.
     pub(super) fn open_socket(&self) -> Option<Socket> {
-        let takes_orders = self.config.workload.takes_orders(&self.session.schedule);
+        let takes_orders = self.config.workload.takes_orders(self.session.schedule);
         let folder = self.backend.folder().filter(|_| takes_orders)?;
         let opened = Socket::open(folder.join(NEMESIS_SOCKET));
         opened
