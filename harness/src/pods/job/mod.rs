@@ -184,7 +184,9 @@ impl Job {
             object["metadata"]["ownerReferences"] = json!([owner]);
         }
         let list = json!({"apiVersion": "v1", "kind": "List", "items": companions});
-        self.call(&create, list.to_string().as_bytes())?;
+        // To validate a list, kubectl would fetch and parse the schema of the whole API.
+        let create_list = ["create", "--filename=-", "--validate=false"];
+        self.call(&create_list, list.to_string().as_bytes())?;
         Ok(())
     }
 
