@@ -30,6 +30,11 @@ pub fn check_name(name: &str) -> io::Result<()> {
     }
 }
 
+/// A run's name begins with its time.
+pub fn is_name_of_run(name: &str) -> bool {
+    name.starts_with(|letter: char| letter.is_ascii_digit())
+}
+
 /// Packs the entry `name` of `parent`, without files of more than `largest_bytes`. Reports and
 /// their pictures are left out too, because they are drawn again.
 pub fn pack(parent: &Path, name: &str, largest_bytes: u64) -> io::Result<Vec<u8>> {

@@ -189,7 +189,8 @@ impl Supervisor<'_> {
 
     /// Announces the runs of a forwarded command whose reports are new, and at its end all the rest.
     fn announce_results(&mut self, has_ended: bool) -> anyhow::Result<()> {
-        if self.assignment.hunt.is_some() {
+        // A hunt reports its runs itself, except for that of a cluster which did not start.
+        if self.assignment.hunt.is_some() && state::journal_length() > 0 {
             return Ok(());
         }
         for entry in fs::read_dir(RESULTS)? {

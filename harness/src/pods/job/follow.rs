@@ -106,6 +106,7 @@ impl Job {
             },
         };
         if let Some(refusal) = rounds.run().map_err(|error| self.left_after(&error))? {
+            to_stderr!("removing the Job {}, which cannot run", self.name);
             self.remove();
             return Err(refusal);
         }

@@ -69,9 +69,8 @@ impl Source {
     /// `None` if it is lost for good.
     pub fn archive(&self, job: &Job, name: &str) -> anyhow::Result<Option<Vec<u8>>> {
         archive::check_name(name)?;
-        // A run's name begins with its time. The rest of `--out` is not for a pod to write.
-        let is_run = name.starts_with(|letter: char| letter.is_ascii_digit());
-        let is_allowed = is_run || job.assignment.hunt.is_none();
+        // The rest of `--out` is not for the pod of a hunt to write.
+        let is_allowed = archive::is_name_of_run(name) || job.assignment.hunt.is_none();
         anyhow::ensure!(is_allowed, "`{name}` is not the name of a run");
         match self {
             Self::Log(archives) => Ok(archives.get(name).cloned()),

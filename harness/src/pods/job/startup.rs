@@ -4,6 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use harness_cluster::kubernetes::DEFAULT_IMAGE;
+
 use super::Job;
 use super::status::{Obstacle, Phase, Pod};
 
@@ -124,23 +126,26 @@ impl Startup {
     }
 
     fn sentence(&self, job: &Job, pod: &Pod, obstacle: &Obstacle) -> String {
-        const OWN_IMAGE: &str =
-            "`harness image` builds the harness's own, which --harness-image names";
+        const OWN_IMAGE: &str = "build the harness's image with `harness image NAME`, push it, and \
+                                 give --harness-image NAME";
         let name = &pod.name;
         match obstacle {
             Obstacle::Unschedulable(why) => format!(
                 "the pod {name} cannot be scheduled ({why}); {}",
                 fix_for_lack_of_room(job)
             ),
+            Obstacle::NotPulled { image, why } if image == DEFAULT_IMAGE => {
+                format!("the default image {image} cannot be pulled ({why}); {OWN_IMAGE}")
+            }
             Obstacle::NotPulled { image, why } => format!(
-                "the image {image} cannot be pulled ({why}); push it to a registry that the nodes \
-                 can read ({OWN_IMAGE})"
+                "the image {image} cannot be pulled ({why}); check its name, and push it to a \
+                 registry that the nodes can read"
             ),
             Obstacle::Failed(why) if self.has_any_started() => {
                 format!("the pod {name} has failed: {why}")
             }
             Obstacle::Failed(why) => {
-                format!("the pod {name} does not start ({why}); check its images ({OWN_IMAGE})")
+                format!("the pod {name} does not start ({why}); {OWN_IMAGE}")
             }
         }
     }

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
 use super::progress::Progress;
+use crate::pods::archive::is_name_of_run;
 use crate::pods::job::{Endings, Entry, Follower, Job, Pod};
 use crate::pods::protocol::{DividedHunt, Ending, LEDGER, Message, NEXT_SEEDS};
 
@@ -195,6 +196,10 @@ impl Follower for Coordinator<'_> {
     fn wanted_folders(&self, message: &Message) -> Vec<String> {
         match message {
             Message::Hunt(report) => self.merger.wanted_folders(report),
+            // The logs of one cluster that did not start are enough.
+            Message::Stored(name) if self.errors.is_empty() && is_name_of_run(name) => {
+                vec![name.clone()]
+            }
             _ => Vec::new(),
         }
     }

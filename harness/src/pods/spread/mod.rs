@@ -72,8 +72,8 @@ fn describe(blueprint: &Blueprint, kubectl: &Kubectl) -> Result<Description, Ref
         ),
         "run a whole cluster inside each pod, and inject faults only there".to_owned(),
         format!(
-            "end after {} at the latest",
-            shown_time(assignment.time + OVERTIME)
+            "have Kubernetes end the Job {} after --for, if it is still running then",
+            shown_time(OVERTIME)
         ),
         "collect the results, and remove all that it has created".to_owned(),
     ];
