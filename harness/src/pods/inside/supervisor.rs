@@ -187,7 +187,7 @@ impl Supervisor<'_> {
         Ok(())
     }
 
-    /// Announces the runs of a forwarded command whose reports are new, and at its end all the rest.
+    /// Announces the runs of a forwarded command whose reports are new, and at its end the rest.
     fn announce_results(&mut self, has_ended: bool) -> anyhow::Result<()> {
         // A hunt reports its runs itself, except for that of a cluster which did not start.
         if self.assignment.hunt.is_some() && state::journal_length() > 0 {

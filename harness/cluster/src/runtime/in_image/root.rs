@@ -1,8 +1,8 @@
 //! A node's own root directory, made from that of this process.
 //!
-//! Start scripts write all over an image, so directories and small files are copied. Large files and
-//! the system's programs are shared by bind mounts. An overlay would be simpler, but without root
-//! it cannot change the files of other users.
+//! Start scripts write all over an image, so directories and small files are copied. Large files
+//! and the system's programs are shared by bind mounts. An overlay would be simpler, but without
+//! root it cannot change the files of other users.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind};
