@@ -18,9 +18,9 @@ use rdkafka::types::{RDKafkaErrorCode as Code, RDKafkaRespErr};
 use rdkafka::{Offset, TopicPartitionList};
 use serde::{Deserialize, Serialize};
 
+use super::messages::{AssignmentChange, ReadProblem, Received};
 use super::native::{self, Event, Member, Queue};
 use super::outcome::code_of;
-use super::reader::{ReadProblem, Received};
 use super::request_log::RequestLog;
 use super::{ClientSettings, WriteKind};
 
@@ -28,14 +28,6 @@ use super::{ClientSettings, WriteKind};
 const BATCH: usize = 1000;
 /// librdkafka's name of the request.
 const COMMIT: &str = "OffsetCommit";
-
-/// Partitions that one rebalance assigned or revoked.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AssignmentChange {
-    /// True if assigned, false if revoked.
-    pub assigned: bool,
-    pub partitions: Vec<i32>,
-}
 
 /// An offset commit that failed or is indeterminate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

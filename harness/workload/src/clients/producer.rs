@@ -15,12 +15,13 @@ use rdkafka::producer::{
 };
 use rdkafka::types::RDKafkaErrorCode;
 use rdkafka::{ClientConfig, ClientContext, TopicPartitionList};
-use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::native;
 use super::reports::{Listener, Reports};
-use super::{BatchOutcome, ClientSettings, DeliveryOutcome, WriteKind, code_name, conclude};
+use super::{
+    BatchOutcome, ClientSettings, DeliveryOutcome, Outgoing, WriteKind, code_name, conclude,
+};
 use harness_base::history::Kind;
 use harness_base::payload::Identity;
 use harness_base::record::{Format, Record};
@@ -30,15 +31,6 @@ const REPORT_SLACK: Duration = Duration::from_secs(3);
 
 /// A coordinator may have to be elected first.
 const INIT_WITHIN: Duration = Duration::from_secs(10);
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Outgoing {
-    pub partition: i32,
-    /// Unique in its partition.
-    pub value: i64,
-    /// Size of its payload.
-    pub bytes: usize,
-}
 
 /// A message's outcome, and when it was reported.
 type Reported = Option<(DeliveryOutcome, Instant)>;

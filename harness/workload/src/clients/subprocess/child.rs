@@ -12,11 +12,11 @@ use harness_base::record::{Described, Record};
 use harness_base::threads::lock;
 use serde::Serialize;
 
-use super::config::{self, GROUP_ID, TRANSACTIONAL_ID};
+use super::config::{self, GROUP_ID, InternalCreation, TRANSACTIONAL_ID};
 use super::outcomes::{encode, failure_of};
 use super::protocol::{
-    Announcement, Batch, Command, Creation, Failure, InternalBatch, InternalCreation, JsonRecord,
-    Position, Response, VERSION,
+    Announcement, Batch, Command, Creation, Failure, InternalBatch, JsonRecord, Position, Response,
+    VERSION,
 };
 use crate::clients::{BatchProducer, Features, GroupReader, LogReader, Outgoing, TransactionError};
 
@@ -102,7 +102,7 @@ impl Hosted {
         match command {
             Command::CreateProducer(creation) => {
                 let id = creation.config.get(TRANSACTIONAL_ID).cloned();
-                let settings = self.settle(creation).settings;
+                let settings = self.settle(creation)?.settings;
                 self.producer = Some(match id {
                     Some(id) => BatchProducer::transactional(&settings, &id)?,
                     None => BatchProducer::new(&settings)?,
@@ -115,14 +115,14 @@ impl Hosted {
                 offsets,
                 creation,
             } => {
-                let InternalCreation { settings, run } = self.settle(creation);
+                let InternalCreation { settings, run } = self.settle(creation)?;
                 let from = Position::pairs(&offsets);
                 self.reader = Some(LogReader::start(&settings, &topic, run, &from)?);
             }
             Command::Subscribe { topic, creation } => {
                 let group = creation.config.get(GROUP_ID).cloned();
                 let group = group.context("group.id is missing")?;
-                let InternalCreation { settings, run } = self.settle(creation);
+                let InternalCreation { settings, run } = self.settle(creation)?;
                 let member = GroupReader::new(&settings, &group, &topic, run)?;
                 member.subscribe()?;
                 self.member = Some(member);
@@ -171,14 +171,14 @@ impl Hosted {
         self.member.as_ref().context("no consumer has subscribed")
     }
 
-    fn settle(&mut self, creation: Creation) -> InternalCreation {
+    fn settle(&mut self, creation: Creation) -> serde_json::Result<InternalCreation> {
         if let Some(internal) = creation.internal {
-            return *internal;
+            return serde_json::from_value(internal);
         }
         let mut settings = config::for_librdkafka(&creation.config);
         let verbatim: Arc<Verbatim> = self.verbatim.get_or_insert_default().clone();
         settings.manners.records = Some(verbatim);
-        InternalCreation { settings, run: 0 }
+        Ok(InternalCreation { settings, run: 0 })
     }
 
     fn number(&self, records: Vec<JsonRecord>) -> InternalBatch {

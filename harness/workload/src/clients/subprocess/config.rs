@@ -8,6 +8,13 @@ use rdkafka::ClientConfig;
 use super::protocol::Config;
 use crate::clients::{Acks, ClientIdentity, ClientOptions, ClientSettings, Library};
 
+/// What the harness's own subprocess is created with, in place of a [`Config`].
+#[derive(Debug, serde::Serialize, serde::Deserialize)]
+pub struct InternalCreation {
+    pub settings: ClientSettings,
+    pub run: u64,
+}
+
 pub const TRANSACTIONAL_ID: &str = "transactional.id";
 pub const GROUP_ID: &str = "group.id";
 const DELIVERY_TIMEOUT: &str = "delivery.timeout.ms";

@@ -14,8 +14,7 @@ use super::config;
 use super::connection::Connection;
 use super::outcomes::{code_named, decode, killed, read_problem};
 use super::protocol::{
-    Batch, Command, Config, Creation, Failure, InternalBatch, InternalCreation, JsonRecord,
-    Position, Response,
+    Batch, Command, Config, Creation, Failure, InternalBatch, JsonRecord, Position, Response,
 };
 use super::slot::ClientSlot;
 use crate::clients::health::Health;
@@ -119,13 +118,13 @@ impl SubprocessClient {
     }
 
     fn creation(&self, settings: &ClientSettings, config: Config) -> Creation {
-        let internal = InternalCreation {
+        let internal = config::InternalCreation {
             settings: settings.clone(),
             run: self.run,
         };
         Creation {
             config,
-            internal: (!self.is_adapter()).then(|| Box::new(internal)),
+            internal: (!self.is_adapter()).then(|| serde_json::json!(internal)),
         }
     }
 

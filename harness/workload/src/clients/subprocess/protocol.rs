@@ -12,7 +12,7 @@ use harness_base::record::Record;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::clients::outcome::{code_name, code_of};
-use crate::clients::{AssignmentChange, ClientSettings, Outgoing, Received};
+use crate::clients::{AssignmentChange, Outgoing, Received};
 
 pub const VERSION: u32 = 1;
 
@@ -33,14 +33,9 @@ pub type Config = BTreeMap<String, String>;
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Creation {
     pub config: Config,
+    /// The `InternalCreation` of the `config` module.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub internal: Option<Box<InternalCreation>>,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-pub struct InternalCreation {
-    pub settings: ClientSettings,
-    pub run: u64,
+    pub internal: Option<serde_json::Value>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
