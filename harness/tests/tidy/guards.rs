@@ -184,7 +184,8 @@ const READERS_OF_FOREIGN_TEXT: &[&str] = &[
     "harness/security/src/",
     "harness/src/bundle/excerpts.rs",
     "harness/cluster/src/runtime/data.rs",
-    // The errors of Docker, serde and clap.
+    // The errors of kubectl, Docker, serde and clap.
+    "harness/cluster/src/kubernetes/kubectl.rs",
     "harness/cluster/src/runtime/docker/",
     "harness/cluster/src/runtime/driver/file.rs",
     "harness/options/src/schedules/fault.rs",

@@ -56,6 +56,8 @@ fn dead_links(page: &Page) -> Vec<String> {
 /// Inline code counts as a path if it begins with one of the repository's folders.
 fn dead_paths(page: &Page) -> Vec<String> {
     let is_dead = |word: &&String| {
+        // A quoted command begins with its program.
+        let word = word.split(' ').next().unwrap_or_default();
         let top = word.split_once('/').map_or("", |(top, _)| top);
         // Runs write into `results`.
         let ours = !["", "results"].contains(&top) && is_tracked(top);
