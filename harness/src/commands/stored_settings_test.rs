@@ -46,6 +46,7 @@ fn sample(flag: &'static dyn AnyFlag) -> String {
         "gzip",
         "exactly-once",
         "invalid",
+        "produce",
     ];
     let mut values = choices.chain(others);
     let value = values.find(|value| flag.setting(value).is_ok());
