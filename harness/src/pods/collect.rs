@@ -42,12 +42,16 @@ pub fn collect(args: &CollectArgs) -> Result<Exit, Refusal> {
         return Err((Exit::Usage, why.to_owned()));
     };
     let kubectl = Kubectl::new(namespace.clone());
-    job::require_rights(&kubectl, &job::RIGHTS)?;
-    let name = choose_job(args, &kubectl)?;
+    let find_job = || {
+        job::require_rights(&kubectl, &job::RIGHTS)?;
+        choose_job(args, &kubectl)
+    };
     if let Some(form) = args.dry_run.form {
+        let name = args.job.clone().map_or_else(find_job, Ok)?;
         describe(args, &name, namespace).print(form, args.json);
         return Ok(Exit::Valid);
     }
+    let name = find_job()?;
     if args.remove {
         remove(&kubectl, &name, &args.out).map_err(infrastructure)?;
         to_stderr!("removed the Job {name}");

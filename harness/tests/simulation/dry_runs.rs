@@ -10,7 +10,8 @@ use serde_json::Value as Json;
 
 /// These only read stored runs, print, or serve a run. `list` and `config` look at a cluster's
 /// flags no further than a dry run does.
-const WITHOUT_CLUSTER: [&str; 13] = [
+const WITHOUT_CLUSTER: [&str; 15] = [
+    "image",
     "explain",
     "bundle",
     "confidence",
@@ -23,6 +24,7 @@ const WITHOUT_CLUSTER: [&str; 13] = [
     "man",
     "pages",
     "client",
+    "pod",
     "list",
 ];
 const FAILING_RUN: &str = "--runtime sim --schedule pause.toml --seed 1 --time 1 --messages 1 \
@@ -107,6 +109,7 @@ fn every_command_that_acts_on_a_cluster_says_what_it_may_do_and_does_nothing() {
         ("fault kill --leader orders", "topic orders"),
         ("heal", "`harness heal` will"),
         ("doctor --driver driver.toml", "start an agent"),
+        ("collect my-job --kubernetes lab/hunts", "my-job"),
         ("bench", "leader kills"),
         ("matrix --bugs hw-sync-5s", "--seeded-bug hw-sync-5s"),
         ("power-loss", "cut the power of 2 of 3 brokers"),
