@@ -274,9 +274,7 @@ impl RealCluster {
                     image: cluster.image.clone(),
                     disks: schedule.needs_disks(),
                     clocks: schedule.needs_clocks(),
-                    wire: needs_wire
-                        || !cluster.odd.is_empty()
-                        || config.workload.takes_orders(schedule),
+                    wire: needs_wire || !cluster.odd.is_empty(),
                     odd: Odd::new(&cluster.odd, config.seed),
                     broker_args: testbed::broker_args(config),
                     connector: None,

@@ -256,7 +256,7 @@ fn a_test_orders_faults_and_they_are_in_the_history() {
 
 fn exec_on_three(dir: &Path, script: &str) -> Output {
     let mut command = command(
-        &format!("exec --runtime local {QUICK}"),
+        &format!("exec --runtime local --proxy {QUICK}"),
         dir,
         "topics = ['orders']",
         script,

@@ -74,7 +74,7 @@ harness_base::flags! {
             .shrunk(Shrink::Keep)
             .in_hunts(InHunts::CommandLine);
 
-    /// Connect the clients of an external cluster through the harness's Kafka proxy, so that
+    /// Connect the command's and all other clients through the harness's Kafka proxy, so that
     /// `harness fault` can order request faults.
     PROXY: Flag<bool> = Flag::switch("proxy").shrunk(Shrink::Keep).in_hunts(InHunts::CommandLine);
 }
