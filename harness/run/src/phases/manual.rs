@@ -253,7 +253,7 @@ impl Run<'_> {
             faults: ManualFaults::new(executor, start, is_foreign),
             brokers: self.testbed.brokers.ids().len() as u32,
             controls_brokers: self.backend.cluster().is_some(),
-            has_proxy: !self.config.is_external() || self.config.workload.asks_for_proxy(),
+            has_proxy: self.config.workload.asks_for_proxy(),
             error: None,
         };
         if stays_up {
