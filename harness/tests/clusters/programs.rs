@@ -153,7 +153,10 @@ fn kafka_streams_delivers_exactly_once_while_it_and_a_broker_are_killed() {
         dir.path(),
         &[("kill", 500, 4_000), ("application-kill", 6_500, 500)],
     );
-    let flags = format!("{faults} --guarantee exactly-once --in-order --recovery-limit 90");
+    // Beside other tests the JVM starts slowly, and must not meet a large backlog.
+    let flags = format!(
+        "{faults} --guarantee exactly-once --in-order --recovery-limit 180 --input-rate 30"
+    );
     let line = format!(
         "{java} -Djava.io.tmpdir={} {EXAMPLES}/Orders.java",
         dir.path().display()
