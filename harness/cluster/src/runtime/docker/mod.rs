@@ -59,9 +59,9 @@ use super::{ClusterSpec, Definition, Healed, Runtime, RuntimeError, data, namesp
 use super::{changes, disks, lock, refused, startup};
 use crate::artifacts::{Artifacts, Executable};
 
-pub use image::{image_defaults, load_image};
 pub use compose::ComposeDriver;
 pub use heal::{abandoned, heal};
+pub use image::{image_defaults, load_image};
 
 pub(super) const RUNTIME: Definition = Definition {
     auto: true,
