@@ -78,7 +78,7 @@ def write_copies(partition: int, records: list) -> None:
 stopping = threading.Event()
 signal.signal(signal.SIGTERM, lambda *_: stopping.set())
 consumer = Consumer(reading)
-# A rebalance may happen in the middle of a batch, whose records are then somebody else's.
+# A rebalance may happen in the middle of a batch, and move its partitions to another member.
 batch: list = []
 consumer.subscribe(["events"], on_assign=take_over, on_revoke=lambda *_: batch.clear())
 while not stopping.is_set():
