@@ -40,7 +40,9 @@ def produce(servers: str) -> dict[bytes, int]:
                 futures = {value: producer.send(TOPIC, value, partition=0) for value in values}
                 for value, future in futures.items():
                     acknowledged[value] = future.get(5).offset
-        producer.close(timeout=1)
+        # Closing times out if a batch still waits for the failing store.
+        with suppress(KafkaError):
+            producer.close(timeout=1)
     return acknowledged
 
 
