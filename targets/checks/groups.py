@@ -165,6 +165,15 @@ def offset_of_deleted_group() -> int:
     return int(member.group.committed().committed_offset)
 
 
+@expect(2)
+def commit_after_deletion() -> int:
+    group = Group()
+    group.commit()
+    ask("DeleteGroups", groups_names=[group.name])
+    group.commit()
+    return int(group.committed().committed_offset)
+
+
 @expect("refused")
 def commit_of_stranger() -> str:
     member = sole_member()

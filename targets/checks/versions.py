@@ -77,12 +77,16 @@ def delete_topics(version: int) -> list[bool]:
 
 
 @expect(["retention.ms"])
-def describe_configs(version: int) -> list[str]:
+def describe_configs(version: int, keys: list[str] | None = None) -> list[str]:
     name = Topic().name
-    keys = ["retention.ms"]
     resource = {"resource_type": TOPIC_RESOURCE, "resource_name": name, "configuration_keys": keys}
     configs = ask("DescribeConfigs", version, resources=[resource]).results[0].configs
-    return [config.name for config in configs if config.name in keys]
+    return [config.name for config in configs if config.name == "retention.ms"]
+
+
+@expect(["retention.ms"])
+def describe_named_config(version: int) -> object:
+    return describe_configs(version, ["retention.ms"])
 
 
 @expect("no unknown tag")
