@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 use std::ops::{Deref, Range, RangeInclusive};
 use std::path::{Component, Path, PathBuf};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use clap::ValueEnum as _;
 use harness_base::source::{self, SourceError, Text};
 use harness_base::table::{self, Parsed, Value};
+use harness_base::threads::lock;
 use nemesis_core::Ports;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
@@ -94,16 +96,43 @@ const PORTS: RangeInclusive<u32> = 1..=65_535;
 const DEFAULT_DATA: &str = "/data";
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Everything that the result of parsing depends on.
+#[derive(PartialEq)]
+struct Input {
+    path: PathBuf,
+    absolute_path: Option<PathBuf>,
+    text: String,
+}
+
 impl TargetFile {
     /// Reads a file. An unreadable one is reported at its line 1.
     pub fn read(path: &Path) -> Result<Self, SourceError> {
-        Self::parse(path, &table::read(path)?)
+        Self::parse_if_changed(path, &table::read(path)?)
     }
 
     /// The file of `--target kafka`, which is compiled into the harness.
     pub fn kafka() -> Result<Self, SourceError> {
-        let mut file = Self::parse(Path::new("targets/kafka/kraft.toml"), KAFKA)?;
+        let mut file = Self::parse_if_changed(Path::new("targets/kafka/kraft.toml"), KAFKA)?;
         file.dir = PathBuf::from("/");
+        Ok(file)
+    }
+
+    /// Checking the templates is slow, and a hunt consults the file for the defaults of every
+    /// combination of settings that it considers.
+    fn parse_if_changed(path: &Path, text: &str) -> Parsed<Self> {
+        static LAST_PARSED: Mutex<Option<(Input, TargetFile)>> = Mutex::new(None);
+        let input = Input {
+            path: path.to_owned(),
+            absolute_path: std::path::absolute(path).ok(),
+            text: text.to_owned(),
+        };
+        if let Some((last_input, file)) = &*lock(&LAST_PARSED)
+            && *last_input == input
+        {
+            return Ok(file.clone());
+        }
+        let file = Self::parse(path, text)?;
+        *lock(&LAST_PARSED) = Some((input, file.clone()));
         Ok(file)
     }
 

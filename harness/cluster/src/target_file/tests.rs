@@ -249,3 +249,18 @@ fn a_template_beyond_a_limit_is_refused_with_its_line() {
         );
     }
 }
+
+#[test]
+fn a_file_is_parsed_again_after_an_edit_or_under_another_path() {
+    let folder = tempfile::tempdir().unwrap();
+    let write_and_read = |name: &str, brokers: u32| {
+        let path = folder.path().join(name);
+        let text = format!("{PORTS}command = ['broker']\nbrokers = {brokers}\n");
+        std::fs::write(&path, text).unwrap();
+        TargetFile::read(&path)
+    };
+    assert_eq!(write_and_read("a.toml", 1).unwrap().brokers, Some(1));
+    assert_eq!(write_and_read("a.toml", 2).unwrap().brokers, Some(2));
+    assert_eq!(write_and_read("b.toml", 2).unwrap().name, "b");
+    assert!(write_and_read("b.toml", 0).is_err());
+}
