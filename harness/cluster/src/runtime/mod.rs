@@ -126,7 +126,8 @@ pub struct Selected {
 pub enum RuntimeError {
     /// None of the candidate runtimes works on this machine.
     #[error(
-        "no runtime works on this machine:\n{missing}\n`harness doctor` shows how to set one up"
+        "the brokers cannot be started on this machine:\n{missing}\n\
+         `harness doctor` shows which runtimes work, and how to set up the others"
     )]
     NoRuntime {
         /// What is missing, a line for each runtime.
