@@ -252,6 +252,7 @@ fn a_mistake_in_a_hold_or_an_election_names_the_fix() {
 }
 
 #[test]
+#[ignore = "nightly: these simulations take a minute without a release build"]
 fn the_known_bugs_of_kafka_do_not_accept_another_loss_with_their_anomaly() {
     let dir = tempfile::tempdir().expect("a folder");
     let dir = dir.path();
