@@ -165,11 +165,17 @@ fn run_one(
         to_stdout!("replay: {}\nreport: {report}", stored.replay);
         print_next_steps(verdict, &stored.folder);
     }
-    Ok(publish::one(
-        args,
-        stored.folder.path(),
-        exit_of(verdict.verdict),
-    ))
+    let exit = exit_of(verdict.verdict);
+    if exit == Exit::Stalled
+        && !config.is_simulated()
+        && let Some(warning) = crate::machine::overloaded()
+    {
+        to_stderr!(
+            "{warning}, so a broker may have stalled through no fault of its own; replay the run \
+             on an idle machine before you report it"
+        );
+    }
+    Ok(publish::one(args, stored.folder.path(), exit))
 }
 
 pub(crate) fn shard_of(args: &RunOptions) -> Result<Shard, String> {
