@@ -105,6 +105,7 @@ macro_rules! every_anomaly {
             wrong_out_of_range: WrongOutOfRange;
             read_below_log_start: ReadBelowLogStart;
             wrong_offset_metadata: WrongOffsetMetadata;
+            producer_stuck: ProducerStuck;
         }
     };
 }

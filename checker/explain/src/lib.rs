@@ -312,7 +312,7 @@ impl Inputs<'_, '_> {
             Some(Picture::Answers) => epochs::picture(history, kind, detail),
             Some(Picture::Topic) => Some(topics::picture(history, kind, detail)),
             Some(Picture::Recovery) => observed::picture(history, kind, detail)
-                .or_else(|| recovery::picture(history, detail)),
+                .or_else(|| recovery::picture(history, kind, detail)),
             Some(Picture::Offsets) if kind == Kind::WronglyFenced => {
                 fencing::picture(history, kind, detail)
             }

@@ -27,20 +27,30 @@ struct Bar {
     head: String,
 }
 
-/// Draws the last faults, and the send attempts after them.
-pub fn picture(history: &History, detail: &Json) -> Option<Scene> {
-    let name = detail.get("key").map(in_words)?;
-    let key = history.keys().find(&name)?;
+/// Draws the last faults, and the attempts after them to write to a key or with a transactional id.
+pub fn picture(history: &History, kind: Kind, detail: &Json) -> Option<Scene> {
+    let transactional_id = detail.get("transactional-id").and_then(Json::as_str);
+    let name = match transactional_id {
+        Some(id) => id.to_owned(),
+        None => detail.get("key").map(in_words)?,
+    };
+    let key = history.keys().find(&name);
     let field = |name: &str| detail.get(name).and_then(Json::as_i64);
     let (first, limit, waited) = (field("first-attempt")?, field("limit")?, field("waited")?);
     let until = first.saturating_add(waited);
     let deadline = first.saturating_add(limit);
     let mut bars = faults(history);
     let sends = |op: &&Op| {
+        if transactional_id.is_some() {
+            let id = history
+                .detail(op)
+                .and_then(|detail| detail.transactional_id.as_deref());
+            return id == transactional_id && (first..=until).contains(&{ op.completed.time });
+        }
         let mut runs = history.runs(op).iter();
         op.invoked.time >= first
             && op.invoked.time <= until
-            && runs.any(|run| run.kind == RunKind::Send && run.key == key)
+            && runs.any(|run| run.kind == RunKind::Send && Some(run.key) == key)
     };
     let attempts = history.ops().iter().filter(sends).take(ATTEMPTS);
     bars.extend(attempts.map(|op| attempt(history, op, until)));
@@ -50,17 +60,17 @@ pub fn picture(history: &History, detail: &Json) -> Option<Scene> {
     let span = (end - begin) as f64;
     let x = |time: i64| HEAD + ((time - begin) as f64 / span).clamp(0.0, 1.0) * PLOT;
     let bottom = TOP + bars.len() as f64 * ROW;
+    let action = transactional_id.map_or("send to", |_| "use");
     let mut scene = Scene {
         size: (HEAD + PLOT + MARGIN * 2.0, bottom + 64.0),
-        summary: format!("not-recovered: attempts to send to {name} after the last fault"),
+        summary: format!(
+            "{}: attempts to {action} {name} after the last fault",
+            kind.name()
+        ),
         ..Scene::default()
     };
     background(&mut scene);
-    let title = format!(
-        "{}: {} after the last fault",
-        Kind::NotRecovered.name(),
-        clip(&name, 60)
-    );
+    let title = format!("{}: {} after the last fault", kind.name(), clip(&name, 60));
     scene.words((MARGIN, 34.0), title, TextStyle::TITLE.sized(16.0));
     let recovered = match field("recovered") {
         Some(_) => format!("acknowledged after {}", duration(waited)),

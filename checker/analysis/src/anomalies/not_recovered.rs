@@ -153,7 +153,7 @@ fn each_attempt(facts: &Facts, healed: i64, mut visit: impl FnMut(&Attempt)) {
 }
 
 /// When the last fault was verified as healed; `None` if one was not, or if there were no faults.
-fn last_verified(history: &History) -> Option<i64> {
+pub(super) fn last_verified(history: &History) -> Option<i64> {
     let skipped: Vec<_> = history
         .nemesis
         .iter()

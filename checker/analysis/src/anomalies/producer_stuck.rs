@@ -1,0 +1,207 @@
+//! `producer-stuck`: a transactional id stayed unusable after the last fault, while other producers
+//! could write.
+//!
+//! InitProducerId completes whatever an id's earlier producers have left (KIP-98), so a new
+//! producer must be able to take the id. The clock starts when the last fault is verified as
+//! healed, or at the first of the id's final series of failed transactions, whichever is later. The
+//! last of them must have begun after the recovery limit, and have failed to initialise its
+//! producer. A deliberate abort ends a series, and a restart of all brokers ends the check.
+//!
+//! If nobody could write, that is `not-recovered` instead.
+
+use std::collections::BTreeMap;
+
+use checker_base::text::duration;
+use checker_history::{History, Op, OpId, Outcome, RunKind};
+use serde_json::Value as Json;
+
+use super::not_recovered::last_verified;
+use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::evidence::timeouts;
+use crate::findings::{Details, Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::{Claim, Lookup, claim, integer, text};
+use crate::need::Need;
+use crate::promise::{Allowed, ProfileId, rule, source};
+use crate::wording::{field, operations_of};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "producer-stuck",
+    title: "Stuck transactional producers",
+    meaning: "After the last fault, a transactional id stayed unusable beyond the recovery limit, \
+              although other producers could write.",
+    cause: "The coordinator never completes the id's last transaction, or never loads its state.",
+    sketch: "healed  ·  InitProducerId fails",
+    rank: 648,
+    describe: Some(describe),
+    ..Anomaly::in_logs(IN_LOGS)
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "InitProducerId completes the transaction that an earlier producer has left",
+        source::KIP_98,
+    ),
+    exceptions: &[rule(
+        Allowed::Always,
+        "the transaction's state may have been on the lost disk",
+        source::KIP_966,
+    )
+    .under(ProfileId::OneCopy)],
+    tags: &[Tag::Liveness, Tag::Keyless],
+    needs: &[
+        Need::Transactions,
+        Need::UnansweredRequests,
+        Need::HealedFault,
+    ],
+    counted: Counted::Each(
+        "transactional id stayed unusable",
+        "transactional ids stayed unusable",
+    ),
+    picture: Picture::Recovery,
+    ..InLogs::found_by(Search::Alone(find), recheck)
+};
+
+/// Consecutive failed transactions of one transactional id.
+struct Failures {
+    first: OpId,
+    last: OpId,
+}
+
+fn find(context: &Context, findings: &mut Findings) {
+    let history = context.facts.history;
+    let Some(healed) = last_verified(history) else {
+        return;
+    };
+    let limit = timeouts::recovery_limit(history, context.options);
+    for (name, failures) in final_failures(history, healed) {
+        let since = healed.max(history.op(failures.first).invoked.time);
+        let last = history.op(failures.last);
+        let is_overdue = last.invoked.time.saturating_sub(since) >= limit;
+        if is_overdue
+            && failed_to_initialise(history, last)
+            && only_others_succeeded(history, name, healed, since)
+        {
+            findings.add_whole(Kind::ProducerStuck, 1, || {
+                Details::new(history)
+                    .json("transactional-id", name)
+                    .json("first-attempt", since)
+                    .json("waited", last.completed.time.saturating_sub(since))
+                    .json("limit", limit)
+                    .ops("ops", &[failures.first, failures.last])
+                    .finish()
+            });
+        }
+    }
+}
+
+fn transactional_id<'h>(history: &'h History, op: &Op) -> Option<&'h str> {
+    history.detail(op)?.transactional_id.as_deref()
+}
+
+/// The ids whose last transactions after the time `healed` have failed.
+fn final_failures(history: &History, healed: i64) -> BTreeMap<&str, Failures> {
+    let restart = history.restarts().next();
+    let end = restart.map_or(u32::MAX, |(began, _)| began);
+    let mut by_name = BTreeMap::new();
+    for (id, op) in history.iter() {
+        let is_checked = op.transactional && op.completed.time >= healed && op.completed.seq < end;
+        if !is_checked {
+            continue;
+        }
+        let Some(name) = transactional_id(history, op) else {
+            continue;
+        };
+        if op.outcome == Outcome::Ok || history.aborted_on_purpose(op) {
+            by_name.remove(name);
+        } else {
+            let new_series = Failures {
+                first: id,
+                last: id,
+            };
+            by_name.entry(name).or_insert(new_series).last = id;
+        }
+    }
+    by_name
+}
+
+fn failed_to_initialise(history: &History, op: &Op) -> bool {
+    let has_producer = history
+        .detail(op)
+        .is_some_and(|detail| detail.producer.is_some());
+    let unanswered = history.unanswered(op).unwrap_or_default();
+    op.outcome == Outcome::Fail && !has_producer && unanswered == ["InitProducerId"]
+}
+
+/// Whether a write succeeded after the time `healed`, but no transaction of this id after `since`.
+fn only_others_succeeded(history: &History, name: &str, healed: i64, since: i64) -> bool {
+    let successes_after = |time: i64| {
+        let operations = history.ops().iter();
+        operations.filter(move |op| op.outcome == Outcome::Ok && op.completed.time > time)
+    };
+    let is_own = |op: &Op| transactional_id(history, op) == Some(name);
+    let writes = |op: &Op| history.runs_of(op, RunKind::Send).next().is_some();
+    successes_after(healed).any(|op| writes(op) && !is_own(op))
+        && !successes_after(since).any(is_own)
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    let [first, last] = raw.ops(finding, "ops")[..] else {
+        return Err("it names two transactions");
+    };
+    let since = integer(finding, "first-attempt").ok_or("it says when the failures began")?;
+    let limit = integer(finding, "limit").ok_or("there is a limit")?;
+    for op in [first, last] {
+        let detail = raw.history.detail(op).ok_or("both have details")?;
+        let name = detail.transactional_id.as_deref();
+        claim(
+            name == Some(text(finding, "transactional-id")),
+            "both have that id",
+        )?;
+        claim(op.outcome != Outcome::Ok, "neither was committed")?;
+    }
+    claim(first.invoked.time <= since, "the first had begun by then")?;
+    claim(
+        last.invoked.time >= since.saturating_add(limit),
+        "the last began after the limit",
+    )
+}
+
+fn describe(witness: &Json) -> String {
+    let time = |name: &str| duration(witness[name].as_i64().unwrap_or(0));
+    format!(
+        "after the last fault was healed, every transaction with the id {} failed for {}, and at \
+         the end a new producer could not initialise that id ({}). The recovery limit is {}.",
+        field(witness, "transactional-id"),
+        time("waited"),
+        operations_of(witness),
+        time("limit")
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::own;
+
+    const STUCK: &str = include_str!("../../../tests/gallery/kafka/producer-stuck/bad.jsonl");
+
+    fn found_with(original: &str, replacement: &str) -> u64 {
+        assert!(STUCK.contains(original), "{original}");
+        own(&STUCK.replace(original, replacement)).total(Kind::ProducerStuck)
+    }
+
+    #[test]
+    fn the_last_attempt_must_begin_after_the_limit() {
+        assert_eq!(found_with("45000000000", "41000000000"), 1);
+        assert_eq!(found_with("45000000000", "40999999999"), 0);
+    }
+
+    #[test]
+    fn a_deliberate_abort_another_failure_or_a_lasting_fault_is_no_evidence() {
+        assert_eq!(found_with("_MSG_TIMED_OUT", "_ABORTED"), 0);
+        assert_eq!(found_with("InitProducerId", "EndTxn"), 0);
+        assert_eq!(found_with("verified", "healed"), 0);
+    }
+}
