@@ -13,6 +13,7 @@ use std::time::Duration;
 use checker_history::client_library::UNKNOWN;
 use checker_history::transactions::{UNANSWERED, UNANSWERED_COUNTS};
 use serde_json::{Value as Json, json};
+use tokio::time::Instant;
 
 use super::Clients;
 use super::producers::{invoked, note_refused_codec, offsets, with_record_keys};
@@ -25,6 +26,8 @@ use harness_kafka::kafka::TransactionVersion;
 
 /// The error code of a transaction that the workload itself made fail.
 const ON_PURPOSE: &str = "_ABORTED";
+/// A producer retries InitProducerId for longer than this, unless the error is not retriable.
+const REFUSED_WITHIN: Duration = Duration::from_secs(5);
 
 /// One holder of a transactional id: a process of the history, and its producer.
 pub(super) struct Session {
@@ -98,15 +101,30 @@ impl Session {
 
     /// Replaces the producer in an empty transaction, which aborts whatever its predecessors left
     /// open and fences their late requests. An open transaction blocks every consumer.
-    pub async fn clean_up(mut self) {
+    pub async fn clean_up(self) {
+        self.clean_up_within(Duration::ZERO).await;
+    }
+
+    /// Like [`Self::clean_up`], but while InitProducerId times out, it tries again until an attempt
+    /// has begun after `limit`. Only that attempt lets the checker tell a stuck id from a slow one.
+    pub async fn clean_up_within(mut self, limit: Duration) {
         let is_fenced = self.version == TransactionVersion::V2 || self.clients.abandoned();
         if self.clients.retired() || self.is_usable() && is_fenced {
             return;
         }
         self.producer = None;
-        let mut transaction = self.invoke(false, Vec::new()).await;
-        transaction.commit().await;
-        transaction.complete();
+        let first_began = Instant::now();
+        loop {
+            let began = Instant::now();
+            let mut transaction = self.invoke(false, Vec::new()).await;
+            let has_timed_out = transaction.has_failed() && began.elapsed() > REFUSED_WITHIN;
+            transaction.commit().await;
+            transaction.complete();
+            let is_dismissed = self.clients.abandoned() || self.clients.retired();
+            if !has_timed_out || is_dismissed || began - first_began >= limit {
+                return;
+            }
+        }
     }
 }
 

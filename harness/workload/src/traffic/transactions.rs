@@ -77,6 +77,8 @@ pub struct Writer {
     idled_at: Option<Instant>,
     /// How often a replacement has taken a new transactional id.
     abandoned_ids: u32,
+    /// How long its transactional id may stay unusable at the end.
+    recovery_limit: Duration,
 }
 
 impl Writer {
@@ -95,6 +97,7 @@ impl Writer {
             choices: seed::stream(seed, Use::Aborts, FIRST_STREAM + number),
             idled_at: None,
             abandoned_ids: 0,
+            recovery_limit: Duration::ZERO,
         }
     }
 
@@ -102,6 +105,13 @@ impl Writer {
         Self {
             version,
             variants,
+            ..self
+        }
+    }
+
+    pub(crate) fn with_recovery_limit(self, recovery_limit: Duration) -> Self {
+        Self {
+            recovery_limit,
             ..self
         }
     }
@@ -264,7 +274,8 @@ impl<'a> Occupant<'a> {
             writer.number == 0 && writer.variants.contains(&Variant::TimeOut)
         };
         if !leaves_one_open || self.clients.retired() || self.clients.abandoned() {
-            return self.session.clean_up().await;
+            let limit = lock(self.writer).recovery_limit;
+            return self.session.clean_up_within(limit).await;
         }
         let batch = lock(self.writer).plan.one_each();
         let mut transaction = self.session.invoke(false, batch).await;

@@ -205,7 +205,8 @@ impl Context {
             if self.spec.transactions {
                 let clients = self.transactional(&clients);
                 let writer = transactions::Writer::new(self.seed, number, plan, pace)
-                    .with(self.transaction_version(), self.spec.variants());
+                    .with(self.transaction_version(), self.spec.variants())
+                    .with_recovery_limit(self.spec.recovery_limit);
                 match is_own {
                     true => tasks.push(transactions::spawn_task(&clients, writer, start)),
                     false => threads.push(transactions::spawn(&clients, writer, start)?),
