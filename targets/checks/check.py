@@ -21,7 +21,7 @@ def run(argument: str) -> int:
         result = check(*map(int, versions))
     except (Broken, Refused) as error:
         result = str(error)
-    except (NotImplementedError, OSError, LookupError, TypeError, ValueError) as error:
+    except (NotImplementedError, OSError, EOFError, LookupError, TypeError, ValueError) as error:
         print(f"{argument}: could not run: {error!r}")
         return 2
     if result == expected:
