@@ -97,3 +97,13 @@ fn flags_that_cannot_work_together_are_refused_by_name() {
         assert!(why.contains(named), "{flags}: {why}");
     }
 }
+
+#[test]
+fn a_stuck_transactional_id_is_found_although_sends_time_out_before_the_recovery_limit() {
+    let flags = "--transactions --members 0 --nemesis kill --time 9 --batch 2 --rate 400 \
+                 --size 100 --delivery-timeout 5 --seeded-bug prepare-not-resumed";
+    let options = parse(flags).expect("flags").for_simulation();
+    let verdict = run(&options, 3).verdict;
+    let is_found = verdict.anomalies.contains_key("producer-stuck");
+    assert!(is_found, "{}", verdict.sentence);
+}

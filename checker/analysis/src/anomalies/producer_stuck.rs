@@ -7,7 +7,8 @@
 //! last of them must have begun after the recovery limit, and have failed to initialise its
 //! producer. A deliberate abort ends a series, and a restart of all brokers ends the check.
 //!
-//! If nobody could write, that is `not-recovered` instead.
+//! If nobody could write, that is `not-recovered` instead. If no transaction was ever committed,
+//! the clients' settings or rights may be wrong, so nothing is reported.
 
 use std::collections::BTreeMap;
 
@@ -74,6 +75,10 @@ fn find(context: &Context, findings: &mut Findings) {
     let Some(healed) = last_verified(history) else {
         return;
     };
+    let is_committed = |op: &Op| op.transactional && op.outcome == Outcome::Ok;
+    if !history.ops().iter().any(is_committed) {
+        return;
+    }
     let limit = timeouts::recovery_limit(history, context.options);
     for (name, failures) in final_failures(history, healed) {
         let since = healed.max(history.op(failures.first).invoked.time);
@@ -203,5 +208,19 @@ mod tests {
         assert_eq!(found_with("_MSG_TIMED_OUT", "_ABORTED"), 0);
         assert_eq!(found_with("InitProducerId", "EndTxn"), 0);
         assert_eq!(found_with("verified", "healed"), 0);
+    }
+
+    #[test]
+    fn transactions_must_have_worked_at_some_time() {
+        let lines = STUCK
+            .lines()
+            .map(|line| match line.contains(r#""process":1"#) {
+                true => line
+                    .replace("txn", "send")
+                    .replace("transactional-id", "note"),
+                false => line.to_owned(),
+            });
+        let history = Vec::from_iter(lines).join("\n");
+        assert_eq!(own(&history).total(Kind::ProducerStuck), 0);
     }
 }
