@@ -23,7 +23,7 @@ use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim, integer, text};
 use crate::need::Need;
-use crate::promise::{Allowed, ProfileId, rule, source};
+use crate::promise::{Allowed, rule, source};
 use crate::wording::{field, operations_of};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -44,12 +44,6 @@ const IN_LOGS: InLogs = InLogs {
         "InitProducerId completes the transaction that an earlier producer has left",
         source::KIP_98,
     ),
-    exceptions: &[rule(
-        Allowed::Always,
-        "the transaction's state may have been on the lost disk",
-        source::KIP_966,
-    )
-    .under(ProfileId::OneCopy)],
     tags: &[Tag::Liveness, Tag::Keyless],
     needs: &[
         Need::Transactions,
