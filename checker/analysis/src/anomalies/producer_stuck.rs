@@ -3,9 +3,9 @@
 //!
 //! InitProducerId completes whatever an id's earlier producers have left (KIP-98), so a new
 //! producer must be able to take the id. The clock starts when the last fault is verified as
-//! healed, or at the first of the id's final series of failed transactions, whichever is later. The
-//! last of them must have begun after the recovery limit, and have failed to initialise its
-//! producer. A deliberate abort ends a series, and a restart of all brokers ends the check.
+//! healed, or at the first of the id's final series of failed initialisations, whichever is later.
+//! The last of them must have begun after the recovery limit. A transaction that fails in another
+//! way proves nothing about the id, so it ends a series. A restart of all brokers ends the check.
 //!
 //! If nobody could write, that is `not-recovered` instead. If no transaction was ever committed,
 //! the clients' settings or rights may be wrong, so nothing is reported.
@@ -13,6 +13,7 @@
 use std::collections::BTreeMap;
 
 use checker_base::text::duration;
+use checker_history::observation::RECOVERED;
 use checker_history::{History, Op, OpId, Outcome, RunKind};
 use serde_json::Value as Json;
 
@@ -58,7 +59,7 @@ const IN_LOGS: InLogs = InLogs {
     ..InLogs::found_by(Search::Alone(find), recheck)
 };
 
-/// Consecutive failed transactions of one transactional id.
+/// Consecutive failed initialisations of one transactional id.
 struct Failures {
     first: OpId,
     last: OpId,
@@ -78,10 +79,7 @@ fn find(context: &Context, findings: &mut Findings) {
         let since = healed.max(history.op(failures.first).invoked.time);
         let last = history.op(failures.last);
         let is_overdue = last.invoked.time.saturating_sub(since) >= limit;
-        if is_overdue
-            && failed_to_initialise(history, last)
-            && only_others_succeeded(history, name, healed, since)
-        {
+        if is_overdue && only_others_succeeded(history, name, since) {
             findings.add_whole(Kind::ProducerStuck, 1, || {
                 Details::new(history)
                     .json("transactional-id", name)
@@ -99,10 +97,15 @@ fn transactional_id<'h>(history: &'h History, op: &Op) -> Option<&'h str> {
     history.detail(op)?.transactional_id.as_deref()
 }
 
-/// The ids whose last transactions after the time `healed` have failed.
-fn final_failures(history: &History, healed: i64) -> BTreeMap<&str, Failures> {
+/// The position of the event that ends the check.
+fn end_of_check(history: &History) -> u32 {
     let restart = history.restarts().next();
-    let end = restart.map_or(u32::MAX, |(began, _)| began);
+    restart.map_or(u32::MAX, |(began, _)| began)
+}
+
+/// The ids whose last producers after the time `healed` could not initialise them.
+fn final_failures(history: &History, healed: i64) -> BTreeMap<&str, Failures> {
+    let end = end_of_check(history);
     let mut by_name = BTreeMap::new();
     for (id, op) in history.iter() {
         let is_checked = op.transactional && op.completed.time >= healed && op.completed.seq < end;
@@ -112,14 +115,14 @@ fn final_failures(history: &History, healed: i64) -> BTreeMap<&str, Failures> {
         let Some(name) = transactional_id(history, op) else {
             continue;
         };
-        if op.outcome == Outcome::Ok || history.aborted_on_purpose(op) {
-            by_name.remove(name);
-        } else {
+        if failed_to_initialise(history, op) {
             let new_series = Failures {
                 first: id,
                 last: id,
             };
             by_name.entry(name).or_insert(new_series).last = id;
+        } else {
+            by_name.remove(name);
         }
     }
     by_name
@@ -133,16 +136,20 @@ fn failed_to_initialise(history: &History, op: &Op) -> bool {
     op.outcome == Outcome::Fail && !has_producer && unanswered == ["InitProducerId"]
 }
 
-/// Whether a write succeeded after the time `healed`, but no transaction of this id after `since`.
-fn only_others_succeeded(history: &History, name: &str, healed: i64, since: i64) -> bool {
-    let successes_after = |time: i64| {
-        let operations = history.ops().iter();
-        operations.filter(move |op| op.outcome == Outcome::Ok && op.completed.time > time)
-    };
+/// Whether the cluster accepted writes, but no transaction of this id, after the time `since`.
+/// The harness retries an id when its other producers have ended, so its last check of recovery
+/// counts too.
+fn only_others_succeeded(history: &History, name: &str, since: i64) -> bool {
+    let end = end_of_check(history);
+    let is_success =
+        |op: &&Op| op.outcome == Outcome::Ok && op.completed.time > since && op.completed.seq < end;
+    let successes = || history.ops().iter().filter(is_success);
     let is_own = |op: &Op| transactional_id(history, op) == Some(name);
     let writes = |op: &Op| history.runs_of(op, RunKind::Send).next().is_some();
-    successes_after(healed).any(|op| writes(op) && !is_own(op))
-        && !successes_after(since).any(is_own)
+    let checks = history.observed(RECOVERED);
+    let last_check = checks.filter(|check| check.op.completed.seq < end).last();
+    let has_recovered = last_check.is_some_and(|check| check.op.outcome == Outcome::Ok);
+    (has_recovered || successes().any(writes)) && !successes().any(is_own)
 }
 
 fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
@@ -170,8 +177,8 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
 fn describe(witness: &Json) -> String {
     let time = |name: &str| duration(witness[name].as_i64().unwrap_or(0));
     format!(
-        "after the last fault was healed, every transaction with the id {} failed for {}, and at \
-         the end a new producer could not initialise that id ({}). The recovery limit is {}.",
+        "after the last fault was healed, no new producer could initialise the transactional id {} \
+         for {} ({}). The recovery limit is {}.",
         field(witness, "transactional-id"),
         time("waited"),
         operations_of(witness),
@@ -198,8 +205,31 @@ mod tests {
     }
 
     #[test]
-    fn a_deliberate_abort_another_failure_or_a_lasting_fault_is_no_evidence() {
-        assert_eq!(found_with("_MSG_TIMED_OUT", "_ABORTED"), 0);
+    fn failed_sends_do_not_start_the_clock() {
+        let first_failure = r#"["InitProducerId"],"error":{"code":"_TIMED_OUT"}"#;
+        let failed_send = r#"[],"error":{"code":"_MSG_TIMED_OUT"}"#;
+        assert_eq!(found_with(first_failure, failed_send), 0);
+    }
+
+    #[test]
+    fn an_earlier_write_counts_only_if_the_cluster_has_recovered() {
+        let mut lines = Vec::from_iter(STUCK.lines());
+        let first_attempt = lines.remove(4).replace("11000000000", "15000000000");
+        lines.insert(8, &first_attempt);
+        let history = lines.join("\n").replace("index", "line");
+        assert_eq!(own(&history).total(Kind::ProducerStuck), 0);
+        for (outcome, expected) in [("ok", 1), ("fail", 0)] {
+            let check = serde_json::json!({
+                "time": 56_000_000_000_i64, "process": "sampler", "type": outcome, "f": RECOVERED,
+                "value": {"topic": "x", "seconds": 1.5, "missing": ""},
+            });
+            let findings = own(&format!("{history}\n{check}"));
+            assert_eq!(findings.total(Kind::ProducerStuck), expected, "{outcome}");
+        }
+    }
+
+    #[test]
+    fn another_failure_or_a_lasting_fault_is_no_evidence() {
         assert_eq!(found_with("InitProducerId", "EndTxn"), 0);
         assert_eq!(found_with("verified", "healed"), 0);
     }

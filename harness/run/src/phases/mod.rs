@@ -245,6 +245,9 @@ impl Run<'_> {
         if workload.spec.processors() > 0 && !self.nothing_to_read && self.recover(OUTPUT).await {
             self.await_end_of_transactions(OUTPUT).await;
         }
+        if self.is_healthy() {
+            workload.retry_transactional_ids().await;
+        }
         for clients in Vec::from_iter(self.activities.iter().flat_map(|it| it.checked_topics())) {
             self.add_probes(clients.partitions);
             self.topics.push(clients);

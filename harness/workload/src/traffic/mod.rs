@@ -29,6 +29,7 @@ pub mod reread;
 pub mod shared;
 mod shared_topic;
 mod state;
+pub(crate) mod stuck_ids;
 pub(crate) mod tasks;
 pub mod threads;
 pub mod throttling;

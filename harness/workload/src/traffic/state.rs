@@ -1,5 +1,6 @@
 //! The state that all clients of a run share.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -69,6 +70,8 @@ pub struct Clients {
     pub throttling: Arc<Throttling>,
     /// Operations of the main phase's producers that failed or are indeterminate.
     pub failed_sends: Arc<AtomicU32>,
+    /// The transactional ids whose last InitProducerId has failed, over all topics of the run.
+    pub(super) uninitialised_ids: Arc<Mutex<BTreeSet<String>>>,
     /// A producer of the main phase is replaced after this many batches; 0 for no limit.
     producer_lifetime: u32,
     /// This client has been replaced in its slot.
@@ -153,6 +156,7 @@ impl Clients {
             trusts_acked_offsets: true,
             throttling: Arc::default(),
             failed_sends: Arc::default(),
+            uninitialised_ids: Arc::default(),
             producer_lifetime: 0,
             retired: Arc::default(),
             next_process: Arc::new(AtomicU64::new(0)),

@@ -13,7 +13,6 @@ use std::time::Duration;
 use checker_history::client_library::UNKNOWN;
 use checker_history::transactions::{UNANSWERED, UNANSWERED_COUNTS};
 use serde_json::{Value as Json, json};
-use tokio::time::Instant;
 
 use super::Clients;
 use super::producers::{invoked, note_refused_codec, offsets, with_record_keys};
@@ -22,12 +21,11 @@ use crate::clients::{
     BatchOutcome, DeliveryOutcome, Member, Outgoing, TransactionError, TransactionalProducer,
 };
 use harness_base::history::{Event, Kind, Process, Value};
+use harness_base::threads::lock;
 use harness_kafka::kafka::TransactionVersion;
 
 /// The error code of a transaction that the workload itself made fail.
 const ON_PURPOSE: &str = "_ABORTED";
-/// A producer retries InitProducerId for longer than this, unless the error is not retriable.
-const REFUSED_WITHIN: Duration = Duration::from_secs(5);
 
 /// One holder of a transactional id: a process of the history, and its producer.
 pub(super) struct Session {
@@ -80,8 +78,14 @@ impl Session {
         if self.producer.is_none() {
             let (id, to) = ((&*self.id, self.version), (&*clients.topic, clients.run));
             match TransactionalProducer::start(&clients.settings, id, to).await {
-                Ok(producer) => (self.producer, self.begun) = (Some(producer), 0),
-                Err(why) => error = Some(why.to_json()),
+                Ok(producer) => {
+                    lock(&clients.uninitialised_ids).remove(&self.id);
+                    (self.producer, self.begun) = (Some(producer), 0);
+                }
+                Err(why) => {
+                    lock(&clients.uninitialised_ids).insert(self.id.clone());
+                    error = Some(why.to_json());
+                }
             }
         }
         Transaction {
@@ -101,30 +105,20 @@ impl Session {
 
     /// Replaces the producer in an empty transaction, which aborts whatever its predecessors left
     /// open and fences their late requests. An open transaction blocks every consumer.
-    pub async fn clean_up(self) {
-        self.clean_up_within(Duration::ZERO).await;
-    }
-
-    /// Like [`Self::clean_up`], but while InitProducerId times out, it tries again until an attempt
-    /// has begun after `limit`. Only that attempt lets the checker tell a stuck id from a slow one.
-    pub async fn clean_up_within(mut self, limit: Duration) {
+    pub async fn clean_up(mut self) {
         let is_fenced = self.version == TransactionVersion::V2 || self.clients.abandoned();
         if self.clients.retired() || self.is_usable() && is_fenced {
             return;
         }
+        self.initialise().await;
+    }
+
+    /// Starts a new producer, and records that as an empty transaction.
+    pub async fn initialise(&mut self) -> Kind {
         self.producer = None;
-        let first_began = Instant::now();
-        loop {
-            let began = Instant::now();
-            let mut transaction = self.invoke(false, Vec::new()).await;
-            let has_timed_out = transaction.has_failed() && began.elapsed() > REFUSED_WITHIN;
-            transaction.commit().await;
-            transaction.complete();
-            let is_dismissed = self.clients.abandoned() || self.clients.retired();
-            if !has_timed_out || is_dismissed || began - first_began >= limit {
-                return;
-            }
-        }
+        let mut transaction = self.invoke(false, Vec::new()).await;
+        transaction.commit().await;
+        transaction.complete().kind
     }
 }
 

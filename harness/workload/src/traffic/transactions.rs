@@ -77,8 +77,6 @@ pub struct Writer {
     idled_at: Option<Instant>,
     /// How often a replacement has taken a new transactional id.
     abandoned_ids: u32,
-    /// How long its transactional id may stay unusable at the end.
-    recovery_limit: Duration,
 }
 
 impl Writer {
@@ -97,7 +95,6 @@ impl Writer {
             choices: seed::stream(seed, Use::Aborts, FIRST_STREAM + number),
             idled_at: None,
             abandoned_ids: 0,
-            recovery_limit: Duration::ZERO,
         }
     }
 
@@ -105,13 +102,6 @@ impl Writer {
         Self {
             version,
             variants,
-            ..self
-        }
-    }
-
-    pub(crate) fn with_recovery_limit(self, recovery_limit: Duration) -> Self {
-        Self {
-            recovery_limit,
             ..self
         }
     }
@@ -274,14 +264,16 @@ impl<'a> Occupant<'a> {
             writer.number == 0 && writer.variants.contains(&Variant::TimeOut)
         };
         if !leaves_one_open || self.clients.retired() || self.clients.abandoned() {
-            let limit = lock(self.writer).recovery_limit;
-            return self.session.clean_up_within(limit).await;
+            return self.session.clean_up().await;
         }
         let batch = lock(self.writer).plan.one_each();
         let mut transaction = self.session.invoke(false, batch).await;
         transaction.send_rest().await;
         transaction.abandon();
-        transaction.complete();
+        if transaction.complete().is_unexpected {
+            // Only InitProducerId shows whether the id is stuck.
+            self.session.clean_up().await;
+        }
     }
 
     async fn transact(&mut self) -> Completed {

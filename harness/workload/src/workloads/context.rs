@@ -20,7 +20,7 @@ use crate::clients::{Feature, Library};
 use crate::sampler::Sampler;
 use crate::traffic::shared::SharedTopic;
 use crate::traffic::tasks::spawn as spawn_task;
-use crate::traffic::{Clients, consumers, members, producers, transactions};
+use crate::traffic::{Clients, consumers, members, producers, stuck_ids, transactions};
 
 /// Returns whether the run is shutting down early.
 pub(super) type InterruptCheck = Arc<dyn Fn() -> bool + Send + Sync>;
@@ -153,6 +153,15 @@ impl Context {
         clients
     }
 
+    /// Retries the transactional ids that no producer could initialise at the end, for the recovery
+    /// limit. The cluster must have recovered, and all producers must have ended.
+    pub async fn retry_transactional_ids(&self) {
+        let clients = self.transactional(&self.clients);
+        let version = self.transaction_version();
+        let is_interrupted = || self.is_interrupted();
+        stuck_ids::retry(&clients, version, self.spec.recovery_limit, &is_interrupted).await;
+    }
+
     /// A copy for members of a group.
     pub(super) fn member(&self, clients: &Clients) -> Clients {
         let mut clients = clients.clone();
@@ -205,8 +214,7 @@ impl Context {
             if self.spec.transactions {
                 let clients = self.transactional(&clients);
                 let writer = transactions::Writer::new(self.seed, number, plan, pace)
-                    .with(self.transaction_version(), self.spec.variants())
-                    .with_recovery_limit(self.spec.recovery_limit);
+                    .with(self.transaction_version(), self.spec.variants());
                 match is_own {
                     true => tasks.push(transactions::spawn_task(&clients, writer, start)),
                     false => threads.push(transactions::spawn(&clients, writer, start)?),
