@@ -81,7 +81,13 @@ impl History {
     pub fn may_be(&self, record: &AuditRecord, message: Value) -> bool {
         record.value == message
             || self.config.get("random-records") == Some(&Json::Bool(true))
-                && self.values().json(record.value).is_null()
+                && self.has_no_value(record)
+    }
+
+    /// Whether an audit shows null in place of this record's value.
+    #[must_use]
+    pub fn has_no_value(&self, record: &AuditRecord) -> bool {
+        self.values().json(record.value).is_null()
     }
 
     /// How long it took to read a replica. A disk is read as of one instant.

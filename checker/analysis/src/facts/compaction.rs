@@ -8,7 +8,7 @@
 //! transaction is known to have committed. A message whose record key is not recorded may be gone
 //! too, but cannot be judged.
 
-use checker_history::{Acks, History, KeyId, Moment, Op, Outcome, RunKind};
+use checker_history::{Acks, AuditRecord, History, KeyId, Moment, Op, Outcome, RunKind};
 use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
@@ -184,6 +184,17 @@ impl Compaction {
             Some(failed) => details.op("failed-successor", failed.writer()),
             None => details,
         }
+    }
+}
+
+impl Facts<'_> {
+    /// Whether a replica's record at a message's offset may be that message. A tombstone has its
+    /// identity in a header, so a disk shows it as a record without a value.
+    #[must_use]
+    pub fn may_be_stored_as(&self, key: KeyId, number: u32, record: &AuditRecord) -> bool {
+        let message = &self.key(key).messages[number as usize];
+        self.history.may_be(record, message.value)
+            || self.compaction().is_tombstone(key, number) && self.history.has_no_value(record)
     }
 }
 

@@ -188,9 +188,8 @@ impl Rewrite {
                 let is_held = !audits.is_empty()
                     && audits.iter().all(|audit| {
                         let at = audit.records.binary_search_by_key(&offset, |it| it.offset);
-                        let is_tombstone = facts.compaction().is_tombstone(key, it.message);
                         at.is_ok_and(|at| {
-                            is_tombstone || facts.history.may_be(&audit.records[at], message.value)
+                            facts.may_be_stored_as(key, it.message, &audit.records[at])
                         })
                     });
                 let was_taken = survivor.is_some_and(|kept| {

@@ -91,7 +91,7 @@ fn held(history: &History, audit: &Audit, offset: i64) -> String {
         };
         return absence.to_owned();
     };
-    let what = match record.value.is_null() {
+    let what = match history.has_no_value(record) {
         true => "a record without a value".to_owned(),
         false => format!("message {}", history.values().json(record.value)),
     };
@@ -204,6 +204,13 @@ mod tests {
         assert!(text.contains(first), "{text}");
         let text = evidence(&[json!([[0, 0, 1], [2, 1, 3]]), json!([[0, 0, 1]])]);
         assert!(text.contains("agree wherever"), "{text}");
+    }
+
+    #[test]
+    fn a_record_without_a_value_is_not_called_a_message() {
+        let log = json!([[0, 0, 1], [1, 0, null], [2, 1, 3]]);
+        let text = evidence(&[log.clone(), log]);
+        assert!(text.contains("held a record without a value"), "{text}");
     }
 
     #[test]

@@ -66,7 +66,8 @@ fn held<'a>(facts: &Facts, audit: &'a Audit, subject: &Subject) -> Held<'a> {
             .ok()?;
         Some(&audit.records[at])
     });
-    if let Some(record) = at_offset.filter(|record| facts.history.may_be(record, value)) {
+    let is_subject = |record: &&_| facts.may_be_stored_as(subject.key, subject.number, record);
+    if let Some(record) = at_offset.filter(is_subject) {
         return Held::It(record);
     }
     match (

@@ -15,7 +15,7 @@ use rustc_hash::FxHashSet;
 use crate::definition::Context;
 use crate::evidence::losses::ProvenLosses;
 use crate::evidence::presence::{known_since, proven_at};
-use crate::facts::{Facts, Message};
+use crate::facts::Facts;
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 
@@ -55,9 +55,9 @@ pub(super) fn find(context: &Context, losses: &mut ProvenLosses, findings: &mut 
             let is_elsewhere = || {
                 let is_further = |it: &&&Audit| later.iter().all(|one| one.broker != it.broker);
                 let mut further = audits.iter().filter(is_further);
-                further.any(|it| holds(facts.history, it, (offset, message)))
+                further.any(|it| holds(facts, it, offset, number))
             };
-            if !is_missing(&run, &later, (offset, message))
+            if !is_missing(facts, &run, &later, offset, number)
                 || run.replicas.is_none() && (delivered_later.contains(&number) || is_elsewhere())
             {
                 continue;
@@ -84,19 +84,17 @@ pub(super) fn find(context: &Context, losses: &mut ProvenLosses, findings: &mut 
 }
 
 /// Properties of the whole run.
-struct Run<'h> {
-    history: &'h History,
+struct Run {
     /// The replication factor, if recorded.
     replicas: Option<u64>,
     /// The brokers named in ListOffsets responses.
     brokers: BTreeSet<i64>,
 }
 
-impl Run<'_> {
-    fn of(history: &History) -> Run<'_> {
+impl Run {
+    fn of(history: &History) -> Run {
         let samples = history.samples.iter();
         Run {
-            history,
             replicas: history.replication_factor(),
             brokers: samples
                 .flat_map(|one| [one.leader, one.asked])
@@ -120,19 +118,18 @@ fn delivered_after(facts: &Facts, key: KeyId, audits: &[&Audit]) -> FxHashSet<u3
     delivered.map(|(_, number)| number).collect()
 }
 
-fn holds(history: &History, audit: &Audit, (offset, message): (i64, &Message)) -> bool {
+fn holds(facts: &Facts, audit: &Audit, offset: i64, number: u32) -> bool {
     let at = audit
         .records
         .partition_point(|record| record.offset < offset);
     let records = audit.records[at..].iter();
     let mut there = records.take_while(|record| record.offset == offset);
-    there.any(|record| history.may_be(record, message.value))
+    there.any(|record| facts.may_be_stored_as(audit.key, number, record))
 }
 
-fn is_missing(run: &Run, audits: &[&Audit], (offset, message): (i64, &Message)) -> bool {
+fn is_missing(facts: &Facts, run: &Run, audits: &[&Audit], offset: i64, number: u32) -> bool {
     let may_hold = |it: &&Audit| {
-        holds(run.history, it, (offset, message))
-            || it.is_incomplete() && it.log_end <= Some(offset)
+        holds(facts, it, offset, number) || it.is_incomplete() && it.log_end <= Some(offset)
     };
     if audits.is_empty() || audits.iter().any(may_hold) {
         return false;

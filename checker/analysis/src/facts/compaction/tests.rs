@@ -162,3 +162,15 @@ fn replicas_must_agree_on_the_latest_values() {
     assert_eq!(with("[[0,0,10]]"), ["replica-divergence"]);
     assert_eq!(with("[[1,0,11],[2,0,20]]"), ["resurrected-key"]);
 }
+
+#[test]
+fn a_record_without_a_value_on_disk_may_be_a_tombstone_but_no_other_message() {
+    let writes = "0 ok send x=10@0 x=29@1\n1 ok poll x:10@0,29@1";
+    let on_all_replicas = |records| {
+        let history = [writes, &audit(1, records), &audit(2, records)].join("\n");
+        found(60, &history)
+    };
+    assert_eq!(on_all_replicas("[[0,0,10],[1,0,null]]"), NOTHING);
+    assert_eq!(on_all_replicas("[[0,0,10]]"), ["vanished"]);
+    assert_eq!(on_all_replicas("[[0,0,null],[1,0,null]]"), ["vanished"]);
+}
