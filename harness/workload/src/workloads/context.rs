@@ -154,7 +154,7 @@ impl Context {
     }
 
     /// Retries the transactional ids that no producer could initialise at the end, for the recovery
-    /// limit. The cluster must have recovered, and all producers must have ended.
+    /// limit. All producers must have ended, and the wait for recovery must be over.
     pub async fn retry_transactional_ids(&self) {
         let clients = self.transactional(&self.clients);
         let version = self.transaction_version();
