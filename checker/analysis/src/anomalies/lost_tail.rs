@@ -84,6 +84,7 @@ fn find(
         else {
             continue;
         };
+        let shown = last_with_log_start(key.key, response, watermarks).sample;
         for (number, message) in key.messages.iter().enumerate() {
             let number = number as u32;
             let first = key.first(message);
@@ -109,9 +110,9 @@ fn find(
             if !was_fetched || ends.delivered_since(full_read.invoked, key.key, number) {
                 continue;
             }
-            // Only a deletion that this response shows explains why the log no longer has it.
-            let start = response.sample.log_start.unwrap_or(0);
-            let removal = (context.excuses).removal_shown_by(key.key, response.sample.op, start);
+            // Only a deletion that this leader has shown explains why the log no longer has it.
+            let start = shown.log_start.unwrap_or(0);
+            let removal = (context.excuses).removal_shown_by(key.key, shown.op, start);
             let deleted = (offset < start).then(|| removal.of_deleted(message, offset));
             let has_reset = removal.deleted_below() > full_read.drain.from;
             let may_be_skipped = || context.excuses.of_reset().filter(|_| has_reset);
@@ -136,6 +137,20 @@ fn find(
             losses.missed(&about, number, ruling);
         }
     }
+}
+
+/// The response itself, or if it lacks the log start offset, its leader's last earlier one that has
+/// it. That offset takes a request of its own, which may fail alone.
+fn last_with_log_start<'w>(
+    key: KeyId,
+    response: &'w ListOffsetsResponse,
+    watermarks: &'w Watermarks,
+) -> &'w ListOffsetsResponse {
+    let all = watermarks.of(key).answers.iter();
+    all.filter(|it| it.completed <= response.completed)
+        .filter(|it| it.term == response.term && !it.is_of_follower())
+        .rfind(|it| it.sample.log_start.is_some())
+        .unwrap_or(response)
 }
 
 fn last_full_read(key: KeyId, full_reads: &FullReads) -> Option<&FullRead> {
@@ -340,5 +355,27 @@ mod tests {
             findings.total(Kind::LostTail) > 0
         };
         assert_eq!([is_lost(1), is_lost(2)], [true, false]);
+    }
+
+    #[test]
+    fn a_last_response_without_a_log_start_does_not_undo_a_deletion() {
+        for (retention, start, lost) in [("1", 2, 0), ("1", 1, 1), ("-1", 2, 1)] {
+            let config = json!({"process": "sampler", "type": "ok", "f": "config",
+                "value": {"topic-config": {"retention.ms": retention}}});
+            let findings = own(&format!(
+                "
+                {config}
+                0 ok send x=1@0 x=2@1 x=3@2
+                1 ok poll x:1@0,2@1,3@2
+                sample x hw=1 start=0 epoch=1 leader=1 asked=1
+                2> drain
+                2 ok poll x:3@2
+                2 ok poll
+                2< ok drain x=0..3
+                sample x hw=1 start={start} epoch=1 leader=1 asked=1
+                sample x hw=1 epoch=1 leader=1 asked=1"
+            ));
+            assert_eq!(findings.total(Kind::LostTail), lost, "{retention} {start}");
+        }
     }
 }

@@ -375,6 +375,25 @@ mod tests {
     }
 
     #[test]
+    fn below_a_wrong_log_start_only_due_offsets_explain_messages_without_one() {
+        // Offsets 0 and 4 are vacant, and the latter is never due. A record has up to 200 bytes.
+        for (bytes, sent, unseen) in [(1200, "x=1", 0), (1400, "x=1", 1), (1200, "x=1 x=9", 1)] {
+            let config = json!({"process": "sampler", "type": "ok", "f": "config",
+                "value": {"size": [0, 0], "topic-config": {"retention.bytes": bytes}}});
+            let findings = own(&format!(
+                "
+                {config}
+                0 ok send {sent}
+                1 ok send x=2@1 x=3@2 x=4@3 x=5@5
+                2 ok poll x:2@1,3@2,4@3,5@5
+                sample x start=6 hw=6 epoch=0 leader=1 asked=1"
+            ));
+            assert_eq!(findings.total(Kind::Unseen), unseen, "{bytes} {sent}");
+            assert!(names(&findings).contains(&"wrong-log-start"));
+        }
+    }
+
+    #[test]
     fn unacknowledged_messages_may_stay_unread() {
         let findings = own("
             0 info send x=1

@@ -127,3 +127,41 @@ fn describe(witness: &Json) -> String {
         request("Fetch", witness)
     )
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::own;
+
+    #[test]
+    fn only_a_reported_log_start_shows_that_an_expired_record_was_retained() {
+        let value = json!({"key": "x", "at": 1, "asked": 1, "epoch": 0});
+        let invoked = json!({"process": 2, "type": "invoke", "f": "fetch-at", "value": value});
+        let refused = json!({"process": 2, "type": "fail", "f": "fetch-at", "value": value,
+            "error": {"code": ERROR}});
+        for (retention, start, found) in [
+            ("1", "", 0),
+            ("1", "start=2", 0),
+            ("1", "start=1", 1),
+            ("-1", "", 1),
+        ] {
+            let config = json!({"process": "sampler", "type": "ok", "f": "config",
+                "value": {"topic-config": {"retention.ms": retention}}});
+            let findings = own(&format!(
+                "
+                {config}
+                0 ok send x=1@0 x=2@1
+                1 ok poll x:1@0,2@1
+                sample x hw=2 start=0 epoch=0 leader=1 asked=1
+                {invoked}
+                {refused}
+                sample x hw=2 epoch=0 leader=1 asked=1
+                sample x hw=2 {start} epoch=0 leader=1 asked=1"
+            ));
+            let total = findings.total(Kind::WrongOutOfRange);
+            assert_eq!(total, found, "{retention} {start}");
+        }
+    }
+}

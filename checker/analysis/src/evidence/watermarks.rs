@@ -67,8 +67,8 @@ pub struct KeyResponses {
     start_until: Vec<Option<i64>>,
     /// The lowest log start offset from each response on.
     start_from: Vec<i64>,
-    /// For each response with the highest epoch: the latest invocation among those so far, and its
-    /// position.
+    /// For each response with the highest epoch and a log start offset: the latest invocation among
+    /// those so far, and its position.
     last_leader: Vec<(u32, u32)>,
 }
 
@@ -173,7 +173,7 @@ impl KeyResponses {
         *self.start_until[..arrived].last()?
     }
 
-    /// The same up to the last leader's first response to a later request, if there is one.
+    /// The same up to the last leader's first log start offset for a later request, if any.
     pub(crate) fn log_start_of_last_leader(&self, moment: u32) -> Option<i64> {
         let after = self.last_leader.partition_point(|&(at, _)| at <= moment);
         let &(_, position) = self.last_leader.get(after)?;
@@ -322,7 +322,8 @@ impl KeyResponses {
         for (position, response) in (0..).zip(&self.answers) {
             start = start.max(response.sample.log_start);
             self.start_until.push(start);
-            if response.term == self.highest_term {
+            // A response without a log start offset does not show that it has stood still.
+            if response.term == self.highest_term && response.sample.log_start.is_some() {
                 asked = asked.max(response.invoked);
                 self.last_leader.push((asked, position));
             }

@@ -193,12 +193,23 @@ impl<'e> FinalRemoval<'e> {
 
     /// The deleted offsets at which no message is known, for those that have no offset.
     pub fn vacancies(&self) -> Vacancies<'e> {
+        let responses = self.excuses.watermarks.of(self.key);
+        let deleted = responses.log_start.max(responses.requested_below(u32::MAX));
+        let all = self.vacancies_below(deleted.unwrap_or(0));
+        // A log start offset that is too high still shows the deletion of the offsets that were
+        // due. The others explain no message.
+        let due = all.removal.deleted_below();
+        match all.last < due {
+            true => all,
+            false => self.vacancies_below(due),
+        }
+    }
+
+    fn vacancies_below(&self, deleted: i64) -> Vacancies<'e> {
         let excuses = self.excuses;
         let key = self.key;
         let log = &excuses.facts.key(key).log;
         let responses = excuses.watermarks.of(key);
-        let deleted = responses.log_start.max(responses.requested_below(u32::MAX));
-        let deleted = deleted.unwrap_or(0);
         let known = log.offsets.iter().take_while(|it| *it < deleted).count();
         let last = (0..deleted).rfind(|it| log.index_of(*it).is_none());
         // No message that was sent later can have got that offset.
