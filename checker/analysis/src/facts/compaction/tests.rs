@@ -166,9 +166,11 @@ fn replicas_must_agree_on_the_latest_values() {
 #[test]
 fn a_record_without_a_value_on_disk_may_be_a_tombstone_but_no_other_message() {
     let writes = "0 ok send x=10@0 x=29@1\n1 ok poll x:10@0,29@1";
+    // Only an audit that began after a write can prove its loss.
+    let invocation = r#"{"process":8,"type":"invoke","f":"audit"}"#;
     let on_all_replicas = |records| {
-        let history = [writes, &audit(1, records), &audit(2, records)].join("\n");
-        found(60, &history)
+        let audits = [1, 2].map(|broker| format!("{invocation}\n{}", audit(broker, records)));
+        found(60, &format!("{writes}\n{}", audits.join("\n")))
     };
     assert_eq!(on_all_replicas("[[0,0,10],[1,0,null]]"), NOTHING);
     assert_eq!(on_all_replicas("[[0,0,10]]"), ["vanished"]);
