@@ -212,7 +212,7 @@ pub fn explanation(result: &Explanation) -> String {
         "forbidden"
     };
     let rules = match Kind::named(name).is_some_and(Kind::is_of_application) {
-        true => "the application's own promise".to_owned(),
+        true => "the application".to_owned(),
         false => format!("`{}`", result.profile),
     };
     let mut text = format!("{name}, {number} of {total}; {verb} by {rules}:\n");

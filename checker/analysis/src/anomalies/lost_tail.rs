@@ -146,10 +146,11 @@ fn last_with_log_start<'w>(
     response: &'w ListOffsetsResponse,
     watermarks: &'w Watermarks,
 ) -> &'w ListOffsetsResponse {
-    let all = watermarks.of(key).answers.iter();
-    all.filter(|it| it.completed <= response.completed)
-        .filter(|it| it.term == response.term && !it.is_of_follower())
-        .rfind(|it| it.sample.log_start.is_some())
+    let responses = watermarks.of(key).answers.iter();
+    responses
+        .filter(|other| other.completed <= response.completed)
+        .filter(|earlier| earlier.term == response.term && !earlier.is_of_follower())
+        .rfind(|earlier| earlier.sample.log_start.is_some())
         .unwrap_or(response)
 }
 
@@ -335,47 +336,42 @@ mod tests {
         }
     }
 
+    /// Counts the lost messages when the last full read skips offset 1, and `responses` follow it.
+    fn lost_with_retention(retention_ms: &str, responses: &str) -> u64 {
+        let config = json!({"process": "sampler", "type": "ok", "f": "config",
+            "value": {"topic-config": {"retention.ms": retention_ms}}});
+        let findings = own(&format!(
+            "
+            {config}
+            0 ok send x=1@0 x=2@1 x=3@2
+            1 ok poll x:1@0,2@1,3@2
+            sample x hw=1 start=0 epoch=1 leader=1 asked=1
+            2> drain
+            2 ok poll x:3@2
+            2 ok poll
+            2< ok drain x=0..3
+            {responses}"
+        ));
+        findings.total(Kind::LostTail)
+    }
+
     #[test]
     fn a_message_that_retention_has_deleted_is_no_lost_tail() {
-        let is_lost = |start: i64| {
-            let config = json!({"process": "sampler", "type": "ok", "f": "config",
-                "value": {"topic-config": {"retention.ms": "1"}}});
-            let findings = own(&format!(
-                "
-                {config}
-                0 ok send x=1@0 x=2@1 x=3@2
-                1 ok poll x:1@0,2@1,3@2
-                sample x hw=1 start=0 epoch=1 leader=1 asked=1
-                2> drain
-                2 ok poll x:3@2
-                2 ok poll
-                2< ok drain x=0..3
-                sample x hw=1 start={start} epoch=1 leader=1 asked=1"
-            ));
-            findings.total(Kind::LostTail) > 0
-        };
-        assert_eq!([is_lost(1), is_lost(2)], [true, false]);
+        for (start, lost) in [(1, 1), (2, 0)] {
+            let response = format!("sample x hw=1 start={start} epoch=1 leader=1 asked=1");
+            assert_eq!(lost_with_retention("1", &response), lost, "{start}");
+        }
     }
 
     #[test]
     fn a_last_response_without_a_log_start_does_not_undo_a_deletion() {
         for (retention, start, lost) in [("1", 2, 0), ("1", 1, 1), ("-1", 2, 1)] {
-            let config = json!({"process": "sampler", "type": "ok", "f": "config",
-                "value": {"topic-config": {"retention.ms": retention}}});
-            let findings = own(&format!(
-                "
-                {config}
-                0 ok send x=1@0 x=2@1 x=3@2
-                1 ok poll x:1@0,2@1,3@2
-                sample x hw=1 start=0 epoch=1 leader=1 asked=1
-                2> drain
-                2 ok poll x:3@2
-                2 ok poll
-                2< ok drain x=0..3
-                sample x hw=1 start={start} epoch=1 leader=1 asked=1
+            let responses = format!(
+                "sample x hw=1 start={start} epoch=1 leader=1 asked=1
                 sample x hw=1 epoch=1 leader=1 asked=1"
-            ));
-            assert_eq!(findings.total(Kind::LostTail), lost, "{retention} {start}");
+            );
+            let found = lost_with_retention(retention, &responses);
+            assert_eq!(found, lost, "{retention} {start}");
         }
     }
 }

@@ -80,7 +80,8 @@ impl Session {
             match TransactionalProducer::start(&clients.settings, id, to).await {
                 Ok(producer) => {
                     lock(&clients.uninitialised_ids).remove(&self.id);
-                    (self.producer, self.begun) = (Some(producer), 0);
+                    self.producer = Some(producer);
+                    self.begun = 0;
                 }
                 Err(why) => {
                     lock(&clients.uninitialised_ids).insert(self.id.clone());
@@ -221,7 +222,8 @@ impl Transaction<'_> {
         };
         let identity = producer.identity();
         let (outcome, aborted) = producer.send_and_abort(&batch, after).await;
-        (self.identity, self.outcomes) = (identity, outcome.fates);
+        self.identity = identity;
+        self.outcomes = outcome.fates;
         self.note_abort(aborted);
     }
 
@@ -255,7 +257,8 @@ impl Transaction<'_> {
             None => self.kind = Kind::Ok,
             Some(producer) => {
                 let ended = producer.commit().await;
-                (self.kind, self.is_usable) = (ended.kind, ended.is_usable);
+                self.kind = ended.kind;
+                self.is_usable = ended.is_usable;
                 self.error = ended.error.as_ref().map(TransactionError::to_json);
             }
         }

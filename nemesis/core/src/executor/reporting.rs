@@ -1,0 +1,115 @@
+//! What a fault's task reports: its steps, its final record and its errors.
+
+use serde_json::{Map, Value, json};
+
+use super::{ExecutedFault, FaultTask, NemesisError, Step, StepKind};
+use crate::cluster::ClusterError;
+use crate::effect::Failure;
+use crate::fault::Resolved;
+use crate::node::NodeId;
+
+impl FaultTask {
+    pub(super) fn unwritten(&self, reason: std::io::Error) -> NemesisError {
+        let path = self.executor.journal.path().to_owned();
+        NemesisError::Journal { path, reason }
+    }
+
+    pub(super) fn report_skipped(&mut self, why: &str) {
+        let about = Map::from_iter([("why".to_owned(), json!(why))]);
+        self.report(StepKind::Skipped, &[], &about, None);
+    }
+
+    pub(super) fn kind(&self) -> &'static str {
+        self.fault.action.kind().name()
+    }
+
+    pub(super) fn report(
+        &mut self,
+        kind: StepKind,
+        targets: &[NodeId],
+        about: &Map<String, Value>,
+        measured: Option<&Value>,
+    ) {
+        let since = self.start.elapsed().as_millis() as u64;
+        self.times_ms.insert(kind, since);
+        let labels = targets.iter().map(|node| self.context.label(*node));
+        let mut value = Map::from_iter([
+            ("fault".to_owned(), json!(self.kind())),
+            ("id".to_owned(), json!(self.fault.id)),
+            ("step".to_owned(), json!(kind)),
+            ("targets".to_owned(), labels.collect()),
+        ]);
+        value.extend(about.clone());
+        if let Some(measured) = measured {
+            value.insert("measured".to_owned(), measured.clone());
+            let name = if kind == StepKind::Effective {
+                "effective"
+            } else {
+                "verified"
+            };
+            self.measured.insert(name.to_owned(), measured.clone());
+        }
+        if kind == StepKind::Asked {
+            self.measured.insert("about".to_owned(), json!(about));
+        }
+        let step = Step::new(self.fault.clone(), kind, targets.to_vec(), value.into());
+        self.executor.observer.step(&step);
+    }
+
+    /// The record of a fault whose effect was applied, whether or not it found anything to act on.
+    pub(super) fn applied(&self, resolved: Resolved, skipped: Option<String>) -> ExecutedFault {
+        ExecutedFault {
+            unsupported: resolved.effect.is_unsupported(),
+            ..self.executed(resolved.targets, skipped)
+        }
+    }
+
+    pub(super) fn executed(&self, targets: Vec<NodeId>, skipped: Option<String>) -> ExecutedFault {
+        let at = |kind| self.times_ms.get(&kind).copied();
+        ExecutedFault {
+            fault: self.fault.clone(),
+            targets,
+            asked_ms: at(StepKind::Asked),
+            effective_ms: at(StepKind::Effective),
+            healed_ms: at(StepKind::Healed),
+            verified_ms: at(StepKind::Verified),
+            skipped,
+            unsupported: false,
+            measured: Value::Object(self.measured.clone()),
+        }
+    }
+
+    pub(super) fn no_effect(&self, failure: Failure) -> NemesisError {
+        match failure {
+            Failure::Cluster(reason) => self.cluster_error(reason),
+            Failure::Measured(why) | Failure::NoTarget(why) | Failure::Unavailable(_, why) => {
+                NemesisError::NoEffect {
+                    id: self.fault.id,
+                    fault: self.kind().to_owned(),
+                    why: self.context.with_names(&why),
+                }
+            }
+        }
+    }
+
+    pub(super) fn not_healed(&self, failure: Failure) -> NemesisError {
+        match failure {
+            Failure::Cluster(reason) => self.cluster_error(reason),
+            Failure::Measured(why) | Failure::NoTarget(why) | Failure::Unavailable(_, why) => {
+                NemesisError::NotHealed {
+                    id: self.fault.id,
+                    fault: self.kind().to_owned(),
+                    why: self.context.with_names(&why),
+                }
+            }
+        }
+    }
+
+    pub(super) fn cluster_error(&self, reason: ClusterError) -> NemesisError {
+        NemesisError::Cluster {
+            id: self.fault.id,
+            fault: self.kind().to_owned(),
+            reason,
+        }
+    }
+}
