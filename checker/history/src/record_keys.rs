@@ -84,7 +84,8 @@ impl History {
                 && self.has_no_value(record)
     }
 
-    /// Whether an audit shows null in place of this record's value.
+    /// Whether an audit shows null in place of this record's value, which it also does for a
+    /// payload that it could not read.
     #[must_use]
     pub fn has_no_value(&self, record: &AuditRecord) -> bool {
         self.values().json(record.value).is_null()

@@ -11,6 +11,7 @@ use serde_json::{Map, Value as Json, json};
 
 use crate::{
     Detail, Function, History, KeyId, Moment, NemesisStep, Op, OpId, Outcome, Record, RunKind,
+    Value,
 };
 
 impl History {
@@ -315,7 +316,10 @@ impl Tables {
         for audit in &history.audits {
             let records = audit.records.iter();
             let records: Json = records
-                .map(|r| json!([r.offset, r.epoch, history.values.json(r.value)]))
+                .map(|record| match record.value {
+                    Value::NULL => json!([record.offset, record.epoch, null, {"corrupt": true}]),
+                    value => json!([record.offset, record.epoch, history.values.json(value)]),
+                })
                 .collect();
             let mut value = json!({"broker": audit.broker, "high-watermark": audit.high_watermark,
                 "records": records});

@@ -84,7 +84,6 @@ fn find(
         else {
             continue;
         };
-        let shown = last_with_log_start(key.key, response, watermarks).sample;
         for (number, message) in key.messages.iter().enumerate() {
             let number = number as u32;
             let first = key.first(message);
@@ -110,10 +109,15 @@ fn find(
             if !was_fetched || ends.delivered_since(full_read.invoked, key.key, number) {
                 continue;
             }
-            // Only a deletion that this leader has shown explains why the log no longer has it.
-            let start = shown.log_start.unwrap_or(0);
-            let removal = (context.excuses).removal_shown_by(key.key, shown.op, start);
-            let deleted = (offset < start).then(|| removal.of_deleted(message, offset));
+            // The log start offset takes a request of its own, which may fail alone.
+            let sample = response.sample;
+            let excuses = context.excuses;
+            let removal = match sample.log_start {
+                Some(start) => excuses.removal_shown_by(key.key, sample.op, start),
+                None => excuses.removal(key.key, facts.history.op(sample.op).completed),
+            };
+            let may_be_deleted = sample.log_start.is_none_or(|start| offset < start);
+            let deleted = may_be_deleted.then(|| removal.of_deleted(message, offset));
             let has_reset = removal.deleted_below() > full_read.drain.from;
             let may_be_skipped = || context.excuses.of_reset().filter(|_| has_reset);
             let about = context.excuses.of_message(key.key, message);
@@ -137,21 +141,6 @@ fn find(
             losses.missed(&about, number, ruling);
         }
     }
-}
-
-/// The response itself, or if it lacks the log start offset, its leader's last earlier one that has
-/// it. That offset takes a request of its own, which may fail alone.
-fn last_with_log_start<'w>(
-    key: KeyId,
-    response: &'w ListOffsetsResponse,
-    watermarks: &'w Watermarks,
-) -> &'w ListOffsetsResponse {
-    let responses = watermarks.of(key).answers.iter();
-    responses
-        .filter(|other| other.completed <= response.completed)
-        .filter(|earlier| earlier.term == response.term && !earlier.is_of_follower())
-        .rfind(|earlier| earlier.sample.log_start.is_some())
-        .unwrap_or(response)
 }
 
 fn last_full_read(key: KeyId, full_reads: &FullReads) -> Option<&FullRead> {
@@ -190,7 +179,7 @@ pub fn final_end<'w>(
         .filter(|response| response.invoked > last_full_read && response.term == Some(highest))
         .filter(|response| !response.is_of_follower())
         .filter_map(|response| response.sample.high_watermark.map(|end| (response, end)))
-        .max_by_key(|&(_, end)| end)
+        .max_by_key(|&(response, end)| (end, response.sample.log_start.is_some()))
 }
 
 fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
@@ -369,6 +358,23 @@ mod tests {
             let responses = format!(
                 "sample x hw=1 start={start} epoch=1 leader=1 asked=1
                 sample x hw=1 epoch=1 leader=1 asked=1"
+            );
+            let found = lost_with_retention(retention, &responses);
+            assert_eq!(found, lost, "{retention} {start}");
+        }
+    }
+
+    #[test]
+    fn without_its_own_log_start_the_final_response_depends_on_a_later_one() {
+        for (retention, start, lost) in [
+            ("1", "start=2", 0),
+            ("1", "start=0", 1),
+            ("1", "", 0),
+            ("-1", "", 1),
+        ] {
+            let responses = format!(
+                "sample x hw=1 epoch=1 leader=1 asked=1
+                sample x hw=0 {start} epoch=1 leader=1 asked=1"
             );
             let found = lost_with_retention(retention, &responses);
             assert_eq!(found, lost, "{retention} {start}");

@@ -394,6 +394,39 @@ mod tests {
     }
 
     #[test]
+    fn a_due_vacancy_does_not_hide_the_premature_deletion_of_another() {
+        // Offsets 0 and 4 are vacant. Offset 4 is due only under the lower limit.
+        for (bytes, unseen) in [(200, 0), (600, 1)] {
+            let config = json!({"process": "sampler", "type": "ok", "f": "config",
+                "value": {"size": [0, 0], "topic-config": {"retention.bytes": bytes}}});
+            let findings = own(&format!(
+                "
+                {config}
+                3 info send x=7
+                0 ok send x=2@1 x=3@2 x=4@3
+                0 ok send x=1
+                0 ok send x=5@5
+                2 ok poll x:2@1,3@2,4@3,5@5
+                sample x start=5 hw=6 epoch=0 leader=1 asked=1"
+            ));
+            assert_eq!(findings.total(Kind::Unseen), unseen, "{bytes}");
+        }
+    }
+
+    #[test]
+    fn a_message_cannot_have_had_an_offset_that_a_consumer_had_already_passed() {
+        let config = json!({"process": "sampler", "type": "ok", "f": "config",
+            "value": {"size": [0, 0], "topic-config": {"retention.bytes": 1}}});
+        let send = "0 ok send x=1";
+        let poll = "1 ok send x=2@1\n2 ok poll x:2@1";
+        let sample = "sample x start=1 hw=2 epoch=0 leader=1 asked=1";
+        for (first, second, unseen) in [(send, poll, 0), (poll, send, 1)] {
+            let findings = own(&format!("{config}\n{first}\n{second}\n{sample}"));
+            assert_eq!(findings.total(Kind::Unseen), unseen, "{first}");
+        }
+    }
+
+    #[test]
     fn unacknowledged_messages_may_stay_unread() {
         let findings = own("
             0 info send x=1

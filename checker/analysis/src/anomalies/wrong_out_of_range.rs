@@ -79,7 +79,7 @@ fn find(context: &Context, findings: &mut Findings) {
             continue;
         };
         // A log start offset that is too high is a finding of its own.
-        let next = responses.next_of_term(term, op.completed.seq);
+        let next = responses.next_with_log_start(term, op.completed.seq);
         let reported_start = next.and_then(|it| it.sample.log_start).unwrap_or(0);
         let start = context.removal_for(fetch).bound().max(reported_start);
         if offset < start || !reported.insert((fetch.key, term)) {
@@ -146,6 +146,8 @@ mod tests {
             ("1", "start=2", 0),
             ("1", "start=1", 1),
             ("-1", "", 1),
+            // This response is reported as `wrong-log-start` instead.
+            ("-1", "start=2", 0),
         ] {
             let config = json!({"process": "sampler", "type": "ok", "f": "config",
                 "value": {"topic-config": {"retention.ms": retention}}});

@@ -207,13 +207,17 @@ impl KeyResponses {
         })
     }
 
-    /// A leader's first response to a request after the event `moment`.
-    pub(crate) fn next_of_term(&self, term: i64, moment: u32) -> Option<&ListOffsetsResponse> {
+    /// A leader's first response with a log start offset to a request after the event `moment`.
+    pub(crate) fn next_with_log_start(
+        &self,
+        term: i64,
+        moment: u32,
+    ) -> Option<&ListOffsetsResponse> {
         let later = &self.answers[self.answers.partition_point(|it| it.completed <= moment)..];
         let mut of_leader = later
             .iter()
             .filter(|it| it.term == Some(term) && !it.is_of_follower());
-        of_leader.find(|it| it.invoked > moment)
+        of_leader.find(|response| response.invoked > moment && response.sample.log_start.is_some())
     }
 
     /// Whether the response at `position` claims to be the leader's, and none with a higher term
@@ -474,7 +478,9 @@ mod tests {
     /// A naive implementation of [`KeyResponses::deleted_below`].
     fn by_definition(key: &KeyResponses, moment: u32) -> Option<i64> {
         let after = |response: &ListOffsetsResponse| {
-            response.invoked > moment && response.term == key.highest_term
+            response.invoked > moment
+                && response.term == key.highest_term
+                && response.sample.log_start.is_some()
         };
         if key.expires && !key.answers.iter().any(after) {
             return Some(i64::MAX);
@@ -493,7 +499,10 @@ mod tests {
     proptest! {
         #[test]
         fn deleted_below_matches_its_definition(
-            responses in proptest::collection::vec((0usize..4, 0i64..9, 0i64..4), 0..12),
+            responses in prop::collection::vec(
+                (0usize..4, prop::option::of(0i64..9), 0i64..4),
+                0..12,
+            ),
             settings in prop::sample::select(vec![
                 "{}",
                 r#"{"topic-config":{}}"#,
@@ -510,6 +519,7 @@ mod tests {
             for (process, start, epoch) in responses {
                 lines.extend(waiting[process].take().map(|value| event(process, "ok", value)));
                 lines.push(event(process, "invoke", "null".to_owned()));
+                let start = serde_json::json!(start);
                 waiting[process] = Some(format!(
                     r#"{{"x":{{"log-start":{start},"lso":9,"high-watermark":9,"epoch":{epoch}}}}}"#
                 ));

@@ -1,11 +1,14 @@
 //! What the profile needs to know about a missing message, and what removed it in the end.
 
+use std::ops::Range;
+
 use checker_history::{Acks, KeyId};
 
 use super::late_end_txn::blaming;
 use super::removal::Removal;
 use super::{Excuse, Excuses, Lack, Ruling};
 use crate::evidence::full_reads::FullReads;
+use crate::evidence::presence::proven_at;
 use crate::evidence::watermarks::ListOffsetsResponse;
 use crate::facts::compaction::END;
 use crate::facts::{Message, NONE};
@@ -195,14 +198,37 @@ impl<'e> FinalRemoval<'e> {
     pub fn vacancies(&self) -> Vacancies<'e> {
         let responses = self.excuses.watermarks.of(self.key);
         let deleted = responses.log_start.max(responses.requested_below(u32::MAX));
-        let all = self.vacancies_below(deleted.unwrap_or(0));
+        let deleted = deleted.unwrap_or(0);
+        let all = self.vacancies_below(deleted);
         // A log start offset that is too high still shows the deletion of the offsets that were
-        // due. The others explain no message.
+        // due. But `wrong-log-start` reports it only if it passes a message with a known offset.
+        // Otherwise a message without an offset is the only sign of a premature deletion.
         let due = all.removal.deleted_below();
-        match all.last < due {
-            true => all,
-            false => self.vacancies_below(due),
+        if all.last >= due && self.has_proven_message_in(due..deleted) {
+            return self.vacancies_below(due);
         }
+        all
+    }
+
+    fn has_proven_message_in(&self, offsets: Range<i64>) -> bool {
+        let facts = self.excuses.facts;
+        let key = facts.key(self.key);
+        (0..)
+            .zip(&key.messages)
+            .filter_map(|numbered| proven_at(facts, key, numbered))
+            .any(|offset| offsets.contains(&offset))
+    }
+
+    /// The first event at which a consumer had polled a message above `offset`.
+    fn first_poll_above(&self, offset: i64) -> Option<u32> {
+        let facts = self.excuses.facts;
+        let key = facts.key(self.key);
+        (0..)
+            .zip(&key.messages)
+            .filter(|&numbered| proven_at(facts, key, numbered) > Some(offset))
+            .filter_map(|(_, message)| message.first_reader())
+            .map(|poll| facts.history.op(poll).completed.seq)
+            .min()
     }
 
     fn vacancies_below(&self, deleted: i64) -> Vacancies<'e> {
@@ -210,8 +236,12 @@ impl<'e> FinalRemoval<'e> {
         let key = self.key;
         let log = &excuses.facts.key(key).log;
         let responses = excuses.watermarks.of(key);
-        let known = log.offsets.iter().take_while(|it| *it < deleted).count();
-        let last = (0..deleted).rfind(|it| log.index_of(*it).is_none());
+        let known = log
+            .offsets
+            .iter()
+            .take_while(|offset| *offset < deleted)
+            .count();
+        let last = (0..deleted).rfind(|offset| log.index_of(*offset).is_none());
         // No message that was sent later can have got that offset.
         let is_passed =
             |it: &&ListOffsetsResponse| it.sample.high_watermark.max(it.sample.log_start) > last;
@@ -220,6 +250,7 @@ impl<'e> FinalRemoval<'e> {
             .last_request(u32::MAX)
             .filter(|it| Some(it.0) > last);
         let requested = request.map(|(_, op)| excuses.facts.history.op(op).completed.seq);
+        let polled = last.and_then(|offset| self.first_poll_above(offset));
         let shown = last.and_then(|it| responses.first_above(it));
         Vacancies {
             excuses,
@@ -230,6 +261,7 @@ impl<'e> FinalRemoval<'e> {
                 .map(|it| it.completed)
                 .into_iter()
                 .chain(requested)
+                .chain(polled)
                 .min(),
             removal: match shown {
                 Some(it) => excuses.removal_shown_by(key, it.sample.op, deleted),

@@ -258,7 +258,7 @@ impl<'h> Excuses<'h> {
             }
             let Some(leader) = election.old else { continue };
             if leader.last.invoked > until {
-                let next = responses.next_of_term(leader.term, until);
+                let next = responses.next_with_log_start(leader.term, until);
                 // A crash may undo a deletion.
                 let undone = |it: &&ListOffsetsResponse| {
                     let mut restarts = timeline.faults.restarts(leader.broker, since, it.completed);

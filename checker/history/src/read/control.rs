@@ -4,9 +4,9 @@ use serde_json::Value as Json;
 
 use super::micro_op::key;
 use super::scan::{Scan, Scanner, Within};
-use crate::KeyId;
 use crate::batch::{AuditValue, Batch, SampleValue};
 use crate::events::{AuditRecord, FaultStage};
+use crate::{KeyId, Value};
 
 /// Calls `member` for each member of an object whose names are keys.
 fn by_key(
@@ -185,12 +185,15 @@ fn audit_record(batch: &mut Batch, scanner: &mut Scanner) -> Scan<AuditRecord> {
     scanner.expect(b',', "`,`")?;
     let epoch = integer(scanner, "epoch")?.unwrap_or(-1);
     scanner.expect(b',', "`,`")?;
-    let value = match scanner.try_integer() {
+    let mut value = match scanner.try_integer() {
         Some(integer) => batch.values.integer(integer),
         None => batch.values.scalar(scanner.scalar()?),
     };
     while scanner.more(b']', "`,` or `]`")? {
-        scanner.skip()?;
+        let remark = scanner.json()?;
+        if remark.get("corrupt").is_some() {
+            value = Value::NULL;
+        }
     }
     Ok(AuditRecord {
         offset,

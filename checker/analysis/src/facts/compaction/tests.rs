@@ -175,4 +175,25 @@ fn a_record_without_a_value_on_disk_may_be_a_tombstone_but_no_other_message() {
     assert_eq!(on_all_replicas("[[0,0,10],[1,0,null]]"), NOTHING);
     assert_eq!(on_all_replicas("[[0,0,10]]"), ["vanished"]);
     assert_eq!(on_all_replicas("[[0,0,null],[1,0,null]]"), ["vanished"]);
+    let corrupt = r#"[[0,0,10],[1,0,null,{"corrupt":"checksum"}]]"#;
+    assert_eq!(on_all_replicas(corrupt), ["vanished"]);
+}
+
+#[test]
+fn a_record_of_a_later_epoch_is_not_the_tombstone_that_was_committed_at_its_offset() {
+    let committed_in = |epoch: i64| {
+        let writes = format!(
+            "0 ok send x=10@0 x=29@1
+            1 ok poll x:10@0,29@1
+            sample x hw=2 epoch={epoch} leader=1 asked=1
+            0 info send x=39"
+        );
+        let records = "[[0,0,10],[1,1,null]]";
+        found(
+            60,
+            &[writes, audit(1, records), audit(2, records)].join("\n"),
+        )
+    };
+    assert_eq!(committed_in(1), NOTHING);
+    assert_eq!(committed_in(0), ["vanished"]);
 }
