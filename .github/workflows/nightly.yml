@@ -290,7 +290,9 @@ jobs:
         run: |
           digest=$(printf '%s %s kafka' "$(date -u +%F)" "$GITHUB_SHA" | sha256sum)
           seed=$((16#${digest:0:15}))
-          for faults in "partition" "kill" "partition,kill --overlap" "all --time 150"; do
+          # `all` includes power losses, which Kafka survives only with fsync.
+          for faults in "partition" "kill" "partition,kill --overlap" \
+            "all --time 150 --durability fsync"; do
             read -ra flags <<< "$faults"
             cargo run -p harness -- --target kafka --nemesis "${flags[@]}" --seed "$seed"
           done
