@@ -109,15 +109,21 @@ pub fn headline(all: &[&Hunts]) -> String {
             .count()
             .to_string()
     };
+    let ever_found = all
+        .iter()
+        .filter(|bug| bug.seconds.iter().any(Option::is_some));
+    let how_often = match hunts {
+        1 => "in one hunt for each bug".to_owned(),
+        _ => format!(
+            "in most of its hunts, and {} in at least one. By starting seed, it finds {}",
+            ever_found.count(),
+            Vec::from_iter((0..hunts).map(found_in)).join(", "),
+        ),
+    };
     let mut text = format!(
-        "\n**`{COMMAND}` finds {} of {} bugs** in most of its hunts, and {} in at least one. \
-         By starting seed, it finds {}. The median bug takes {typical}.",
+        "\n**`{COMMAND}` finds {} of {} bugs** {how_often}. The median bug takes {typical}.",
         medians.len(),
         all.len(),
-        all.iter()
-            .filter(|it| it.seconds.iter().any(Option::is_some))
-            .count(),
-        Vec::from_iter((0..hunts).map(found_in)).join(", "),
     );
     let shrunk = Vec::from_iter(all.iter().filter_map(|it| it.shrunk));
     if !shrunk.is_empty() {
