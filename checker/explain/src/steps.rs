@@ -419,12 +419,17 @@ fn held(operations: &Operations, index: i64, about: &About) -> Vec<String> {
             Some(record.offset) == about.offset || about.names(key, &value(record.value))
         });
         let what = match (asked, about.offset) {
-            (Some(record), _) => format!(
-                "holds message {} at offset {}, from leader epoch {}",
-                clip(&value(record.value), 60),
-                record.offset,
-                record.epoch
-            ),
+            (Some(record), _) => {
+                let message = clip(&value(record.value), 60);
+                let origin = match record.epoch {
+                    ..0 => String::new(),
+                    epoch => format!(", from leader epoch {epoch}"),
+                };
+                format!(
+                    "holds message {message} at offset {}{origin}",
+                    record.offset
+                )
+            }
             (None, Some(offset)) => format!("holds nothing at offset {offset}"),
             (None, None) => format!("holds {} messages", audit.records.len()),
         };

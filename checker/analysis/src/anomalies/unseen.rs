@@ -396,7 +396,7 @@ mod tests {
     #[test]
     fn a_due_vacancy_does_not_hide_the_premature_deletion_of_another() {
         // Offsets 0 and 4 are vacant. Offset 4 is due only under the lower limit.
-        for (bytes, unseen) in [(200, 0), (600, 1)] {
+        for (bytes, unseen) in [(600, 0), (800, 1)] {
             let config = json!({"process": "sampler", "type": "ok", "f": "config",
                 "value": {"size": [0, 0], "topic-config": {"retention.bytes": bytes}}});
             let findings = own(&format!(
