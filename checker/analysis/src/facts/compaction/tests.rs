@@ -163,15 +163,18 @@ fn replicas_must_agree_on_the_latest_values() {
     assert_eq!(with("[[1,0,11],[2,0,20]]"), ["resurrected-key"]);
 }
 
+/// The anomalies if both replicas hold `records` after `writes`.
+fn found_on_disks(writes: &str, records: &str) -> Vec<&'static str> {
+    // Only an audit that began after a write can prove its loss.
+    let invocation = r#"{"process":8,"type":"invoke","f":"audit"}"#;
+    let audits = [1, 2].map(|broker| format!("{invocation}\n{}", audit(broker, records)));
+    found(60, &format!("{writes}\n{}", audits.join("\n")))
+}
+
 #[test]
 fn a_record_without_a_value_on_disk_may_be_a_tombstone_but_no_other_message() {
     let writes = "0 ok send x=10@0 x=29@1\n1 ok poll x:10@0,29@1";
-    // Only an audit that began after a write can prove its loss.
-    let invocation = r#"{"process":8,"type":"invoke","f":"audit"}"#;
-    let on_all_replicas = |records| {
-        let audits = [1, 2].map(|broker| format!("{invocation}\n{}", audit(broker, records)));
-        found(60, &format!("{writes}\n{}", audits.join("\n")))
-    };
+    let on_all_replicas = |records| found_on_disks(writes, records);
     assert_eq!(on_all_replicas("[[0,0,10],[1,0,null]]"), NOTHING);
     assert_eq!(on_all_replicas("[[0,0,10]]"), ["vanished"]);
     assert_eq!(on_all_replicas("[[0,0,null],[1,0,null]]"), ["vanished"]);
@@ -188,11 +191,7 @@ fn a_record_of_a_later_epoch_is_not_the_tombstone_that_was_committed_at_its_offs
             sample x hw=2 epoch={epoch} leader=1 asked=1
             0 info send x=39"
         );
-        let records = "[[0,0,10],[1,1,null]]";
-        found(
-            60,
-            &[writes, audit(1, records), audit(2, records)].join("\n"),
-        )
+        found_on_disks(&writes, "[[0,0,10],[1,1,null]]")
     };
     assert_eq!(committed_in(1), NOTHING);
     assert_eq!(committed_in(0), ["vanished"]);
