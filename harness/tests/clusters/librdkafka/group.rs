@@ -1,4 +1,4 @@
-//! What the responses to an offset commit prove.
+//! What the responses to OffsetCommit prove, and which responses to OffsetFetch end a member.
 
 use std::time::Duration;
 
@@ -50,4 +50,27 @@ fn a_commit_of_nothing_is_none() {
     let member = GroupReader::new(&settings, "g", TOPIC, 7).expect("a consumer");
     let why = member.commit(&[]).expect_err("there is nothing to commit");
     assert_eq!((why.code(), why.refused), (Code::NoOffset, true));
+}
+
+#[test]
+fn a_member_ends_if_its_coordinator_moves_before_it_has_fetched_its_offsets() {
+    let errors = [
+        RDKafkaRespErr::RD_KAFKA_RESP_ERR_NOT_COORDINATOR,
+        RDKafkaRespErr::RD_KAFKA_RESP_ERR_COORDINATOR_NOT_AVAILABLE,
+    ];
+    let problems = run_all(&errors, |error| {
+        let cluster = cluster(1, 1);
+        let settings = settings(&cluster.bootstrap_servers(), Duration::from_secs(20));
+        let member = GroupReader::new(&settings, "g", TOPIC, 7).expect("a consumer");
+        cluster.request_errors(RDKafkaApiKey::OffsetFetch, &[*error]);
+        member.subscribe().expect("a subscription");
+        (0..600)
+            .map(|_| member.poll(Duration::from_millis(100)))
+            .flat_map(|(received, _)| received.problems)
+            .find(|problem| problem.code.contains("COORDINATOR"))
+            .expect("librdkafka reports the error")
+    });
+    for problem in problems {
+        assert!(problem.ends, "{problem:?}");
+    }
 }

@@ -222,8 +222,20 @@ fn note(event: &Event, received: &mut Received) {
     tracing::debug!("librdkafka: {code:?}: {}", event.reason());
     // This interface does not report the offset of a partition's end.
     if code != Code::PartitionEOF {
-        received
-            .problems
-            .push(ReadProblem::of(event.partition(), code));
+        let mut problem = ReadProblem::of(event.partition(), code);
+        problem.ends |= ends_offset_fetch(code);
+        received.problems.push(problem);
     }
+}
+
+/// Whether the protocol asks a client to retry OffsetFetch after this error, but librdkafka 2.12
+/// does not. It then stays in the group, and reads nothing until the next rebalance.
+fn ends_offset_fetch(code: Code) -> bool {
+    matches!(
+        code,
+        Code::NotCoordinator
+            | Code::CoordinatorNotAvailable
+            | Code::WaitingForCoordinator
+            | Code::DestroyBroker
+    )
 }

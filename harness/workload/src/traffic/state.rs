@@ -30,7 +30,7 @@ pub struct Stats {
     pub unknown: AtomicU64,
     /// Records polled at an offset not seen before, by the consumers of the main phase.
     pub polled: AtomicU64,
-    /// Polls in which a group member received records, or found that its offset is gone.
+    /// Polls in which a group member received records, or found that it cannot continue.
     pub served: AtomicU64,
     /// Commits of members that were acknowledged.
     pub commits: AtomicU64,
