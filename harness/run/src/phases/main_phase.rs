@@ -211,11 +211,13 @@ impl Run<'_> {
         };
         let panics = tokio::select! {
             biased;
-            panics = workers.join() => panics,
+            panics = clients.await_end(workers.join()) => panics,
             never = abandon => never,
         };
-        if panics > 0 {
-            self.testbed_failed(format!("{panics} client threads panicked"));
+        match panics {
+            Ok(0) => {}
+            Ok(panics) => self.testbed_failed(format!("{panics} client threads panicked")),
+            Err(stuck) => self.testbed_failed(stuck.to_string()),
         }
     }
 

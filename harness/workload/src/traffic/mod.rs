@@ -15,6 +15,7 @@
 pub mod committed;
 pub mod consumers;
 pub mod drain;
+mod ending;
 pub mod large_batch;
 mod library;
 pub mod members;

@@ -50,7 +50,7 @@ impl Activity for Processing {
                         true => clients.abandon(),
                         false => clients.stop(),
                     }
-                    let panics = workers.join().await;
+                    let panics = clients.await_end(workers.join()).await?;
                     ensure!(panics == 0, "{panics} processors panicked");
                 }
             }

@@ -194,7 +194,8 @@ impl Pipeline {
             });
         }
 
-        let readers = context.clients.group();
+        let mut readers = context.clients.group();
+        readers.settings.library = Library::Librdkafka;
         let mut outputs = Vec::new();
         for (position, output) in file.outputs.iter().enumerate() {
             for topic in output.topics(context.clients.stem()) {
@@ -418,7 +419,8 @@ impl Pipeline {
         self.readers.stop();
         let limit = context.spec.recovery_limit;
         for follower in std::mem::take(&mut self.followers) {
-            let read = match follower.await {
+            let ended = self.readers.await_end(follower).await;
+            let read = match ended.unwrap_or_else(|stuck| Ok(Err(stuck.to_string()))) {
                 Ok(Ok(mut follower)) if is_complete => {
                     on_thread("pipeline", move || follower.read_to_the_end(limit)).await
                 }
