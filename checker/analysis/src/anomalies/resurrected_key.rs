@@ -363,7 +363,8 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
         let has_value = records.clone().any(|it| Some(it.offset) == offset);
         // A replica that has diverged may have another message at the tombstone's offset.
         let has_tombstone = records.any(|it| {
-            Some(it.offset) == deleted_at && (history.has_no_value(it) || Some(it.value) == tombstone)
+            Some(it.offset) == deleted_at
+                && (history.has_no_value(it) || Some(it.value) == tombstone)
         });
         return claim(
             has_value && !has_tombstone,
