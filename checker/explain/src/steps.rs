@@ -420,15 +420,13 @@ fn held(operations: &Operations, index: i64, about: &About) -> Vec<String> {
         });
         let what = match (asked, about.offset) {
             (Some(record), _) => {
-                let message = clip(&value(record.value), 60);
+                let description = history.describe_record(record);
+                let description = clip(&description, 68);
                 let origin = match record.epoch {
                     ..0 => String::new(),
                     epoch => format!(", from leader epoch {epoch}"),
                 };
-                format!(
-                    "holds message {message} at offset {}{origin}",
-                    record.offset
-                )
+                format!("holds {description} at offset {}{origin}", record.offset)
             }
             (None, Some(offset)) => format!("holds nothing at offset {offset}"),
             (None, None) => format!("holds {} messages", audit.records.len()),

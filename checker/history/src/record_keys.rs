@@ -91,6 +91,18 @@ impl History {
         self.values().json(record.value).is_null()
     }
 
+    /// What a replica's record is, such as "message 7".
+    #[must_use]
+    pub fn describe_record(&self, record: &AuditRecord) -> String {
+        if record.value.is_null() {
+            "a transaction marker or a corrupt record".to_owned()
+        } else if self.has_no_value(record) {
+            "a record without a value".to_owned()
+        } else {
+            format!("message {}", self.values().json(record.value))
+        }
+    }
+
     /// How long it took to read a replica. A disk is read as of one instant.
     #[must_use]
     pub fn time_to_read(&self, audit: &Audit) -> Duration {

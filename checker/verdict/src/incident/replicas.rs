@@ -91,11 +91,7 @@ fn held(history: &History, audit: &Audit, offset: i64) -> String {
         };
         return absence.to_owned();
     };
-    let what = match history.has_no_value(record) {
-        true if record.value.is_null() => "a transaction marker or a corrupt record".to_owned(),
-        true => "a record without a value".to_owned(),
-        false => format!("message {}", history.values().json(record.value)),
-    };
+    let what = history.describe_record(record);
     format!("held {what}{}", of_epoch(record))
 }
 

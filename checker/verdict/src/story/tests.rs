@@ -141,3 +141,14 @@ fn a_log_that_begins_behind_a_message_does_not_cover_it() {
         "returned log start offset 1 in leader epoch 1, which is beyond it"
     );
 }
+
+#[test]
+fn a_record_without_a_value_at_a_reused_offset_is_not_the_earlier_message() {
+    let config = json!({"process": "sampler", "type": "ok", "f": "config",
+        "value": {"random-records": true}});
+    // Without epochs, only the order of the sends shows which message the record is.
+    let disk = audit(1, "[[0,null,1],[1,null,null],[2,null,5]]");
+    let stories = stories(&format!("{config}{LOST}{disk}"));
+    let story = stories.iter().find(|story| story.value == json!(2));
+    assert_eq!(story.expect("a story").whereabouts, Whereabouts::Replaced);
+}

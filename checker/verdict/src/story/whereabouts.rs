@@ -33,8 +33,8 @@ pub(super) fn audited(facts: &Facts, subject: &Subject) -> Vec<(u32, Piece)> {
                     )
                 }
                 Held::Another(record) => format!(
-                    "holds message {} at its offset (leader epoch {})",
-                    history.values().json(record.value),
+                    "holds {} at its offset (leader epoch {})",
+                    history.describe_record(record),
                     record.epoch
                 ),
                 Held::Nothing => match audit.records.last() {
@@ -67,7 +67,9 @@ fn held<'a>(facts: &Facts, audit: &'a Audit, subject: &Subject) -> Held<'a> {
         Some(&audit.records[at])
     });
     let is_subject = |record: &&_| facts.may_be_stored_as(subject.key, subject.number, record);
-    if let Some(record) = at_offset.filter(is_subject) {
+    if let Some(record) = at_offset.filter(is_subject)
+        && (record.value == value || !is_offset_reused(facts, subject))
+    {
         return Held::It(record);
     }
     match (
@@ -78,6 +80,24 @@ fn held<'a>(facts: &Facts, audit: &'a Audit, subject: &Subject) -> Held<'a> {
         (None, Some(other)) => Held::Another(other),
         (None, None) => Held::Nothing,
     }
+}
+
+/// Whether a send that completed later got the same offset. A record without a value at that offset
+/// then does not show that the earlier message still exists.
+fn is_offset_reused(facts: &Facts, subject: &Subject) -> bool {
+    let key = facts.key(subject.key);
+    let Some(index) = subject.offset.and_then(|offset| key.log.index_of(offset)) else {
+        return false;
+    };
+    let completion = |number: u32| {
+        let writer = key.messages[number as usize].writer()?;
+        Some(facts.history.op(writer).completed.seq)
+    };
+    let conflicts = key.log.conflicts.iter();
+    conflicts
+        .filter_map(|&(at, number)| (at == index).then_some(number))
+        .chain([key.log.order[index as usize]])
+        .any(|number| completion(number) > completion(subject.number))
 }
 
 /// The conclusion from all evidence.
