@@ -93,7 +93,11 @@ fn drawn_broker_settings(
     }
     if drawn.contains(&flags::FAST_AGING.name) {
         let aging = subject.args.aging_settings();
-        names.extend(aging.into_iter().map(|(name, _)| name));
+        for (name, _) in aging {
+            if !names.contains(&name) {
+                names.push(name);
+            }
+        }
     }
     let step = format!(
         "start new brokers with drawn settings: {}",
