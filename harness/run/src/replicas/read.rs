@@ -33,6 +33,10 @@ struct Log {
     error: Option<String>,
 }
 
+/// A consumer that runs this long past its deadline has deadlocked, as librdkafka's can after an
+/// election.
+const CONSUMER_ENDS_WITHIN: Duration = Duration::from_secs(60);
+
 type Logs = BTreeMap<i32, Log>;
 
 impl Comparison<'_> {
@@ -48,9 +52,17 @@ impl Comparison<'_> {
         settings.tuning.retain(is_wanted);
         let (topic, run) = (self.clients.topic.clone(), self.clients.run);
         let (library, limits) = (settings.library, (self.deadline, self.shutdown.clone()));
+        let replicas = Vec::from_iter(logs.iter().map(|(&partition, log)| (partition, log.broker)));
         let work = async move { consume(&settings, (&topic, run), logs, limits).await };
         let began = Instant::now();
-        let logs = run_concurrently(library, "replicas", work).await;
+        let reading = run_concurrently(library, "replicas", work);
+        let Ok(logs) = tokio::time::timeout_at(self.deadline + CONSUMER_ENDS_WITHIN, reading).await
+        else {
+            for (partition, broker) in replicas {
+                self.note_problem(partition, broker, "the harness's consumer is stuck");
+            }
+            return;
+        };
         let took = self.clients.settings.record_keys().map(|_| began.elapsed());
         let after = self.leaders().await.unwrap_or_default();
         let mut entries = Vec::new();

@@ -229,7 +229,8 @@ fn note(event: &Event, received: &mut Received) {
 }
 
 /// Whether the protocol asks a client to retry OffsetFetch after this error, but librdkafka 2.12
-/// does not. It then stays in the group, and reads nothing until the next rebalance.
+/// does not. It then stays in the group, and reads nothing until the next rebalance
+/// (<https://github.com/confluentinc/librdkafka/issues/5586>).
 fn ends_offset_fetch(code: Code) -> bool {
     matches!(
         code,

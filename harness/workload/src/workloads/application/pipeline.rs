@@ -10,7 +10,7 @@ use std::time::Duration;
 use checker_history::application::{
     APPLICATION_FAILED, APPLICATION_STALLED, APPLICATION_UNCHECKED, END_OF_OUTPUT, SENT,
 };
-use checker_history::observation::NOTE;
+use checker_history::observation::{NOTE, TESTBED_FAILURE};
 use harness_base::payload::NUMBERED;
 use harness_base::template::Template;
 use harness_base::threads::{lock, on_thread};
@@ -419,12 +419,11 @@ impl Pipeline {
         self.readers.stop();
         let limit = context.spec.recovery_limit;
         for follower in std::mem::take(&mut self.followers) {
-            let ended = self.readers.await_end(follower).await;
-            let read = match ended.unwrap_or_else(|stuck| Ok(Err(stuck.to_string()))) {
-                Ok(Ok(mut follower)) if is_complete => {
+            let read = match self.join_reader(follower).await {
+                Some(Ok(mut follower)) if is_complete => {
                     on_thread("pipeline", move || follower.read_to_the_end(limit)).await
                 }
-                Ok(Err(why)) if had_its_time => Err(why),
+                Some(Err(why)) if had_its_time => Err(why),
                 // After a panic the history lacks the end of the output, so the run is not valid.
                 _ => Ok(false),
             };
@@ -434,7 +433,7 @@ impl Pipeline {
             }
         }
         if let Some(consumer) = self.consumer.take() {
-            let _ = consumer.await;
+            self.join_reader(consumer).await;
         }
         let recorder = &self.readers.recorder;
         if is_complete && let Err(why) = self.lists.record_final_lists(recorder).await {
@@ -450,6 +449,19 @@ impl Pipeline {
             self.readers
                 .recorder
                 .observe(END_OF_OUTPUT, "the output was read to its end");
+        }
+    }
+
+    /// The result of a stopped consumer, unless it has panicked or is stuck.
+    async fn join_reader<T>(&self, task: JoinHandle<T>) -> Option<T> {
+        match self.readers.await_end(task).await {
+            Ok(ended) => ended.ok(),
+            Err(stuck) => {
+                self.readers
+                    .recorder
+                    .observe(TESTBED_FAILURE, stuck.to_string());
+                None
+            }
         }
     }
 
