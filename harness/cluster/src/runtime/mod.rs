@@ -423,7 +423,8 @@ pub async fn heal(journal_dir: &Path, kept: bool) -> Result<Healed, RuntimeError
         }
         if let Some(owner) = &journal.owner {
             data::remove(&owner.dir, &mut healed)?;
-            let open: Vec<String> = journal.open.iter().map(|l| l.kind.clone()).collect();
+            let kinds = journal.open.iter().map(|lease| lease.kind.as_str());
+            let open = Vec::from_iter(kinds.filter(|kind| *kind != driver::STARTED_KIND));
             let open = if open.is_empty() {
                 String::new()
             } else {
