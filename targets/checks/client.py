@@ -242,4 +242,7 @@ class Topic:
 
     def search(self, timestamp: int, version: int | None = None) -> Any:
         topics = self.only(timestamp=timestamp, max_num_offsets=1)
-        return ask("ListOffsets", version, replica_id=-1, topics=topics).topics[0].partitions[0]
+        response = ask("ListOffsets", version, replica_id=-1, topics=topics)
+        if not response.topics:
+            raise Broken("a response to ListOffsets without topics")
+        return response.topics[0].partitions[0]

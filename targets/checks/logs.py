@@ -62,7 +62,10 @@ def recreated_topic() -> str:
 
 @expect("no response")
 def acks_0_response() -> str:
-    Topic().produce(batch("a"), acks=0)
+    topic = Topic()
+    # A response that lists no partition is a response, too.
+    with suppress(IndexError):
+        topic.produce(batch("a"), acks=0)
     return "a response"
 
 
