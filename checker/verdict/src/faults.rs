@@ -4,12 +4,15 @@
 //! A fault's window begins when its effect is observed and ends when its healing is verified. Only
 //! the order of events is used for decisions; times are for display.
 
+mod elections;
+
 use checker_analysis::Watermarks;
 use checker_analysis::facts::acknowledged;
-use checker_history::{FaultStage, History, KeyId, Moment, NemesisStep, Op, RunKind};
+use checker_history::{FaultStage, History, Moment, NemesisStep, Op, RunKind};
 use serde_json::Value as Json;
 
 use crate::FaultWindow;
+use elections::leader_changes;
 
 /// The names of fault kinds in prose. Each is a noun phrase with a regular plural.
 const NAMES: &[(&str, &str)] = &[
@@ -313,61 +316,6 @@ pub(crate) fn interrupting(faults: &[Fault], (from, to): (Moment, Moment)) -> Op
             .min_by_key(|it| (!it.is_of_application(), it.asked))?
             .asked,
     )
-}
-
-/// Counts leader epoch changes from the fault's request until the next fault's request or the
-/// planned restart, because an election may outlast the fault.
-fn leader_changes(history: &History, watermarks: &Watermarks, faults: &[Fault], at: usize) -> u64 {
-    let fault = &faults[at];
-    let from = fault.asked;
-    let next = faults[at + 1..]
-        .iter()
-        .map(|other| other.asked)
-        .find(|&asked| asked > fault.end());
-    let restart = history
-        .phases
-        .iter()
-        .filter(|phase| phase.name.contains("restart"))
-        .map(|phase| phase.at.seq)
-        .find(|&seq| seq > from);
-    let until = next.unwrap_or(u32::MAX).min(restart.unwrap_or(u32::MAX));
-    let mut named = fault.steps(history).map(|step| &step.value["partition"]);
-    let partition = named.find(|partition| !partition.is_null());
-    let scope = watermarks.iter().filter(|&(key, _)| {
-        partition.is_none_or(|partition| is_partition(history.keys().name(key), partition))
-    });
-    let changes = scope.map(|(key, _)| epochs_passed(watermarks, key, from, until));
-    changes.max().unwrap_or(0)
-}
-
-/// Whether the key names that partition, by its full name or by its trailing number.
-fn is_partition(key: &str, partition: &Json) -> bool {
-    match partition {
-        Json::String(name) => key == name,
-        number => key
-            .rsplit('-')
-            .next()
-            .is_some_and(|end| end.parse() == Ok(number.as_i64().unwrap_or(-1))),
-    }
-}
-
-fn epochs_passed(watermarks: &Watermarks, key: KeyId, from: u32, until: u32) -> u64 {
-    let answers = &watermarks.of(key).answers;
-    let before = answers.iter().filter(|response| response.completed < from);
-    let within = || {
-        let within = answers
-            .iter()
-            .filter(|a| (from..until).contains(&a.completed));
-        within.filter_map(|response| response.term)
-    };
-    let before = before
-        .filter_map(|response| response.term)
-        .max()
-        .or(within().min());
-    match (before, within().max()) {
-        (Some(before), Some(after)) => u64::try_from(after - before).unwrap_or(0),
-        _ => 0,
-    }
 }
 
 fn count_acknowledged(history: &History, faults: &mut [Fault]) {
