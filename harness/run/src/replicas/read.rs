@@ -52,15 +52,12 @@ impl Comparison<'_> {
         settings.tuning.retain(is_wanted);
         let (topic, run) = (self.clients.topic.clone(), self.clients.run);
         let (library, limits) = (settings.library, (self.deadline, self.shutdown.clone()));
-        let replicas = Vec::from_iter(logs.iter().map(|(&partition, log)| (partition, log.broker)));
         let work = async move { consume(&settings, (&topic, run), logs, limits).await };
         let began = Instant::now();
         let reading = run_concurrently(library, "replicas", work);
         let Ok(logs) = tokio::time::timeout_at(self.deadline + CONSUMER_ENDS_WITHIN, reading).await
         else {
-            for (partition, broker) in replicas {
-                self.note_problem(partition, broker, "the harness's consumer is stuck");
-            }
+            self.is_consumer_stuck = true;
             return;
         };
         let took = self.clients.settings.record_keys().map(|_| began.elapsed());

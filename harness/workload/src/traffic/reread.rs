@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::Clients;
 use super::consumers::{POLL, assign, poll};
-use crate::clients::{OffsetReset, run_concurrently};
+use crate::clients::OffsetReset;
 
 /// A read that gets nothing for this long is given up.
 const SILENCE: Duration = Duration::from_secs(2);
@@ -16,10 +16,11 @@ const SILENCE: Duration = Duration::from_secs(2);
 pub async fn count(clients: &Clients, partition: i32, offsets: Range<i64>) -> (u32, bool) {
     let mut clients = clients.group();
     clients.settings.manners.reset = OffsetReset::Error;
-    let library = clients.settings.library;
+    let consumer = clients.clone();
     // Without optimisation, every caller would keep several copies of this future on its stack.
-    let work = Box::pin(async move { read(&clients, partition, offsets).await });
-    run_concurrently(library, "reread", work).await
+    let work = Box::pin(async move { read(&consumer, partition, offsets).await });
+    let counted = clients.run_consumer("reread", work).await;
+    counted.unwrap_or((0, false))
 }
 
 /// [`count`] on the caller's thread, which librdkafka blocks.

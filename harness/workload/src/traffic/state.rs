@@ -98,7 +98,7 @@ pub struct Clients {
     pub(super) shared: Option<Arc<super::shared_topic::SharedTopic>>,
 }
 
-/// The stop signal of a set of clients.
+/// The signals to and from a set of clients.
 #[derive(Debug, Default)]
 struct Control {
     /// No further operations begin.
@@ -109,6 +109,7 @@ struct Control {
     stopped: Condvar,
     /// Like `stopped`, for asynchronous waiters.
     notified: Notify,
+    poll_signal: Notify,
 }
 
 impl Control {
@@ -374,6 +375,11 @@ impl Clients {
     #[must_use]
     pub fn abandoned(&self) -> bool {
         self.control.abandon.load(Ordering::Acquire)
+    }
+
+    /// Notified whenever one of these clients has completed a poll of assigned partitions.
+    pub(super) fn poll_signal(&self) -> &Notify {
+        &self.control.poll_signal
     }
 
     /// Waits for `pause`, or less if the clients are stopped; returns whether they are.

@@ -10,7 +10,7 @@ use harness_base::flag::{Flag, Optional};
 use tokio::time::{Instant, sleep};
 
 use super::{Context, WorkloadSpec};
-use crate::clients::{Reader, run_concurrently};
+use crate::clients::Reader;
 use crate::traffic::Clients;
 use crate::traffic::consumers::POLL;
 
@@ -96,8 +96,8 @@ async fn blocking_transaction(context: &Context) -> Option<(i32, i64)> {
             let Some(stable) = stable.filter(|stable| *stable < end) else {
                 continue;
             };
-            let read = is_foreign_at(clients.clone(), partition, stable);
-            if run_concurrently(clients.settings.library, "open-transaction", read).await {
+            let read = Box::pin(is_foreign_at(clients.clone(), partition, stable));
+            if clients.run_consumer("open-transaction", read).await? {
                 return Some((partition, stable));
             }
         }

@@ -420,9 +420,7 @@ impl Pipeline {
         let limit = context.spec.recovery_limit;
         for follower in std::mem::take(&mut self.followers) {
             let read = match self.join_reader(follower).await {
-                Some(Ok(mut follower)) if is_complete => {
-                    on_thread("pipeline", move || follower.read_to_the_end(limit)).await
-                }
+                Some(Ok(follower)) if is_complete => self.read_to_the_end(follower, limit).await,
                 Some(Err(why)) if had_its_time => Err(why),
                 // After a panic the history lacks the end of the output, so the run is not valid.
                 _ => Ok(false),
@@ -450,6 +448,21 @@ impl Pipeline {
                 .recorder
                 .observe(END_OF_OUTPUT, "the output was read to its end");
         }
+    }
+
+    /// [`Follower::read_to_the_end`] on a thread. A consumer that is stuck has not reached the end.
+    async fn read_to_the_end(
+        &self,
+        mut follower: Follower,
+        limit: Duration,
+    ) -> Result<bool, String> {
+        let read = move || follower.read_to_the_end(limit);
+        let mut task = tokio::spawn(on_thread("pipeline", read));
+        let result = match tokio::time::timeout(limit, &mut task).await {
+            Ok(ended) => ended.ok(),
+            Err(_) => self.join_reader(task).await,
+        };
+        result.unwrap_or(Ok(false))
     }
 
     /// The result of a stopped consumer, unless it has panicked or is stuck.
