@@ -522,6 +522,40 @@ async fn a_blackout_counts_nodes_from_one_whatever_their_ids() {
     assert_eq!(fault.targets, [NodeId(11), NodeId(13)]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_partition_counts_nodes_from_one_whatever_their_ids() {
+    let side = vec![NodeId(3)];
+    let order = || vec![NodeId(1), NodeId(2), NodeId(3)];
+    for (shape, links) in [
+        (
+            Shape::Halves { side },
+            json!([[11, 13], [12, 13], [13, 11], [13, 12]]),
+        ),
+        (
+            Shape::Bridge { order: order() },
+            json!([[11, 13], [13, 11]]),
+        ),
+        (
+            Shape::Ring { order: order() },
+            json!([[11, 12], [12, 13], [13, 11]]),
+        ),
+    ] {
+        let fake = Fake {
+            ids_after: 10,
+            ..cluster(3, false)
+        };
+        let action = Action::Partition {
+            shape,
+            spares: Vec::new(),
+            only: Vec::new(),
+            clients: false,
+        };
+        let (_, fault) = one(fake, action).await;
+        assert_eq!(fault.measured["about"]["links"], links);
+        assert!(fault.effective_ms.is_some(), "{links}");
+    }
+}
+
 fn new_disks() -> [Action; 2] {
     [1, 2].map(|id| Action::NewDisk {
         target: Target::Node { node: NodeId(id) },

@@ -15,7 +15,7 @@ use super::{Action, FaultKind, Partition};
 use crate::capability::Capability;
 use crate::draw::{Draw, Role};
 use crate::effect::resolve::Resolution;
-use crate::effect::{Effect, Inapplicable, NOTHING};
+use crate::effect::{Context, Effect, Inapplicable, NOTHING};
 use crate::node::{Listener, NodeId, join};
 use crate::shape::{Shape, Target};
 use plan::{Plan, is_between_brokers};
@@ -262,9 +262,10 @@ impl Behavior for Partition {
 
     async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
         let context = resolution.context;
-        resolution.targets = targets(&self.shape, resolution.target, &context.cluster.nodes());
+        let shape = with_broker_ids(&self.shape, context);
+        resolution.targets = targets(&shape, resolution.target, &context.cluster.nodes());
         resolution.record("shape", self.shape.name());
-        let plan = match Plan::new(context, self, resolution.target) {
+        let plan = match Plan::new(context, self, &shape, resolution.target) {
             Ok(plan) => plan,
             Err(why) => return Some(Box::new(Inapplicable(why.to_owned()))),
         };
@@ -306,6 +307,17 @@ impl Behavior for Partition {
         resolution.record("links", Vec::from_iter(plan.links.iter().map(labeled)));
         let cut = rules::Cut::new(resolution.tag, plan, without_clients);
         Some(Box::new(cut))
+    }
+}
+
+/// A schedule names brokers by their positions, which differ from their ids in external clusters.
+fn with_broker_ids(shape: &Shape, context: &Context) -> Shape {
+    let ids = |positions: &[NodeId]| Vec::from_iter(positions.iter().map(|it| context.nth(*it)));
+    match shape {
+        Shape::Halves { side } => Shape::Halves { side: ids(side) },
+        Shape::Bridge { order } => Shape::Bridge { order: ids(order) },
+        Shape::Ring { order } => Shape::Ring { order: ids(order) },
+        by_role => by_role.clone(),
     }
 }
 

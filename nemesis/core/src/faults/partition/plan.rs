@@ -26,14 +26,15 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    /// The error says why the partition cannot be made in this cluster.
+    /// `shape` is the partition's shape with the ids of this cluster's brokers. The error says why
+    /// the partition cannot be made in this cluster.
     pub fn new(
         context: &Context,
         partition: &Partition,
+        shape: &Shape,
         target: Option<NodeId>,
     ) -> Result<Self, &'static str> {
         let (brokers, services) = (context.cluster.nodes(), context.service_nodes());
-        let shape = &partition.shape;
         let mut plan = Self {
             links: shape.cut_links(&brokers, target),
             spares: partition.spares.clone(),
