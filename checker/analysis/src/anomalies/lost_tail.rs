@@ -16,6 +16,8 @@
 //! It may lag behind any of them if the cluster did not recover, because it stands still while the
 //! ISR is below `min.insync.replicas` (KIP-966).
 
+use std::cell::LazyCell;
+
 use checker_history::{Acks, KeyId, OpId, Outcome};
 use serde_json::Value as Json;
 
@@ -78,6 +80,7 @@ fn find(
     let (facts, watermarks, ends) = (context.facts, context.watermarks, context.ends);
     let has_not_recovered = observed::failed_recoveries(facts.history).next().is_some();
     let may_be_uncommitted = facts.acks != Acks::All && has_not_recovered;
+    let has_any_lag = LazyCell::new(|| facts.keys.iter().any(|key| ends.lag(key.key)));
     for key in &facts.keys {
         let final_end = final_end(key.key, full_reads, watermarks);
         let Some(((response, end), full_read)) = final_end.zip(last_full_read(key.key, full_reads))
@@ -105,7 +108,9 @@ fn find(
             // A read that gave up below the reported end never asked for what lies beyond it.
             let detail = facts.history.detail(facts.history.op(full_read.drain.op));
             let gave_up = detail.is_some_and(|it| it.error.is_some()) && full_read.drain.to < end;
-            let was_fetched = full_read.asked_on && !gave_up || !ends.lag(key.key);
+            // Only a read can show a lag, so an unreadable partition is judged by the others.
+            let may_lag = ends.lag(key.key) || gave_up && !was_covered && *has_any_lag;
+            let was_fetched = full_read.asked_on && !gave_up || !may_lag;
             if !was_fetched || ends.delivered_since(full_read.invoked, key.key, number) {
                 continue;
             }
@@ -281,6 +286,26 @@ mod tests {
             "#
             ));
             assert_eq!(findings.total(Kind::LostTail), lost);
+        }
+    }
+
+    #[test]
+    fn an_unreadable_partition_proves_no_loss_if_the_watermarks_of_others_lag() {
+        for (other_watermark, earlier_watermark, lost) in [(1, 1, 0), (2, 1, 1), (1, 2, 1)] {
+            let findings = own(&format!(
+                r#"
+                0 ok send x=1@0 x=2@1 y=3@0 y=4@1
+                sample x hw={earlier_watermark} epoch=0 asked=1
+                sample y hw={other_watermark} epoch=0 asked=1
+                2 ok poll y:3@0,4@1
+                1> drain
+                1 ok poll x:
+                {{"process":1,"type":"ok","f":"drain","value":{{"x":[0,0]}},"error":{{"code":"_SHORT"}}}}
+                sample x hw=1 epoch=0 asked=1
+            "#
+            ));
+            assert_eq!(findings.total(Kind::LostTail), lost);
+            assert_eq!(findings.total(Kind::Unseen), 2 - lost);
         }
     }
 

@@ -156,11 +156,11 @@ pub const SERVICE_FAILED: Condition =
         it.faults_of_writer().any(|fault| fault.is_of_service())
     });
 pub const UPLOAD_STOPPED: Condition = Condition(
-    "a fault was aimed at a request to an object store during the send",
+    "a fault hit requests to an object store during the send",
     |circumstances| {
-        circumstances
-            .faults_of_writer()
-            .any(|fault| fault.is_at_http_point())
+        circumstances.faults_of_writer().any(|fault| {
+            fault.is_at_http_point() || crate::faults::is_of(&fault.fault.window.fault, &["http"])
+        })
     },
 );
 pub const EARLIER_CRASH: Condition = Condition("a broker had crashed before", |it| {
