@@ -44,7 +44,7 @@ impl Need {
         match self {
             Need::Acknowledgements => "no message was acknowledged",
             Need::Deliveries => "no message was polled",
-            Need::FailedSends => "no send definitely failed",
+            Need::FailedSends => "no send definitely failed as a whole",
             Need::FullRead => "there was no final read",
             Need::SeveralReplicas => "each partition has one replica",
             Need::ReplicaLogs => "the replicas' logs were not read",
@@ -74,7 +74,9 @@ impl Need {
             }
             Need::RecordKeys => "there was no compacted topic with record keys",
             Need::Tombstones => "no tombstone was sent to a compacted topic",
-            Need::BrokerProcesses => "the harness did not restart or pause a broker",
+            Need::BrokerProcesses => {
+                "the harness neither paused a broker nor made its final restart"
+            }
         }
     }
 }

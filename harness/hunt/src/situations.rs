@@ -211,9 +211,11 @@ pub fn reached(
     failover_ms: u64,
 ) -> Vec<&'static str> {
     let states = |it: &ExecutedFault| Vec::deserialize(it.measured.get("partition-states")?).ok();
+    // Without leaders, Metadata names an arbitrary broker, and a change of it is no election.
+    let with_leaders = faults.iter().filter(|_| !facts.is_leaderless);
     let run = Run {
         faults: Vec::from_iter(faults.iter().filter(|it| it.effective_ms.is_some())),
-        chains: faults.iter().filter_map(states).collect(),
+        chains: with_leaders.filter_map(states).collect(),
         facts,
         min_isr: facts.min_isr as usize,
         brokers: facts.brokers as usize,

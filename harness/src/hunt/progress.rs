@@ -206,7 +206,8 @@ impl Terminal {
             self.has_warned_of_load = true;
             self.say(&format!(
                 "{warning}, so there are fewer runs, and a real broker may stall through no fault \
-                 of its own; stop other work, or lower --workloads-per-run or --input-rate"
+                 of its own; stop other work, or lower --workloads-per-run (or an application's \
+                 --input-rate)"
             ));
         }
     }

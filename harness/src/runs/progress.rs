@@ -35,8 +35,6 @@ struct Shown {
     /// The phase's name in the history.
     phase: String,
     phase_began: Instant,
-    /// The messages of earlier final reads.
-    read_before: u64,
     /// Active faults: id and description.
     faults: Vec<(u32, String)>,
     /// All scheduled faults: id, start in milliseconds into the main phase, and description.
@@ -68,7 +66,6 @@ impl Progress {
             last_line: now,
             phase: SETUP.to_owned(),
             phase_began: now,
-            read_before: 0,
             faults: Vec::new(),
             scheduled: schedule.faults.iter().map(words).collect(),
             over: BTreeSet::new(),
@@ -113,7 +110,6 @@ impl Progress {
         let is_new = shown.phase != name;
         if is_new {
             (shown.phase, shown.phase_began) = (name.to_owned(), Instant::now());
-            shown.read_before = shown.stats().map_or(0, |stats| get(&stats.drained));
         }
         is_new
     }
@@ -250,7 +246,7 @@ impl Shown {
         } else {
             wording::phase(&self.phase).title.to_owned()
         };
-        let counts = |stats| counts(stats, &self.phase, self.read_before);
+        let counts = |stats| counts(stats, &self.phase);
         Status {
             seconds: (now - self.began).as_secs_f64(),
             done: wording::share_done(&self.phase, of_main),
@@ -265,14 +261,12 @@ fn get(counter: &AtomicU64) -> u64 {
 }
 
 /// Returns the counters that mean something in this phase, the most important first.
-fn counts(stats: &Stats, phase: &str, read_before: u64) -> Vec<(&'static str, u64)> {
+fn counts(stats: &Stats, phase: &str) -> Vec<(&'static str, u64)> {
     let mut counts = vec![("acknowledged", get(&stats.acknowledged))];
     match phase {
         // Later these consumers have stopped, and what they left is for the final read.
         MAIN => counts.push(("unseen", stats.unseen())),
-        "drain" | "drain-again" => {
-            counts.push(("read", get(&stats.drained).saturating_sub(read_before)));
-        }
+        "drain" | "drain-again" => counts.push(("read", get(&stats.drained))),
         _ => {}
     }
     let rare = [
@@ -310,13 +304,13 @@ mod tests {
         let stats = Stats::default();
         stats.acknowledged.store(100, Ordering::Relaxed);
         stats.polled.store(94, Ordering::Relaxed);
-        stats.drained.store(130, Ordering::Relaxed);
+        stats.drained.store(30, Ordering::Relaxed);
         let acknowledged = ("acknowledged", 100);
-        assert_eq!(counts(&stats, MAIN, 0), [acknowledged, ("unseen", 6)]);
-        let again = counts(&stats, "drain-again", 100);
+        assert_eq!(counts(&stats, MAIN), [acknowledged, ("unseen", 6)]);
+        let again = counts(&stats, "drain-again");
         assert_eq!(again, [acknowledged, ("read", 30)]);
         for phase in ["healed", "restart", "audit"] {
-            assert_eq!(counts(&stats, phase, 0), [acknowledged]);
+            assert_eq!(counts(&stats, phase), [acknowledged]);
         }
     }
 }
