@@ -150,8 +150,8 @@ impl<'a> Suspect<'a> {
     }
 
     /// Whether it stopped or failed a broker's request to its object store.
-    pub fn is_at_http_point(&self) -> bool {
-        aimed::is_at_http_point(self.value)
+    pub fn is_of_http(&self) -> bool {
+        is_of(&self.fault.window.fault, &["http"]) || aimed::is_at_http_point(self.value)
     }
 
     /// Whether it kept a follower from fetching from a leader. `None` stands for any broker.

@@ -158,9 +158,9 @@ pub const SERVICE_FAILED: Condition =
 pub const UPLOAD_STOPPED: Condition = Condition(
     "a fault hit requests to an object store during the send",
     |circumstances| {
-        circumstances.faults_of_writer().any(|fault| {
-            fault.is_at_http_point() || crate::faults::is_of(&fault.fault.window.fault, &["http"])
-        })
+        circumstances
+            .faults_of_writer()
+            .any(|fault| fault.is_of_http())
     },
 );
 pub const EARLIER_CRASH: Condition = Condition("a broker had crashed before", |it| {
