@@ -98,12 +98,16 @@ fn is_new_leader_catching_up(
     let Some(new_leader) = next.sample.asked else {
         return false;
     };
-    let mut operations = history
+    // A refusal before the old leader's last response may concern another partition, and one before
+    // these events shows an earlier election.
+    let first_refusal = history
         .ops()
         .iter()
-        .filter(|op| events.contains(&op.completed.seq));
-    last.sample.asked != Some(new_leader)
-        && operations.any(|op| broker_catching_up(history, op) == Some(new_leader))
+        .filter(|op| broker_catching_up(history, op) == Some(new_leader))
+        .map(|op| op.completed.seq)
+        .filter(|refused| *refused > last.completed)
+        .min();
+    last.sample.asked != Some(new_leader) && first_refusal.is_some_and(|it| events.contains(&it))
 }
 
 /// The broker that responded to this operation with OFFSET_NOT_AVAILABLE. The history does not say
@@ -143,7 +147,10 @@ mod tests {
     }
 
     fn changes_of_first_fault(after_first: &str, after_second: &str) -> u64 {
-        let lines = [OLD_LEADER, &fault(1), after_first, &fault(2), after_second];
+        first_faults_changes_in(&[OLD_LEADER, &fault(1), after_first, &fault(2), after_second])
+    }
+
+    fn first_faults_changes_in(lines: &[&str]) -> u64 {
         let history = script(&lines.join("\n"));
         let faults = crate::faults::timeline(&history);
         leader_changes(&history, &Watermarks::collect(&history), &faults, 0)
@@ -173,5 +180,21 @@ mod tests {
     fn a_refusal_does_not_count_while_the_old_leader_stays() {
         let later = format!("{OLD_LEADER}\n{NEW_LEADER}");
         assert_eq!(changes_of_first_fault(&refusal(2, CATCHING_UP), &later), 0);
+        let stays = format!("{}\n{OLD_LEADER}", refusal(2, CATCHING_UP));
+        assert_eq!(changes_of_first_fault(&stays, NEW_LEADER), 0);
+    }
+
+    #[test]
+    fn an_election_before_the_fault_does_not_count() {
+        let refusal = refusal(2, CATCHING_UP);
+        let lines = [
+            OLD_LEADER,
+            &refusal,
+            &fault(1),
+            &refusal,
+            &fault(2),
+            NEW_LEADER,
+        ];
+        assert_eq!(first_faults_changes_in(&lines), 0);
     }
 }

@@ -149,9 +149,9 @@ impl<'a> Suspect<'a> {
         targets.any(Json::is_string) && !self.fault.is_of_application()
     }
 
-    /// Whether it stopped or failed a broker's request to its object store.
+    /// Whether it delayed, stopped or failed a broker's request to its object store.
     pub fn is_of_http(&self) -> bool {
-        is_of(&self.fault.window.fault, &["http"]) || aimed::is_at_http_point(self.value)
+        self.is(&["http"]) || aimed::is_at_http_point(self.value)
     }
 
     /// Whether it kept a follower from fetching from a leader. `None` stands for any broker.
