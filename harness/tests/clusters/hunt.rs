@@ -23,6 +23,7 @@ fn a_hunt_measures_failover_reuses_its_cluster_and_cleans_up() {
 }
 
 #[test]
+#[ignore = "nightly: a whole hunt on a real cluster"]
 fn a_hunt_that_spends_its_time_on_starting_still_runs_a_drawn_plan() {
     let out = tempfile::tempdir().expect("temp dir");
     let flags = "hunt --runtime local --brokers 1 --for 1s --seed 1 --nemesis pause --json \

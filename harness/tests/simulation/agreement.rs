@@ -71,6 +71,7 @@ fn agreed(row: &str) -> Json {
 }
 
 #[test]
+#[ignore = "nightly: these simulations take a minute without a release build"]
 fn the_run_and_both_checks_agree_on_what_only_the_test_bed_observes() {
     for (bug, anomaly) in SAMPLE {
         let verdict = agreed(&format!("--members 0 --seeded-bug {bug}"));

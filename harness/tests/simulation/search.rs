@@ -89,6 +89,7 @@ fn the_index_has_the_groups_of_its_hunt() {
 }
 
 #[test]
+#[ignore = "nightly: these simulations take a minute without a release build"]
 fn a_hunt_groups_its_failures_and_passes_once_they_are_accepted() {
     let dir = tempfile::tempdir().expect("a folder");
     let dir = dir.path();
