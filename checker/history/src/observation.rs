@@ -37,6 +37,8 @@ pub const LATE_DELIVERY: &str = "late-delivery";
 pub const GOES_ON_AFTER_FAILED_SYNC: &str = "goes-on-after-failed-sync";
 /// The test bed failed, so the run proves nothing about the broker.
 pub const TESTBED_FAILURE: &str = "testbed-failure";
+/// The field of a `list-offsets` operation with the keys that got OFFSET_NOT_AVAILABLE.
+pub const CATCHING_UP: &str = "catching-up";
 /// A broker throttled a client; `api` is `Produce` or `Fetch`.
 pub const THROTTLED: &str = "throttled";
 /// Something that a reader of the verdict should know. It does not change the verdict.

@@ -10,6 +10,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use checker_history::observation::CATCHING_UP;
 use checker_history::transactions::BY_TIME;
 use serde_json::{Map, Value as Json, json};
 use tokio::sync::watch;
@@ -140,6 +141,10 @@ impl Sampler {
                 if !refused.is_empty() {
                     ok.beside.insert("refused".to_owned(), json!(refused));
                 }
+                let catching_up = self.keys_catching_up(&offsets);
+                if !catching_up.is_empty() {
+                    ok.beside.insert(CATCHING_UP.to_owned(), json!(catching_up));
+                }
                 self.recorder.record(ok);
                 self.note(id, &offsets);
                 Some(offsets)
@@ -151,6 +156,16 @@ impl Sampler {
                 None
             }
         }
+    }
+
+    /// The partitions that the broker leads, but for which it has no offsets yet (KIP-207).
+    fn keys_catching_up(&self, offsets: &BTreeMap<i32, PartitionOffsets>) -> Vec<String> {
+        offsets
+            .iter()
+            .filter(|(_, response)| response.high_watermark.is_none())
+            .filter(|(_, response)| response.refused.as_deref() == Some("OFFSET_NOT_AVAILABLE"))
+            .map(|(partition, _)| format!("{}-{partition}", self.topic))
+            .collect()
     }
 
     /// By key, the first offset of the last [`SEARCHED_MS`]. A failed search finds nothing.

@@ -1,8 +1,10 @@
 //! Counts the leader changes that a fault has caused, from the responses to ListOffsets.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use checker_analysis::Watermarks;
+use checker_history::observation::CATCHING_UP;
 use checker_history::{Function, History, KeyId, Op};
 use serde_json::Value as Json;
 
@@ -36,7 +38,8 @@ pub(super) fn leader_changes(
     });
     let changes = scope.map(
         |(key, _)| match epochs_passed(watermarks, key, from, until) {
-            0 => u64::from(is_new_leader_catching_up(
+            // Only a fault that is aimed at one partition is worth a pass over the history.
+            0 if partition.is_some() => u64::from(is_new_leader_catching_up(
                 history,
                 watermarks,
                 key,
@@ -78,9 +81,9 @@ fn epochs_passed(watermarks: &Watermarks, key: KeyId, from: u32, until: u32) -> 
     }
 }
 
-/// Whether the partition's next leader was elected within these events, but had no offsets to
-/// report until after them. Only a new leader responds with OFFSET_NOT_AVAILABLE, and it does so
-/// until its high watermark has caught up (KIP-207), which may have to wait for a follower.
+/// Whether a leader was elected within these events, but had no offsets to report yet. Only a new
+/// leader responds with OFFSET_NOT_AVAILABLE, and it does so until its high watermark has caught up
+/// (KIP-207), which may have to wait for a follower.
 fn is_new_leader_catching_up(
     history: &History,
     watermarks: &Watermarks,
@@ -88,37 +91,32 @@ fn is_new_leader_catching_up(
     events: Range<u32>,
 ) -> bool {
     let responses = &watermarks.of(key).answers;
-    let with_term = || responses.iter().filter(|response| response.term.is_some());
-    let earlier = with_term().filter(|response| response.completed < events.end);
-    let last = earlier.max_by_key(|response| response.term);
-    let next = with_term().find(|response| response.completed >= events.end);
-    let Some((last, next)) = last.zip(next).filter(|(last, next)| next.term > last.term) else {
-        return false;
-    };
-    let Some(new_leader) = next.sample.asked else {
-        return false;
-    };
-    // A refusal before the old leader's last response may concern another partition, and one before
-    // these events shows an earlier election.
-    let first_refusal = history
-        .ops()
-        .iter()
-        .filter(|op| broker_catching_up(history, op) == Some(new_leader))
-        .map(|op| op.completed.seq)
-        .filter(|refused| *refused > last.completed)
-        .min();
-    last.sample.asked != Some(new_leader) && first_refusal.is_some_and(|it| events.contains(&it))
+    let earlier = || responses.iter().filter(|it| it.completed < events.start);
+    let last_term = earlier().filter_map(|response| response.term).max();
+    let first_of_term = earlier().find(|response| response.term == last_term);
+    let term_began = first_of_term.map_or(0, |response| response.completed);
+
+    let name = history.keys().name(key);
+    let mut elected_earlier = brokers_catching_up(history, name, term_began..events.start);
+    elected_earlier.extend(first_of_term.and_then(|response| response.sample.asked));
+    !brokers_catching_up(history, name, events).is_subset(&elected_earlier)
 }
 
-/// The broker that responded to this operation with OFFSET_NOT_AVAILABLE. The history does not say
-/// for which partition.
-fn broker_catching_up(history: &History, op: &Op) -> Option<i64> {
-    if op.function != Function::ListOffsets {
-        return None;
-    }
-    let fields = &history.detail(op)?.other;
-    fields.get("refused")?.get("OFFSET_NOT_AVAILABLE")?;
-    fields.get("asked")?.as_i64()
+fn brokers_catching_up(history: &History, key: &str, events: Range<u32>) -> BTreeSet<i64> {
+    let broker = |op: &Op| {
+        let fields = &history.detail(op)?.other;
+        let keys = fields.get(CATCHING_UP)?.as_array()?;
+        let asked = fields.get("asked")?.as_i64()?;
+        keys.iter()
+            .any(|it| it.as_str() == Some(key))
+            .then_some(asked)
+    };
+    history
+        .ops()
+        .iter()
+        .filter(|op| op.function == Function::ListOffsets && events.contains(&op.completed.seq))
+        .filter_map(broker)
+        .collect()
 }
 
 #[cfg(test)]
@@ -128,13 +126,11 @@ mod tests {
 
     use super::*;
 
-    const CATCHING_UP: &str = "OFFSET_NOT_AVAILABLE";
-    const NEW_LEADER: &str = "sample x-0 hw=2 epoch=4 asked=2";
     const OLD_LEADER: &str = "sample x-0 hw=2 epoch=3 asked=1";
 
-    fn refusal(broker: u32, code: &str) -> String {
+    fn catching_up(broker: u32, key: &str) -> String {
         let event = json!({"process": "sampler", "type": "ok", "f": "list-offsets", "value": {},
-            "asked": broker, "refused": {code: 1}});
+            "asked": broker, CATCHING_UP: [key]});
         event.to_string()
     }
 
@@ -146,55 +142,40 @@ mod tests {
         steps.join("\n")
     }
 
-    fn changes_of_first_fault(after_first: &str, after_second: &str) -> u64 {
-        first_faults_changes_in(&[OLD_LEADER, &fault(1), after_first, &fault(2), after_second])
-    }
-
-    fn first_faults_changes_in(lines: &[&str]) -> u64 {
+    /// The leader changes of two faults, throughout which the old leader believes that it leads.
+    fn changes(after_first: &str, after_second: &str) -> [u64; 2] {
+        let lines = [
+            OLD_LEADER,
+            &fault(1),
+            after_first,
+            OLD_LEADER,
+            &fault(2),
+            after_second,
+        ];
         let history = script(&lines.join("\n"));
         let faults = crate::faults::timeline(&history);
-        leader_changes(&history, &Watermarks::collect(&history), &faults, 0)
+        let watermarks = Watermarks::collect(&history);
+        [0, 1].map(|at| leader_changes(&history, &watermarks, &faults, at))
     }
 
     #[test]
-    fn a_leader_that_is_still_catching_up_counts() {
+    fn each_leader_that_is_still_catching_up_counts() {
         assert_eq!(
-            changes_of_first_fault(&refusal(2, CATCHING_UP), NEW_LEADER),
-            1
+            changes(&catching_up(2, "x-0"), &catching_up(3, "x-0")),
+            [1, 1]
         );
     }
 
     #[test]
-    fn an_election_that_the_next_fault_may_have_caused_does_not_count() {
-        for other in [
-            refusal(2, "NOT_LEADER_OR_FOLLOWER"),
-            refusal(3, CATCHING_UP),
-        ] {
-            assert_eq!(changes_of_first_fault(&other, NEW_LEADER), 0, "{other}");
-        }
-        let late = format!("{}\n{NEW_LEADER}", refusal(2, CATCHING_UP));
-        assert_eq!(changes_of_first_fault("", &late), 0);
+    fn an_election_counts_only_for_the_fault_that_it_follows() {
+        let elected = catching_up(2, "x-0");
+        assert_eq!(changes(&elected, &elected), [1, 0]);
+        assert_eq!(changes("", &elected), [0, 1]);
     }
 
     #[test]
-    fn a_refusal_does_not_count_while_the_old_leader_stays() {
-        let later = format!("{OLD_LEADER}\n{NEW_LEADER}");
-        assert_eq!(changes_of_first_fault(&refusal(2, CATCHING_UP), &later), 0);
-        let stays = format!("{}\n{OLD_LEADER}", refusal(2, CATCHING_UP));
-        assert_eq!(changes_of_first_fault(&stays, NEW_LEADER), 0);
-    }
-
-    #[test]
-    fn an_election_before_the_fault_does_not_count() {
-        let refusal = refusal(2, CATCHING_UP);
-        let lines = [
-            OLD_LEADER,
-            &refusal,
-            &fault(1),
-            &refusal,
-            &fault(2),
-            NEW_LEADER,
-        ];
-        assert_eq!(first_faults_changes_in(&lines), 0);
+    fn neither_the_old_leader_nor_another_partition_counts() {
+        assert_eq!(changes(&catching_up(1, "x-0"), ""), [0, 0]);
+        assert_eq!(changes(&catching_up(2, "x-1"), ""), [0, 0]);
     }
 }
