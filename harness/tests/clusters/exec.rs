@@ -145,6 +145,16 @@ fn an_agent_that_is_copied_to_the_nodes_applies_network_faults() {
     assert_eq!((most, copies(), rules().len()), (3, 0, 0));
 }
 
+/// Installs a rule, as if a broker's agent had been killed. An agent that has just removed its own
+/// rules may still be exiting, and then resets the command's connection.
+fn leave_rule(broker: u32, from: &str) {
+    let cut = format!("cut --tag=left --from={from}");
+    until("a rule that is left behind", || {
+        let output = agent(broker, &cut).output().expect("the agent runs");
+        output.status.success()
+    });
+}
+
 #[needs(namespaces, ip_netns)]
 #[test]
 fn a_partition_and_a_pause_end_when_the_harness_is_killed() {
@@ -157,8 +167,7 @@ fn a_partition_and_a_pause_end_when_the_harness_is_killed() {
     harness.wait().expect("it is ours");
     until("healing", || rules().is_empty() && !example.is_paused());
 
-    // As if the agent had been killed too.
-    assert_runs(&mut agent(2, "cut --tag=left --from=10.77.0.1"), 0, "");
+    leave_rule(2, "10.77.0.1");
     let healed = run("heal", &example.path("results"));
     assert_exit(&healed, 0, "removed the rules on broker 2");
     assert!(rules().is_empty());
@@ -175,8 +184,7 @@ fn heal_removes_rules_from_the_receiver_of_a_hold() {
     harness.wait().expect("it is ours");
     until("the end of the agent", || rules().is_empty());
 
-    // As if the agent had been killed too.
-    assert_runs(&mut agent(1, "cut --tag=left --from=10.77.0.2"), 0, "");
+    leave_rule(1, "10.77.0.2");
     let healed = run("heal", &example.path("results"));
     assert_exit(&healed, 0, "removed the rules on broker 1");
     assert!(rules().is_empty());
