@@ -91,7 +91,11 @@ fn is_new_leader_catching_up(
     events: Range<u32>,
 ) -> bool {
     let responses = &watermarks.of(key).answers;
-    let earlier = || responses.iter().filter(|it| it.completed < events.start);
+    let earlier = || {
+        responses
+            .iter()
+            .filter(|response| response.completed < events.start)
+    };
     let last_term = earlier().filter_map(|response| response.term).max();
     let first_of_term = earlier().find(|response| response.term == last_term);
     let term_began = first_of_term.map_or(0, |response| response.completed);
@@ -108,7 +112,7 @@ fn brokers_catching_up(history: &History, key: &str, events: Range<u32>) -> BTre
         let keys = fields.get(CATCHING_UP)?.as_array()?;
         let asked = fields.get("asked")?.as_i64()?;
         keys.iter()
-            .any(|it| it.as_str() == Some(key))
+            .any(|listed| listed.as_str() == Some(key))
             .then_some(asked)
     };
     history

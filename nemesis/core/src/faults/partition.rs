@@ -312,7 +312,9 @@ impl Behavior for Partition {
 
 /// A schedule names brokers by their positions, which differ from their ids in external clusters.
 fn with_broker_ids(shape: &Shape, context: &Context) -> Shape {
-    let ids = |positions: &[NodeId]| Vec::from_iter(positions.iter().map(|it| context.nth(*it)));
+    let ids = |positions: &[NodeId]| {
+        Vec::from_iter(positions.iter().map(|position| context.nth(*position)))
+    };
     match shape {
         Shape::Halves { side } => Shape::Halves { side: ids(side) },
         Shape::Bridge { order } => Shape::Bridge { order: ids(order) },
