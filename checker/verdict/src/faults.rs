@@ -12,7 +12,7 @@ use checker_history::{FaultStage, History, Moment, NemesisStep, Op, RunKind};
 use serde_json::Value as Json;
 
 use crate::FaultWindow;
-use elections::leader_changes;
+use elections::count_leader_changes;
 
 /// The names of fault kinds in prose. Each is a noun phrase with a regular plural.
 const NAMES: &[(&str, &str)] = &[
@@ -194,9 +194,7 @@ pub fn timeline(history: &History) -> Vec<Fault> {
 #[must_use]
 pub fn faults(history: &History, watermarks: &Watermarks) -> Vec<Fault> {
     let mut faults = timeline(history);
-    for at in 0..faults.len() {
-        faults[at].window.leader_changes = leader_changes(history, watermarks, &faults, at);
-    }
+    count_leader_changes(history, watermarks, &mut faults);
     count_acknowledged(history, &mut faults);
     faults
 }

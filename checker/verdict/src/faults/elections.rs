@@ -1,54 +1,85 @@
 //! Counts the leader changes that a fault has caused, from the responses to ListOffsets.
+//!
+//! A rise of the leader epoch proves an election. But a new leader responds with
+//! OFFSET_NOT_AVAILABLE, and without its epoch, until its high watermark has caught up (KIP-207).
+//! That may outlast the fault. The first such refusal therefore dates an election which a later
+//! epoch proves. A refusal alone proves nothing, because a broker may misuse the error code.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use checker_analysis::Watermarks;
 use checker_history::observation::CATCHING_UP;
-use checker_history::{Function, History, KeyId, Op};
+use checker_history::{Function, History, KeyId};
 use serde_json::Value as Json;
 
 use super::Fault;
 
-/// Counts leader epoch changes from the fault's request until the next fault's request or the
-/// planned restart, because an election may outlast the fault.
-pub(super) fn leader_changes(
+/// Gives each fault the most leader changes of any partition that it concerns.
+pub(super) fn count_leader_changes(
     history: &History,
     watermarks: &Watermarks,
-    faults: &[Fault],
-    at: usize,
-) -> u64 {
-    let fault = &faults[at];
-    let from = fault.asked;
-    let next = faults[at + 1..]
-        .iter()
-        .map(|other| other.asked)
-        .find(|&asked| asked > fault.end());
-    let restart = history
-        .phases
-        .iter()
-        .filter(|phase| phase.name.contains("restart"))
-        .map(|phase| phase.at.seq)
-        .find(|&seq| seq > from);
-    let until = next.unwrap_or(u32::MAX).min(restart.unwrap_or(u32::MAX));
-    let mut named = fault.steps(history).map(|step| &step.value["partition"]);
-    let partition = named.find(|partition| !partition.is_null());
-    let scope = watermarks.iter().filter(|&(key, _)| {
-        partition.is_none_or(|partition| is_partition(history.keys().name(key), partition))
-    });
-    let changes = scope.map(
-        |(key, _)| match epochs_passed(watermarks, key, from, until) {
-            // Only a fault that is aimed at one partition is worth a pass over the history.
-            0 if partition.is_some() => u64::from(is_new_leader_catching_up(
-                history,
-                watermarks,
-                key,
-                from..until,
-            )),
-            epochs => epochs,
-        },
-    );
-    changes.max().unwrap_or(0)
+    faults: &mut [Fault],
+) {
+    let periods = Vec::from_iter((0..faults.len()).map(|at| Period::of(history, faults, at)));
+    let mut first_refusals = first_refusals(history);
+    for (key, _) in watermarks.iter() {
+        let name = history.keys().name(key);
+        let mut epochs = Epochs {
+            watermarks,
+            key,
+            first_refusals: first_refusals.remove(name).unwrap_or_default(),
+            inferred: Vec::new(),
+        };
+        for (fault, period) in faults.iter_mut().zip(&periods) {
+            if period.concerns(name) {
+                let most = &mut fault.window.leader_changes;
+                *most = epochs.count_begun_in(period).max(*most);
+            }
+        }
+    }
+}
+
+/// Where and when an election counts for one fault.
+struct Period {
+    /// From the fault's request until the next fault's request or the planned restart, because an
+    /// election may outlast the fault.
+    events: Range<u32>,
+    /// The event at which the planned restart begins. Later epochs say nothing about the fault.
+    restart: u32,
+    /// The partition at which the fault is aimed.
+    partition: Option<Json>,
+    demands_leader_change: bool,
+}
+
+impl Period {
+    fn of(history: &History, faults: &[Fault], at: usize) -> Self {
+        let fault = &faults[at];
+        let next_fault = faults[at + 1..]
+            .iter()
+            .map(|other| other.asked)
+            .find(|&asked| asked > fault.end())
+            .unwrap_or(u32::MAX);
+        let restart = history
+            .phases
+            .iter()
+            .filter(|phase| phase.name.contains("restart"))
+            .map(|phase| phase.at.seq)
+            .find(|&seq| seq > fault.asked)
+            .unwrap_or(u32::MAX);
+        let mut named = fault.steps(history).map(|step| &step.value["partition"]);
+        Self {
+            events: fault.asked..next_fault.min(restart),
+            restart,
+            partition: named.find(|partition| !partition.is_null()).cloned(),
+            demands_leader_change: fault.demands_leader_change,
+        }
+    }
+
+    fn concerns(&self, key: &str) -> bool {
+        let aim = self.partition.as_ref();
+        aim.is_none_or(|partition| is_partition(key, partition))
+    }
 }
 
 /// Whether the key names that partition, by its full name or by its trailing number.
@@ -62,65 +93,95 @@ fn is_partition(key: &str, partition: &Json) -> bool {
     }
 }
 
-fn epochs_passed(watermarks: &Watermarks, key: KeyId, from: u32, until: u32) -> u64 {
-    let answers = &watermarks.of(key).answers;
-    let before = answers.iter().filter(|response| response.completed < from);
-    let within = || {
-        let within = answers
+/// The leader epochs of one partition.
+struct Epochs<'a> {
+    watermarks: &'a Watermarks,
+    key: KeyId,
+    first_refusals: Vec<u32>,
+    /// The epochs that have counted for a fault before any broker reported them.
+    inferred: Vec<InferredEpoch>,
+}
+
+struct InferredEpoch {
+    epoch: i64,
+    refused_at: u32,
+}
+
+impl Epochs<'_> {
+    /// The periods must be passed in their order, so that an inferred epoch counts only once.
+    fn count_begun_in(&mut self, period: &Period) -> u64 {
+        let within = || self.reported(period.events.clone());
+        let before = self.highest_before(period.events.start);
+        let Some(before) = before.or_else(|| within().min()) else {
+            return 0;
+        };
+        if let Some(after) = within().max().filter(|&after| after > before) {
+            return after.abs_diff(before);
+        }
+        // Otherwise a misused error code could take an election from the fault that needs it.
+        if !period.demands_leader_change {
+            return 0;
+        }
+        let Some(inferred) = self.infer_successor(before, period) else {
+            return 0;
+        };
+        self.inferred.push(inferred);
+        1
+    }
+
+    fn reported(&self, events: Range<u32>) -> impl Iterator<Item = i64> {
+        let responses = self.watermarks.of(self.key).answers.iter();
+        responses
+            .filter(move |response| events.contains(&response.completed))
+            .filter_map(|response| response.term)
+    }
+
+    fn highest_before(&self, event: u32) -> Option<i64> {
+        self.inferred
             .iter()
-            .filter(|a| (from..until).contains(&a.completed));
-        within.filter_map(|response| response.term)
-    };
-    let before = before
-        .filter_map(|response| response.term)
-        .max()
-        .or(within().min());
-    match (before, within().max()) {
-        (Some(before), Some(after)) => u64::try_from(after - before).unwrap_or(0),
-        _ => 0,
+            .filter(|inferred| inferred.refused_at < event)
+            .map(|inferred| inferred.epoch)
+            .chain(self.reported(0..event))
+            .max()
+    }
+
+    /// The epoch after `current`, if a broker began to refuse in this period, and the next new
+    /// epoch that a broker reports is high enough to include that election.
+    fn infer_successor(&self, current: i64, period: &Period) -> Option<InferredEpoch> {
+        let mut refusals = self.first_refusals.iter().copied();
+        let refused_at = refusals.find(|event| period.events.contains(event))?;
+        let last_reported = self.reported(0..period.events.end).max()?;
+        let mut later = self.reported(period.events.end..period.restart);
+        let next_reported = later.find(|&epoch| epoch > last_reported)?;
+        (next_reported > current).then(|| InferredEpoch {
+            epoch: current + 1,
+            refused_at,
+        })
     }
 }
 
-/// Whether a leader was elected within these events, but had no offsets to report yet. Only a new
-/// leader responds with OFFSET_NOT_AVAILABLE, and it does so until its high watermark has caught up
-/// (KIP-207), which may have to wait for a follower.
-fn is_new_leader_catching_up(
-    history: &History,
-    watermarks: &Watermarks,
-    key: KeyId,
-    events: Range<u32>,
-) -> bool {
-    let responses = &watermarks.of(key).answers;
-    let earlier = || {
-        responses
-            .iter()
-            .filter(|response| response.completed < events.start)
-    };
-    let last_term = earlier().filter_map(|response| response.term).max();
-    let first_of_term = earlier().find(|response| response.term == last_term);
-    let term_began = first_of_term.map_or(0, |response| response.completed);
-
-    let name = history.keys().name(key);
-    let mut elected_earlier = brokers_catching_up(history, name, term_began..events.start);
-    elected_earlier.extend(first_of_term.and_then(|response| response.sample.asked));
-    !brokers_catching_up(history, name, events).is_subset(&elected_earlier)
-}
-
-fn brokers_catching_up(history: &History, key: &str, events: Range<u32>) -> BTreeSet<i64> {
-    let broker = |op: &Op| {
-        let fields = &history.detail(op)?.other;
-        let keys = fields.get(CATCHING_UP)?.as_array()?;
-        let asked = fields.get("asked")?.as_i64()?;
-        keys.iter()
-            .any(|listed| listed.as_str() == Some(key))
-            .then_some(asked)
-    };
-    history
-        .ops()
-        .iter()
-        .filter(|op| op.function == Function::ListOffsets && events.contains(&op.completed.seq))
-        .filter_map(broker)
-        .collect()
+/// By key, the events at which a broker began to respond with OFFSET_NOT_AVAILABLE.
+fn first_refusals(history: &History) -> BTreeMap<&str, Vec<u32>> {
+    let mut first_refusals = BTreeMap::<&str, Vec<u32>>::new();
+    let mut keys_by_broker = BTreeMap::new();
+    let ops = history.ops().iter();
+    for op in ops.filter(|op| op.function == Function::ListOffsets) {
+        let field = |name: &str| history.detail(op)?.other.get(name);
+        let Some(broker) = field("asked").and_then(Json::as_i64) else {
+            continue;
+        };
+        let keys = field(CATCHING_UP).and_then(Json::as_array);
+        let keys = keys.map_or(&[][..], Vec::as_slice);
+        let previous_keys = keys_by_broker.insert(broker, keys).unwrap_or_default();
+        let new_keys = keys.iter().filter(|key| !previous_keys.contains(key));
+        for key in new_keys.filter_map(Json::as_str) {
+            first_refusals
+                .entry(key)
+                .or_default()
+                .push(op.completed.seq);
+        }
+    }
+    first_refusals
 }
 
 #[cfg(test)]
@@ -140,46 +201,77 @@ mod tests {
 
     fn fault(id: u32) -> String {
         let steps = ["asked", "effective", "verified"].map(|step| {
-            let value = json!({"fault": "kill", "id": id, "step": step, "partition": "x-0"});
+            let value = json!({"fault": "kill", "id": id, "step": step, "partition": "x-0",
+                "requires": "leader-epoch-change"});
             json!({"process": "nemesis", "type": "info", "f": "kill", "value": value}).to_string()
         });
         steps.join("\n")
     }
 
-    /// The leader changes of two faults, throughout which the old leader believes that it leads.
-    fn changes(after_first: &str, after_second: &str) -> [u64; 2] {
-        let lines = [
-            OLD_LEADER,
-            &fault(1),
-            after_first,
-            OLD_LEADER,
-            &fault(2),
-            after_second,
-        ];
+    fn reports(epoch: u32) -> String {
+        format!("sample x-0 hw=2 epoch={epoch} asked=2")
+    }
+
+    /// The leader changes of several faults, each of which is followed by one of these scripts.
+    /// Meanwhile, the leader of epoch 3 believes that it still leads.
+    fn changes(after_each_fault: &[String]) -> Vec<u64> {
+        let mut lines = Vec::new();
+        for (id, events) in (1..).zip(after_each_fault) {
+            lines.extend([OLD_LEADER.to_owned(), fault(id), events.clone()]);
+        }
         let history = script(&lines.join("\n"));
-        let faults = crate::faults::timeline(&history);
-        let watermarks = Watermarks::collect(&history);
-        [0, 1].map(|at| leader_changes(&history, &watermarks, &faults, at))
+        let faults = crate::faults::faults(&history, &Watermarks::collect(&history));
+        Vec::from_iter(faults.iter().map(|fault| fault.window.leader_changes))
     }
 
     #[test]
     fn each_leader_that_is_still_catching_up_counts() {
-        assert_eq!(
-            changes(&catching_up(2, "x-0"), &catching_up(3, "x-0")),
-            [1, 1]
-        );
+        for successor in [1, 3] {
+            let events = [
+                catching_up(2, "x-0"),
+                catching_up(successor, "x-0"),
+                reports(6),
+            ];
+            assert_eq!(changes(&events), [1, 1, 1]);
+        }
     }
 
     #[test]
-    fn an_election_counts_only_for_the_fault_that_it_follows() {
-        let elected = catching_up(2, "x-0");
-        assert_eq!(changes(&elected, &elected), [1, 0]);
-        assert_eq!(changes("", &elected), [0, 1]);
+    fn an_election_does_not_count_again_when_its_epoch_is_reported() {
+        assert_eq!(changes(&[catching_up(2, "x-0"), reports(4)]), [1, 0]);
+        assert_eq!(changes(&[catching_up(2, "x-0"), reports(5)]), [1, 1]);
     }
 
     #[test]
-    fn neither_the_old_leader_nor_another_partition_counts() {
-        assert_eq!(changes(&catching_up(1, "x-0"), ""), [0, 0]);
-        assert_eq!(changes(&catching_up(2, "x-1"), ""), [0, 0]);
+    fn a_broker_counts_again_only_after_it_has_stopped_refusing() {
+        let refuses = || catching_up(2, "x-0");
+        assert_eq!(changes(&[refuses(), refuses(), reports(6)]), [1, 0, 2]);
+        let refuses_again = [catching_up(2, "x-1"), refuses()].join("\n");
+        assert_eq!(changes(&[refuses(), refuses_again, reports(6)]), [1, 1, 1]);
+    }
+
+    #[test]
+    fn refusals_count_for_no_more_elections_than_the_epochs_prove() {
+        assert_eq!(changes(&[catching_up(2, "x-0"), reports(3)]), [0, 0]);
+        let events = [
+            catching_up(2, "x-0"),
+            catching_up(3, "x-0"),
+            reports(4),
+            reports(5),
+        ];
+        assert_eq!(changes(&events), [1, 0, 0, 1]);
+    }
+
+    #[test]
+    fn an_epoch_after_the_planned_restart_proves_nothing() {
+        let restart =
+            json!({"process": "sampler", "type": "info", "f": "phase", "value": "restart"});
+        let events = [catching_up(2, "x-0"), restart.to_string(), reports(4)];
+        assert_eq!(changes(&[events.join("\n")]), [0]);
+    }
+
+    #[test]
+    fn a_refusal_for_another_partition_does_not_count() {
+        assert_eq!(changes(&[catching_up(2, "x-1"), reports(4)]), [0, 1]);
     }
 }
