@@ -84,7 +84,7 @@ impl Terminal {
             }
             Event::CasesEnded(verdict) => self.say(&verdict.sentence),
             Event::Calibrated(speed) => self.say(&format!(
-                "timing is scaled to a failover of {} ms and an ISR shrink of {} ms",
+                "the faults' timing allows {} ms for a failover, and {} ms for any ISR to shrink",
                 speed.failover_ms, speed.isr_shrink_ms
             )),
             Event::Excluded { what, why } => self.say(&format!("{what} is not drawn again: {why}")),

@@ -267,7 +267,10 @@ fn write_totals(f: &mut Formatter<'_>, summary: &Summary) -> fmt::Result {
     let verdicts = summary.verdicts.iter();
     let mut counts = Vec::from_iter(verdicts.map(|(verdict, runs)| format!("{runs} {verdict}")));
     if summary.accepted_runs > 0 {
-        counts.push(format!("{} accepted", summary.accepted_runs));
+        counts.push(format!(
+            "{} with only accepted or already explained anomalies",
+            summary.accepted_runs
+        ));
     }
     writeln!(
         f,

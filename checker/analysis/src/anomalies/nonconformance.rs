@@ -38,7 +38,12 @@ const IN_LOGS: InLogs = InLogs {
 fn find(context: &Context, findings: &mut Findings) {
     let history = context.facts.history;
     for (observation, case) in history.cases().filter(|it| it.1.is_failure()) {
-        let message = format!("{} {}: {}", case.name, how(&case), case.explanation());
+        let message = format!(
+            "the case {} {}: {}",
+            case.name,
+            how(&case),
+            case.explanation()
+        );
         findings.add_whole(Kind::Nonconformance, 1, || {
             Details::new(history)
                 .op("op", Some(observation.id))

@@ -46,12 +46,15 @@ impl Excused {
         }
     }
 
-    /// `Excused by the settings or the protocol, in 1 run (seed 5): 20 lost-write.`
+    /// `Excused by the settings or the protocol, in 1 run (seed 5): 20 lost-write findings.`
     #[must_use]
     pub fn sentence(&self) -> Option<String> {
         let mut findings = Vec::from_iter(&self.findings);
         findings.sort_by_key(|(name, _)| glossary::severity(name));
-        let findings = findings.iter().map(|(name, n)| format!("{n} {name}"));
+        let findings = findings.iter().map(|&(name, &count)| {
+            let noun = if count == 1 { "finding" } else { "findings" };
+            format!("{count} {name} {noun}")
+        });
         (self.runs > 0).then(|| {
             format!(
                 "Excused by the settings or the protocol, in {} ({}{}): {}.",
