@@ -1,9 +1,11 @@
 //! Our programs' own parsers accept every command line and flag that the manual shows.
 
+use std::ffi::OsString;
 use std::sync::LazyLock;
 
 use clap::CommandFactory as _;
 use clap::error::ErrorKind;
+use harness_options::settings::without_switches;
 
 use super::page::{Page, enforce, is_tracked};
 use super::{cargo, shell};
@@ -75,7 +77,11 @@ fn check(words: &[String], in_prose: bool) -> Result<(), String> {
 
 fn parse(program: &clap::Command, words: &[String], in_prose: bool) -> Result<(), String> {
     let words: Vec<&String> = words.iter().filter(|word| *word != "...").collect();
-    let Err(error) = program.clone().try_get_matches_from(&words) else {
+    let mut arguments = Vec::from_iter(words.iter().map(OsString::from));
+    if program.get_name() == "harness" {
+        (arguments, _) = without_switches(program, arguments);
+    }
+    let Err(error) = program.clone().try_get_matches_from(arguments) else {
         // The broker reads its settings' values itself, after clap.
         if program.get_name() == "broker" && !in_prose {
             broker::config::cli::parse(words, []).map_err(|error| error.to_string())?;
