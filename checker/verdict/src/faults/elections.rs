@@ -5,15 +5,14 @@
 //! That may outlast the fault. The first such refusal therefore dates an election which a later
 //! epoch proves. A refusal alone proves nothing, because a broker may misuse the error code.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 use checker_analysis::Watermarks;
-use checker_history::observation::CATCHING_UP;
-use checker_history::{Function, History, KeyId};
+use checker_history::History;
 use serde_json::Value as Json;
 
 use super::Fault;
+use super::refusals::Refusals;
 
 /// Gives each fault the most leader changes of any partition that it concerns.
 pub(super) fn count_leader_changes(
@@ -22,15 +21,17 @@ pub(super) fn count_leader_changes(
     faults: &mut [Fault],
 ) {
     let periods = Vec::from_iter((0..faults.len()).map(|at| Period::of(history, faults, at)));
-    let mut first_refusals = first_refusals(history);
-    for (key, _) in watermarks.iter() {
+    let mut refusals = Refusals::by_key(history);
+    for (key, responses) in watermarks.iter() {
         let name = history.keys().name(key);
-        let mut epochs = Epochs {
-            watermarks,
-            key,
-            first_refusals: first_refusals.remove(name).unwrap_or_default(),
-            inferred: Vec::new(),
-        };
+        let reported = responses.answers.iter().filter_map(|response| {
+            Some(DatedEpoch {
+                epoch: response.term?,
+                event: response.completed,
+            })
+        });
+        let refusals = refusals.remove(name).unwrap_or_default();
+        let mut epochs = Epochs::new(reported.collect(), &refusals);
         for (fault, period) in faults.iter_mut().zip(&periods) {
             if period.concerns(name) {
                 let most = &mut fault.window.leader_changes;
@@ -94,23 +95,54 @@ fn is_partition(key: &str, partition: &Json) -> bool {
 }
 
 /// The leader epochs of one partition.
-struct Epochs<'a> {
-    watermarks: &'a Watermarks,
-    key: KeyId,
-    first_refusals: Vec<u32>,
-    /// The epochs that have counted for a fault before any broker reported them.
-    inferred: Vec<InferredEpoch>,
+struct Epochs {
+    /// The epochs that brokers have reported, in the order of their events.
+    reported: Vec<DatedEpoch>,
+    /// The first refusals of leaders that were deposed before they could report their epochs.
+    unreported: Vec<u32>,
+    /// The epochs of such leaders that have counted for a fault.
+    inferred: Vec<DatedEpoch>,
 }
 
-struct InferredEpoch {
+/// The epoch had begun by this event.
+#[derive(Clone, Copy)]
+struct DatedEpoch {
     epoch: i64,
-    refused_at: u32,
+    event: u32,
 }
 
-impl Epochs<'_> {
+impl Epochs {
+    fn new(mut responses: Vec<DatedEpoch>, refusals: &[Refusals]) -> Self {
+        responses.sort_by_key(|response| response.event);
+        let mut reported = responses.clone();
+        let mut unreported = Vec::new();
+        for refusals in refusals {
+            let old_epoch = epochs_in(&responses, 0..refusals.began).max();
+            let next_response = refusals
+                .ceased
+                .and_then(|ceased| responses.iter().find(|response| response.event >= ceased));
+            match next_response {
+                // The old epoch goes on, so nobody was elected.
+                Some(next) if Some(next.epoch) <= old_epoch => {}
+                // The refusing broker has caught up.
+                Some(next) if Some(next.event) == refusals.ceased => reported.push(DatedEpoch {
+                    epoch: next.epoch,
+                    event: refusals.began,
+                }),
+                _ => unreported.push(refusals.began),
+            }
+        }
+        reported.sort_by_key(|response| response.event);
+        Self {
+            reported,
+            unreported,
+            inferred: Vec::new(),
+        }
+    }
+
     /// The periods must be passed in their order, so that an inferred epoch counts only once.
     fn count_begun_in(&mut self, period: &Period) -> u64 {
-        let within = || self.reported(period.events.clone());
+        let within = || epochs_in(&self.reported, period.events.clone());
         let before = self.highest_before(period.events.start);
         let Some(before) = before.or_else(|| within().min()) else {
             return 0;
@@ -129,63 +161,36 @@ impl Epochs<'_> {
         1
     }
 
-    fn reported(&self, events: Range<u32>) -> impl Iterator<Item = i64> {
-        let responses = self.watermarks.of(self.key).answers.iter();
-        responses
-            .filter(move |response| events.contains(&response.completed))
-            .filter_map(|response| response.term)
-    }
-
     fn highest_before(&self, event: u32) -> Option<i64> {
-        self.inferred
-            .iter()
-            .filter(|inferred| inferred.refused_at < event)
-            .map(|inferred| inferred.epoch)
-            .chain(self.reported(0..event))
-            .max()
+        let reported = epochs_in(&self.reported, 0..event);
+        reported.chain(epochs_in(&self.inferred, 0..event)).max()
     }
 
     /// The epoch after `current`, if a broker began to refuse in this period, and the next new
     /// epoch that a broker reports is high enough to include that election.
-    fn infer_successor(&self, current: i64, period: &Period) -> Option<InferredEpoch> {
-        let mut refusals = self.first_refusals.iter().copied();
-        let refused_at = refusals.find(|event| period.events.contains(event))?;
-        let last_reported = self.reported(0..period.events.end).max()?;
-        let mut later = self.reported(period.events.end..period.restart);
+    fn infer_successor(&self, current: i64, period: &Period) -> Option<DatedEpoch> {
+        let mut refusals = self.unreported.iter().copied();
+        let event = refusals.find(|event| period.events.contains(event))?;
+        let last_reported = epochs_in(&self.reported, 0..period.events.end).max()?;
+        let mut later = epochs_in(&self.reported, period.events.end..period.restart);
         let next_reported = later.find(|&epoch| epoch > last_reported)?;
-        (next_reported > current).then(|| InferredEpoch {
+        (next_reported > current).then(|| DatedEpoch {
             epoch: current + 1,
-            refused_at,
+            event,
         })
     }
 }
 
-/// By key, the events at which a broker began to respond with OFFSET_NOT_AVAILABLE.
-fn first_refusals(history: &History) -> BTreeMap<&str, Vec<u32>> {
-    let mut first_refusals = BTreeMap::<&str, Vec<u32>>::new();
-    let mut keys_by_broker = BTreeMap::new();
-    let ops = history.ops().iter();
-    for op in ops.filter(|op| op.function == Function::ListOffsets) {
-        let field = |name: &str| history.detail(op)?.other.get(name);
-        let Some(broker) = field("asked").and_then(Json::as_i64) else {
-            continue;
-        };
-        let keys = field(CATCHING_UP).and_then(Json::as_array);
-        let keys = keys.map_or(&[][..], Vec::as_slice);
-        let previous_keys = keys_by_broker.insert(broker, keys).unwrap_or_default();
-        let new_keys = keys.iter().filter(|key| !previous_keys.contains(key));
-        for key in new_keys.filter_map(Json::as_str) {
-            first_refusals
-                .entry(key)
-                .or_default()
-                .push(op.completed.seq);
-        }
-    }
-    first_refusals
+fn epochs_in(epochs: &[DatedEpoch], events: Range<u32>) -> impl Iterator<Item = i64> {
+    epochs
+        .iter()
+        .filter(move |dated| events.contains(&dated.event))
+        .map(|dated| dated.epoch)
 }
 
 #[cfg(test)]
 mod tests {
+    use checker_history::observation::CATCHING_UP;
     use checker_history::script::script;
     use serde_json::json;
 
@@ -199,6 +204,20 @@ mod tests {
         event.to_string()
     }
 
+    /// The broker's own response, which ends its refusals.
+    fn caught_up(broker: u32, epoch: u32) -> String {
+        let offsets = json!({"high-watermark": 2, "epoch": epoch, "asked": broker});
+        let event = json!({"process": "sampler", "type": "ok", "f": "list-offsets",
+            "value": {"x-0": offsets}, "asked": broker});
+        event.to_string()
+    }
+
+    fn unreachable(broker: u32) -> String {
+        let event = json!({"process": "sampler", "type": "fail", "f": "list-offsets",
+            "value": null, "error": {"asked": broker}});
+        event.to_string()
+    }
+
     fn fault(id: u32) -> String {
         let steps = ["asked", "effective", "verified"].map(|step| {
             let value = json!({"fault": "kill", "id": id, "step": step, "partition": "x-0",
@@ -209,7 +228,7 @@ mod tests {
     }
 
     fn reports(epoch: u32) -> String {
-        format!("sample x-0 hw=2 epoch={epoch} asked=2")
+        format!("sample x-0 hw=2 epoch={epoch} asked=4")
     }
 
     /// The leader changes of several faults, each of which is followed by one of these scripts.
@@ -243,10 +262,10 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_counts_again_only_after_it_has_stopped_refusing() {
+    fn a_broker_counts_again_only_after_it_was_down() {
         let refuses = || catching_up(2, "x-0");
         assert_eq!(changes(&[refuses(), refuses(), reports(6)]), [1, 0, 2]);
-        let refuses_again = [catching_up(2, "x-1"), refuses()].join("\n");
+        let refuses_again = [unreachable(2), refuses()].join("\n");
         assert_eq!(changes(&[refuses(), refuses_again, reports(6)]), [1, 1, 1]);
     }
 
@@ -266,12 +285,30 @@ mod tests {
     fn an_epoch_after_the_planned_restart_proves_nothing() {
         let restart =
             json!({"process": "sampler", "type": "info", "f": "phase", "value": "restart"});
-        let events = [catching_up(2, "x-0"), restart.to_string(), reports(4)];
+        let events = [catching_up(2, "x-0"), restart.to_string(), caught_up(2, 4)];
         assert_eq!(changes(&[events.join("\n")]), [0]);
     }
 
     #[test]
     fn a_refusal_for_another_partition_does_not_count() {
         assert_eq!(changes(&[catching_up(2, "x-1"), reports(4)]), [0, 1]);
+    }
+
+    #[test]
+    fn a_refusal_does_not_count_if_the_old_epoch_goes_on() {
+        let by_leader = [catching_up(1, "x-0"), caught_up(1, 3)];
+        let by_follower = [catching_up(2, "x-0"), catching_up(2, "x-1")];
+        for refusal in [by_leader, by_follower] {
+            assert_eq!(changes(&[refusal.join("\n"), reports(4)]), [0, 1]);
+        }
+    }
+
+    #[test]
+    fn an_epoch_is_dated_by_the_first_refusal_of_its_leader() {
+        let two_elections = [reports(4), catching_up(2, "x-0")].join("\n");
+        assert_eq!(changes(&[two_elections, caught_up(2, 5)]), [2, 0]);
+        let late_reports = [caught_up(2, 4), caught_up(3, 5)].join("\n");
+        let events = [catching_up(2, "x-0"), catching_up(3, "x-0"), late_reports];
+        assert_eq!(changes(&events), [1, 1, 0]);
     }
 }
