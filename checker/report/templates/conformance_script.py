@@ -220,7 +220,8 @@ def prepare(to: list[Any], api: str, version: int, request: Any, expected: str =
     if error_of(response) not in ("NONE", expected):
         REFUSED.append(f"{api} v{version} returned {error_of(response)}")
         # After another error the check may pass: a correct broker refuses what a faulty one took.
-        if error_of(response) in RETRIABLE | {"UNKNOWN_SERVER_ERROR"}:
+        # But a member without an assignment would be refused later for the wrong reason.
+        if api == "SyncGroup" or error_of(response) in RETRIABLE | {"UNKNOWN_SERVER_ERROR"}:
             cannot_tell(f"The check was not reached: {REFUSED[-1]}.")
     return response
 

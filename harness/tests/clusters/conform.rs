@@ -353,6 +353,37 @@ fn the_script_of_a_failure_fails_on_that_broker_and_passes_on_a_correct_one() {
     python.arg(scripts.join("offsets_fetch_v1.py"));
     python.arg(cannot_commit.proxy.address.to_string());
     assert_runs(&mut python, 2, "The check was not reached");
+
+    let cannot_sync = Scripted::start(|api, _, _, response| {
+        const ILLEGAL_GENERATION: i16 = 22;
+        if api == SyncGroup {
+            set(response, "error_code", &json!(ILLEGAL_GENERATION));
+        }
+        None
+    });
+    let mut python = Command::new("python3");
+    python.arg(scripts.join("groups_unknown-member-commit.py"));
+    python.arg(cannot_sync.proxy.address.to_string());
+    assert_runs(&mut python, 2, "The check was not reached: SyncGroup");
+}
+
+#[test]
+fn a_fenced_producer_gets_the_error_code_of_its_version() {
+    let broker = Scripted::start(|_, _, _, _| None);
+    let cases = [
+        "transactions/fenced-commit",
+        "transactions/fenced-epoch-bump",
+    ];
+    for versions in ["EndTxn=1,InitProducerId=3", "EndTxn=2,InitProducerId=4"] {
+        let flags = format!(
+            "conform --only {} --max-versions {versions}",
+            cases.join(",")
+        );
+        assert_exit(&broker.run(&flags), 0, "Valid");
+        for case in cases {
+            assert_eq!(broker.case(case)["status"], "passes", "{versions}");
+        }
+    }
 }
 
 #[test]

@@ -306,7 +306,7 @@ cases!(
     async fn fenced_commit(client: &Client) -> Outcome {
         let (mut old, _) = begun(client).await?;
         old.clone().initialised().await?;
-        old.end(true).await?.refused("PRODUCER_FENCED")
+        old.end(true).await?.refused_as_fenced()
     }
 
     /// The write of a fenced producer does not become part of its successor's transaction.
@@ -330,10 +330,7 @@ cases!(
         let own = |it: &Producer| json!({"producer_id": it.id, "producer_epoch": it.epoch});
         producer.init(own(&producer)).await?.succeeded()?;
         producer.clone().initialised().await?;
-        producer
-            .init(own(&producer))
-            .await?
-            .refused("PRODUCER_FENCED")
+        producer.init(own(&producer)).await?.refused_as_fenced()
     }
 
     /// A batch that arrives after its abort is neither read, nor blocks read_committed consumers.
@@ -375,7 +372,7 @@ cases!(
             client.read(&topic, (0, READ_COMMITTED), 1).await?;
         }
         client.expect_committed(&topic, &["b"]).await?;
-        producer.end(true).await?.refused("PRODUCER_FENCED")
+        producer.end(true).await?.refused_as_fenced()
     }
 
     /// The offset of a transaction does not show while it is open, or after its abort.

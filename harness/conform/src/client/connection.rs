@@ -171,7 +171,7 @@ impl Pending {
         );
         let malformed = |why: String| {
             let what = format!("malformed response: {why}");
-            let problem = response.unreadable(what, "the fields of that version");
+            let problem = response.unreadable(what, "a response that clients can decode");
             problem.showing(Defect::MalformedResponse)
         };
         if let Some(got) = frame.first_chunk() {

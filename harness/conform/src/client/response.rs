@@ -215,6 +215,16 @@ impl Response {
         Ok(())
     }
 
+    /// Fails unless a coordinator has refused a fenced producer. PRODUCER_FENCED exists only in the
+    /// versions that KIP-588 has added.
+    #[track_caller]
+    pub fn refused_as_fenced(&self) -> Outcome {
+        self.refused(match (self.api, self.version) {
+            (ApiKey::EndTxn, ..=1) | (ApiKey::InitProducerId, ..=3) => "INVALID_PRODUCER_EPOCH",
+            _ => "PRODUCER_FENCED",
+        })
+    }
+
     /// Fails without this very error code, for those on which clients act.
     #[track_caller]
     pub fn expect_error(&self, code: &str) -> Outcome {
