@@ -164,7 +164,10 @@ fn story(group: &[&CaseResult]) -> Vec<String> {
         says.push(format!("Its result was `{before}`, and is now `{now}`."));
     }
     if group.len() > 1 {
-        says.push(format!("This holds for {}.", names(group).join(", ")));
+        says.push(format!(
+            "The cases with this symptom are {}.",
+            names(group).join(", ")
+        ));
     }
     says
 }

@@ -248,8 +248,13 @@ fn print_cases(verdict: &Verdict, prefix: &str, folder: &Path) {
         }
     }
     for ((word, why), count) in counts {
+        let each = if count > 1 {
+            ", each for this reason"
+        } else {
+            ""
+        };
         to_stdout!(
-            "{} {word}: {}",
+            "{} {word}{each}: {}",
             plural(count, "case", "cases"),
             visible(why)
         );
@@ -270,7 +275,7 @@ fn print_what_helps(verdict: &Verdict, folder: &Path) {
     if failures.iter().any(|case| !case.reproduction.is_null()) {
         let scripts = folder.join("scripts");
         to_stdout!(
-            "scripts that show them without the harness: {}",
+            "scripts that show failed cases without the harness: {}",
             scripts.display()
         );
     }
