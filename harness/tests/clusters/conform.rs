@@ -8,7 +8,9 @@ use std::sync::atomic::{AtomicI16, AtomicU32, Ordering};
 use harness_kafka::schema::Message;
 use harness_kafka::wire::KafkaProxy;
 use harness_kafka::wire::gross::{Gross, Script};
-use kafka_protocol::ResponseError::{InvalidRequest, TopicDeletionDisabled, UnknownLeaderEpoch};
+use kafka_protocol::ResponseError::{
+    InvalidRequest, RequestTimedOut, TopicDeletionDisabled, UnknownLeaderEpoch,
+};
 use kafka_protocol::messages::ApiKey::{self, *};
 use serde_json::{Value as Json, json};
 use test_needs::needs;
@@ -468,6 +470,19 @@ fn a_user_without_rights_is_told_so_before_any_case() {
     assert_exit(&without_delete.run("conform"), 5, "--keep needs no Delete");
     let kept = without_delete.run("conform --only records/keys --keep");
     assert_exit(&kept, 0, "1 passes");
+}
+
+#[test]
+fn a_timeout_does_not_make_a_feature_unsupported() {
+    let broker = Scripted::start(|api, _, request, response| {
+        let topic = request["topics"][0]["name"].as_str().unwrap_or_default();
+        if api == CreateTopics && topic.ends_with('A') {
+            set(response, "error_code", &json!(RequestTimedOut.code()));
+        }
+        None
+    });
+    broker.run("conform --only topics/similar-names");
+    assert_eq!(broker.case("topics/similar-names")["status"], "skipped");
 }
 
 #[test]

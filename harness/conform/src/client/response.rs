@@ -201,6 +201,10 @@ impl Response {
         match self.succeeded() {
             Ok(()) => Ok(self),
             Err(problem) if self.error() == Some(UNKNOWN_SERVER_ERROR) => Err(problem),
+            // A timeout is no refusal, and says nothing about the feature.
+            Err(problem) if self.error() == Some("REQUEST_TIMED_OUT") => {
+                Err(problem.merely(Status::Skipped))
+            }
             Err(problem) => Err(problem.merely(Status::Unsupported)),
         }
     }
