@@ -116,6 +116,8 @@ fn sh(dir: &Path, command: &str) -> Command {
 #[test]
 fn processes_of_an_external_cluster_are_killed_and_paused_and_nothing_is_left() {
     let cluster = Cluster::new("");
+    let old_line = "panicked at an earlier time\n";
+    std::fs::write(cluster.path("1.log"), old_line).expect("a log");
     let output = cluster.run(&["--nemesis", "kill,pause", "--seed", "11", "--time", "20"]);
     assert_exit(&output, 0, "Valid");
     let done = healed_faults(&cluster.path("results"));
@@ -143,12 +145,13 @@ fn processes_of_an_external_cluster_are_killed_and_paused_and_nothing_is_left() 
         "{run}"
     );
 
-    // Brokers that the run started have stopped, and their logs are kept.
+    // Brokers that the run started have stopped, and what they logged during the run is kept.
     for node in 1..=3 {
         assert_eq!(cluster.state(node), None, "broker {node}");
         let log = cluster.path(&format!("results/latest/brokers/{node}.log"));
         assert!(
-            std::fs::metadata(&log).is_ok_and(|file| file.len() > 0),
+            std::fs::read_to_string(&log)
+                .is_ok_and(|text| !text.is_empty() && !text.contains(old_line)),
             "{log:?}"
         );
     }

@@ -19,7 +19,7 @@ pub mod pods;
 pub(super) mod ports;
 mod shell;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddrV4;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -115,6 +115,8 @@ pub struct Driven {
     rules: Mutex<BTreeSet<(NodeId, String)>>,
     /// The Kafka proxies that clients go through, if any.
     proxies: OnceLock<Arc<Addresses>>,
+    /// What each broker had logged before the run, which is no evidence about the run.
+    earlier_logs: BTreeMap<NodeId, Vec<u8>>,
 }
 
 /// Attaches to a cluster, and starts and journals the brokers that are down. If one never responds,
@@ -131,7 +133,12 @@ pub async fn up_for(
         let what = format!("preparing {}", driver.name());
         driver.set_up(run).await.map_err(RuntimeError::at(what))?;
         store()?;
-        Driven::of(driver.clone(), run.id.clone(), &run.dir, access).await
+        let mut cluster = Driven::of(driver.clone(), run.id.clone(), &run.dir, access).await?;
+        // Disk faults get a new copy of the cluster, whose whole logs belong to the run.
+        if !run.needs_disks() {
+            cluster.note_earlier_logs().await;
+        }
+        Ok::<_, RuntimeError>(cluster)
     };
     let cluster = match attach.await {
         Ok(cluster) => Arc::new(cluster),
@@ -180,6 +187,7 @@ impl Driven {
             found_down: AtomicBool::new(false),
             rules: Mutex::default(),
             proxies: OnceLock::new(),
+            earlier_logs: BTreeMap::new(),
         })
     }
 
@@ -421,6 +429,15 @@ impl Driven {
         self.driver.role_of(role, partition).await
     }
 
+    async fn note_earlier_logs(&mut self) {
+        for broker in &self.brokers {
+            // A broker that has never run may have no log.
+            if let Ok(Some(text)) = self.driver.log(&broker.entry).await {
+                self.earlier_logs.insert(broker.node, text);
+            }
+        }
+    }
+
     /// Stores the brokers' logs in the run's folder, and returns a message for each failure.
     pub async fn gather_logs(&self) -> Vec<String> {
         let mut failures = Vec::new();
@@ -428,7 +445,11 @@ impl Driven {
             let path = data::log_file(&self.dir, broker.node);
             let stored = match self.driver.log(&broker.entry).await {
                 Ok(None) => Ok(()),
-                Ok(Some(text)) => std::fs::write(path, text).map_err(|error| error.to_string()),
+                Ok(Some(text)) => {
+                    let earlier = self.earlier_logs.get(&broker.node);
+                    let added = earlier.and_then(|earlier| text.strip_prefix(earlier.as_slice()));
+                    std::fs::write(path, added.unwrap_or(&text)).map_err(|error| error.to_string())
+                }
                 Err(why) => Err(why),
             };
             if let Err(why) = stored {
