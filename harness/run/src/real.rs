@@ -183,6 +183,10 @@ pub async fn run_on(
     }
     (session.observer)(Event::Checking(&summary.testbed_failures));
     let check = Check::start(path);
+    let driven = cluster
+        .as_ref()
+        .and_then(|cluster| cluster.testbed.driven.as_deref());
+    let earlier_lines = driven.map(suspicions::EarlierLines::of).unwrap_or_default();
     // The history has ended, so a failure to clean up is only a warning.
     if let Some(cluster) = cluster
         && let Err(error) = cluster.leave(config.keep).await
@@ -201,7 +205,7 @@ pub async fn run_on(
     summary.suspicions.extend(suspicions::of_restarts(executed));
     summary
         .suspicions
-        .extend(suspicions::in_logs(config, folder.path()));
+        .extend(suspicions::in_logs(config, folder.path(), &earlier_lines));
     let mut setup = setup.await?;
     setup["settings"] = setup::compared(config, schedule, &summary.settings);
     summary.setup = Some(setup);

@@ -206,7 +206,7 @@ impl ReusedCluster {
         for (config, _) in &mut all {
             config.folder = Some(Folder::create(&runs, config.seed)?.path().to_owned());
         }
-        let logs = log_lengths(&running.folder);
+        let mut logs = log_lengths(&running.folder);
         running.cluster.testbed.renew_claim(&config.clients)?;
         let (source, cluster) = (&running.source, Some(&running.cluster));
         let each =
@@ -232,13 +232,23 @@ impl ReusedCluster {
             let topics = Vec::from_iter(summaries().flat_map(|summary| summary.topics.clone()));
             running.is_worn_out = tokio.block_on(running.reset(&topics)).is_err();
         }
+        if let Some(driven) = &running.cluster.testbed.driven {
+            for (name, earlier) in driven.earlier_logs() {
+                let path = running.folder.file("brokers").join(name);
+                logs.entry(path).or_insert(earlier.len() as u64);
+            }
+        }
         for run in &recorded {
             copy_logs(&running.folder, &logs, &run.folder).context("the brokers' logs")?;
             concealed::wipe_logs(run.folder.path());
         }
         // All these runs have the same logs.
         if let Some(primary) = recorded.first_mut() {
-            let found = suspicions::in_logs(config, primary.folder.path());
+            let found = suspicions::in_logs(
+                config,
+                primary.folder.path(),
+                &suspicions::EarlierLines::default(),
+            );
             primary.summary.suspicions.extend(found);
         }
         Ok(recorded)

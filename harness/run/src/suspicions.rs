@@ -2,11 +2,13 @@
 //! a failed assertion, or a client has got a fatal error that no fault explains.
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 
 use checker_base::text::{clip, visible};
+use harness_cluster::runtime::driver::Driven;
 use harness_results::stored::Suspicion;
 use harness_security::secrets;
 use memchr::memmem::Finder;
@@ -61,8 +63,20 @@ fn provokes_errors(config: &Config) -> bool {
     config.workload.flags.text(&CONFORM).is_some()
 }
 
+/// By file name, how many lines a log already had before the run.
+#[derive(Default)]
+pub(crate) struct EarlierLines(BTreeMap<OsString, usize>);
+
+impl EarlierLines {
+    pub fn of(cluster: &Driven) -> Self {
+        let lines = |text: &[u8]| memchr::memchr_iter(b'\n', text).count();
+        let logs = cluster.earlier_logs();
+        Self(logs.map(|(name, text)| (name, lines(text))).collect())
+    }
+}
+
 /// The first occurrence of each suspicion in the logs of a run's folder.
-pub(crate) fn in_logs(config: &Config, folder: &Path) -> Vec<Suspicion> {
+pub(crate) fn in_logs(config: &Config, folder: &Path, earlier: &EarlierLines) -> Vec<Suspicion> {
     if provokes_errors(config) {
         return Vec::new();
     }
@@ -76,7 +90,8 @@ pub(crate) fn in_logs(config: &Config, folder: &Path) -> Vec<Suspicion> {
     let mut found = Found::default();
     for log in logs {
         let name = format!("brokers/{}", log.to_string_lossy());
-        found.search(folder, &name, &patterns, signature_of_line);
+        let skipped_lines = earlier.0.get(&log).copied().unwrap_or(0);
+        found.search(folder, &name, skipped_lines, &patterns, signature_of_line);
     }
     found.into_list()
 }
@@ -93,7 +108,7 @@ pub(crate) fn of_clients(config: &Config, folder: &Path, faults: &[Fault]) -> Ve
         }
     }
     let mut found = Found::default();
-    found.search(folder, "history.jsonl", &unexplained, signature_of_event);
+    found.search(folder, "history.jsonl", 0, &unexplained, signature_of_event);
     found.into_list()
 }
 
@@ -120,7 +135,14 @@ type Reader = fn(line: &str, pattern: &str) -> Option<(String, String)>;
 struct Found(BTreeMap<String, Suspicion>);
 
 impl Found {
-    fn search(&mut self, folder: &Path, name: &str, patterns: &[String], read: Reader) {
+    fn search(
+        &mut self,
+        folder: &Path,
+        name: &str,
+        skipped_lines: usize,
+        patterns: &[String],
+        read: Reader,
+    ) {
         let Ok(file) = File::open(folder.join(name)) else {
             return;
         };
@@ -130,7 +152,7 @@ impl Found {
                 .map(|pattern| Finder::new(beginning(pattern))),
         );
         let lines = BufReader::new(file).split(b'\n').map_while(Result::ok);
-        for (number, line) in (1_u64..).zip(lines) {
+        for (number, line) in (1_u64..).zip(lines).skip(skipped_lines) {
             let mut candidates = patterns.iter().zip(&finders);
             let matched = candidates.find_map(|(pattern, finder)| {
                 finder.find(&line)?;

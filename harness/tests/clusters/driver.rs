@@ -116,8 +116,6 @@ fn sh(dir: &Path, command: &str) -> Command {
 #[test]
 fn processes_of_an_external_cluster_are_killed_and_paused_and_nothing_is_left() {
     let cluster = Cluster::new("");
-    let old_line = "panicked at an earlier time\n";
-    std::fs::write(cluster.path("1.log"), old_line).expect("a log");
     let output = cluster.run(&["--nemesis", "kill,pause", "--seed", "11", "--time", "20"]);
     assert_exit(&output, 0, "Valid");
     let done = healed_faults(&cluster.path("results"));
@@ -145,18 +143,32 @@ fn processes_of_an_external_cluster_are_killed_and_paused_and_nothing_is_left() 
         "{run}"
     );
 
-    // Brokers that the run started have stopped, and what they logged during the run is kept.
+    // Brokers that the run started have stopped, and their logs are kept.
     for node in 1..=3 {
         assert_eq!(cluster.state(node), None, "broker {node}");
         let log = cluster.path(&format!("results/latest/brokers/{node}.log"));
         assert!(
-            std::fs::read_to_string(&log)
-                .is_ok_and(|text| !text.is_empty() && !text.contains(old_line)),
+            std::fs::metadata(&log).is_ok_and(|file| file.len() > 0),
             "{log:?}"
         );
     }
     let journals = std::fs::read_dir(cluster.path("results/.journal")).expect("a folder");
     assert_eq!(journals.count(), 0);
+}
+
+#[test]
+fn a_line_from_before_the_run_is_stored_but_raises_no_suspicion() {
+    let cluster = Cluster::new("$(echo panicked at the start >>$NODE_ID.log)");
+    let old_line = "panicked at an earlier time";
+    std::fs::write(cluster.path("1.log"), format!("{old_line}\n")).expect("a log");
+    let output = cluster.run(&["--nemesis", "none", "--time", "1", "--no-restart"]);
+    assert_exit(&output, 0, "Valid");
+
+    let log = std::fs::read_to_string(cluster.path("results/latest/brokers/1.log"));
+    assert!(log.expect("a stored log").starts_with(old_line));
+    let suspicions = stored(&cluster.path("results"), "run.json")["suspicions"].to_string();
+    assert!(suspicions.contains("brokers/1.log:2"), "{suspicions}");
+    assert!(!suspicions.contains(old_line), "{suspicions}");
 }
 
 #[test]

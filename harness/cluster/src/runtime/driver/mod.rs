@@ -20,6 +20,7 @@ pub(super) mod ports;
 mod shell;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsString;
 use std::net::SocketAddrV4;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -438,6 +439,19 @@ impl Driven {
         }
     }
 
+    /// By file name, the beginning of each stored log that is older than the run. A log that has
+    /// been rotated meanwhile is left out.
+    pub fn earlier_logs(&self) -> impl Iterator<Item = (OsString, &[u8])> {
+        self.earlier_logs.iter().filter_map(|(node, earlier)| {
+            let path = data::log_file(&self.dir, *node);
+            let name = path.file_name()?.to_owned();
+            let stored = std::fs::read(&path).ok()?;
+            stored
+                .starts_with(earlier)
+                .then_some((name, earlier.as_slice()))
+        })
+    }
+
     /// Stores the brokers' logs in the run's folder, and returns a message for each failure.
     pub async fn gather_logs(&self) -> Vec<String> {
         let mut failures = Vec::new();
@@ -445,11 +459,7 @@ impl Driven {
             let path = data::log_file(&self.dir, broker.node);
             let stored = match self.driver.log(&broker.entry).await {
                 Ok(None) => Ok(()),
-                Ok(Some(text)) => {
-                    let earlier = self.earlier_logs.get(&broker.node);
-                    let added = earlier.and_then(|earlier| text.strip_prefix(earlier.as_slice()));
-                    std::fs::write(path, added.unwrap_or(&text)).map_err(|error| error.to_string())
-                }
+                Ok(Some(text)) => std::fs::write(path, text).map_err(|error| error.to_string()),
                 Err(why) => Err(why),
             };
             if let Err(why) = stored {
