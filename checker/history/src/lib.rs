@@ -18,6 +18,7 @@ pub mod deletion;
 pub mod edn;
 pub mod events;
 mod key;
+pub mod limits;
 pub mod named;
 pub mod observation;
 mod op;

@@ -7,6 +7,7 @@
 //!   codes, the program's name, and errors in TOML files
 //! * [`process`], [`signals`], [`threads`]: child processes and blocking work
 //! * [`interrupt`]: what Ctrl-C does
+//! * [`limits`], [`starvation`]: how long a run waits, and the time that does not count
 //! * [`program`], [`supervisor`]: a user's programs
 
 #[macro_use]
@@ -23,6 +24,7 @@ pub mod in_order;
 pub mod interrupt;
 pub mod invocation;
 pub mod keys;
+pub mod limits;
 pub mod payload;
 pub mod process;
 pub mod program;
@@ -31,6 +33,7 @@ pub mod rng;
 pub mod seed;
 pub mod signals;
 pub mod source;
+pub mod starvation;
 pub mod supervisor;
 pub mod table;
 pub mod template;

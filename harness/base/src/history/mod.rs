@@ -8,12 +8,14 @@ mod event;
 mod memory;
 mod observation;
 mod recorder;
+mod stall;
 
 pub use alarm::{OnlineChecker, Violation};
 pub use event::{Event, Kind, Polled, Process, Sent, Value};
 pub use memory::Memory;
 pub use observation::{FINAL_PHASE, append_failure};
 pub use recorder::{HistoryError, Recorder, RecorderThread, in_memory, start, start_watched};
+pub use stall::{Proof, Stall};
 
 #[doc(hidden)]
 #[deprecated = "renamed to `OnlineChecker`"]

@@ -47,7 +47,8 @@ impl Recorder {
         self.record(observation(kind, &message, details));
     }
 
-    /// Records that something had not recovered by its deadline.
+    #[doc(hidden)]
+    #[deprecated = "a run records a stall together with the limit that has expired"]
     pub fn not_recovered(&self, missing: &str) {
         self.record(by_sampler(
             Kind::Fail,

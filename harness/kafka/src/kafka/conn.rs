@@ -7,6 +7,7 @@ use std::time::Duration;
 use broker::meta::image::Endpoint;
 use broker::net;
 use bytes::{Buf, Bytes, BytesMut};
+use harness_base::limits::{Limits, RequestTimer};
 use harness_base::seed::mix;
 use harness_security::{Connector, Failure, Session, Stream, secrets};
 use kafka_protocol::messages::{
@@ -18,6 +19,7 @@ use kafka_protocol::protocol::{
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
+use super::request_error::RequestError;
 use super::versions::{ADVERTISED, RandomVersions, USED, VersionLimits, api_name};
 use crate::schema::Message;
 
@@ -25,95 +27,6 @@ use crate::schema::Message;
 const FRAME_BYTES_MAX: usize = 64 << 20;
 const CLIENT_ID: &str = "harness";
 const API_VERSIONS: i16 = 18;
-
-#[derive(Debug, thiserror::Error)]
-pub enum RequestError {
-    #[error("broker {address} cannot be reached: {why}; is it running?")]
-    Unreachable {
-        address: String,
-        /// The operating system's error.
-        why: String,
-    },
-    /// TLS or SASL authentication failed, on either side.
-    #[error("broker {address}: {why}")]
-    Denied {
-        address: String,
-        /// The reason, and how to fix it.
-        why: String,
-    },
-    #[error("broker {address} did not respond to {what} within {within:?}")]
-    Timeout {
-        address: String,
-        /// The name of the request.
-        what: &'static str,
-        within: Duration,
-    },
-    /// The connection was closed or is out of sync.
-    #[error("the connection to broker {address} was lost: {why}")]
-    Broken { address: String, why: String },
-    #[error("broker {address} violated the protocol: {why}")]
-    Protocol { address: String, why: String },
-    /// The response cannot be decoded, for example because it is truncated.
-    #[error("broker {address} sent a response that cannot be decoded: {why}")]
-    Malformed { address: String, why: String },
-    /// The broker and this client share no version of the API.
-    #[error("broker {address} does not support API {key} in any version up to {wanted}")]
-    Unsupported {
-        address: String,
-        key: i16,
-        /// The newest version that we would use.
-        wanted: i16,
-    },
-    /// The response has an error code.
-    #[error("broker {address} responded to {what} with {code}{}", explain(message))]
-    Refused {
-        address: String,
-        /// The name of the request.
-        what: &'static str,
-        /// Kafka's name of the error.
-        code: String,
-        /// The broker's error message; may be empty.
-        message: String,
-    },
-}
-
-fn explain(message: &str) -> String {
-    if message.is_empty() {
-        String::new()
-    } else {
-        format!(": {message}")
-    }
-}
-
-impl RequestError {
-    pub(super) fn of(failure: Failure, address: &str, within: Duration) -> Self {
-        let address = address.to_owned();
-        match failure {
-            Failure::Refused(why) => Self::Denied { address, why },
-            Failure::Broken(why) => Self::Broken { address, why },
-            Failure::Silent(what) => Self::Timeout {
-                address,
-                what,
-                within,
-            },
-        }
-    }
-
-    /// A short name for the history: Kafka's where there is one.
-    #[must_use]
-    pub fn code(&self) -> &str {
-        match self {
-            RequestError::Unreachable { .. } => "UNREACHABLE",
-            RequestError::Denied { .. } => "DENIED",
-            RequestError::Timeout { .. } => "TIMEOUT",
-            RequestError::Broken { .. } => "DISCONNECTED",
-            RequestError::Protocol { .. } => "PROTOCOL",
-            RequestError::Malformed { .. } => "MALFORMED",
-            RequestError::Unsupported { .. } => "UNSUPPORTED_VERSION",
-            RequestError::Refused { code, .. } => code,
-        }
-    }
-}
 
 /// `HOST:PORT`, with or without the brackets of an IPv6 address.
 fn endpoint(address: &str) -> Option<Endpoint> {
@@ -154,6 +67,7 @@ pub struct Conn {
     broken: bool,
     /// The throttle time of the last response to CreateTopics or DeleteTopics.
     pub(super) throttle_time: Duration,
+    timer: RequestTimer,
 }
 
 impl Conn {
@@ -168,16 +82,29 @@ impl Conn {
         connector: Option<&Connector>,
         within: Duration,
     ) -> Result<Conn, RequestError> {
+        Self::in_run(address, connector, within, &Limits::default()).await
+    }
+
+    /// Like [`Conn::secured`], for a run. Its `limits` lengthen the timeout of each request, and
+    /// learn of a request that the harness cannot encode.
+    pub async fn in_run(
+        address: &str,
+        connector: Option<&Connector>,
+        within: Duration,
+        limits: &Limits,
+    ) -> Result<Conn, RequestError> {
+        let timer = limits.request_timer();
         let unreachable = |why: String| RequestError::Unreachable {
             address: address.to_owned(),
             why,
         };
         let endpoint = endpoint(address)
             .ok_or_else(|| unreachable("the address is not HOST:PORT".to_owned()))?;
-        let connected = net::connect(&endpoint, within).await;
+        let connected = net::connect(&endpoint, limits.probe_timeout(within)).await;
         let stream = Box::new(connected.map_err(|e| unreachable(e.to_string()))?);
         let (stream, session, offered): (Box<dyn Stream>, _, _) = match connector {
             Some(connector) => {
+                let within = limits.current_timeout(within);
                 let secured = connector
                     .secure(stream, (&endpoint.host, endpoint.port), within)
                     .await;
@@ -196,6 +123,7 @@ impl Conn {
             random_versions: None,
             broken: false,
             throttle_time: Duration::ZERO,
+            timer,
         };
         // Apache Kafka disconnects on a second ApiVersions request before authentication.
         let mut response = match offered {
@@ -380,6 +308,8 @@ impl Conn {
         }
         self.broken = true;
         let first = self.correlation.wrapping_add(1);
+        let mut timer = self.timer.clone();
+        let address = self.address.clone();
         let pipeline = async {
             for request in requests {
                 self.correlation = self.correlation.wrapping_add(1);
@@ -392,10 +322,12 @@ impl Conn {
             }
             Ok(())
         };
-        match timeout(within, pipeline).await {
+        let outcome = timer.await_response(what, &address, within, pipeline).await;
+        self.timer = timer;
+        match outcome {
             Ok(Ok(())) => self.broken = false,
             Ok(Err(error)) => responses.push(Err(error)),
-            Err(_) => responses.push(Err(self.timed_out(what, within))),
+            Err(waited) => responses.push(Err(self.timed_out(what, waited))),
         }
         responses
     }
@@ -410,8 +342,7 @@ impl Conn {
         self.broken = true;
         self.correlation = self.correlation.wrapping_add(1);
         let frame = self.frame(request, version)?;
-        let response = timeout(within, self.round_trip(&frame)).await;
-        let response = response.map_err(|_| self.timed_out(what, within))??;
+        let response = self.round_trip(what, &frame, within).await?;
         let response = self.decode::<R>(response, version, self.correlation)?;
         self.broken = false;
         Ok(response)
@@ -425,7 +356,7 @@ impl Conn {
             .with_request_api_version(version)
             .with_correlation_id(self.correlation)
             .with_client_id(Some(self.client_id.clone()));
-        let unencodable = |error| self.protocol(format!("the request cannot be encoded: {error}"));
+        let unencodable = |error| self.unencodable(R::KEY, version, &error);
         let header_version = R::header_version(version);
         header
             .encode(&mut frame, header_version)
@@ -440,9 +371,21 @@ impl Conn {
         Ok(frame)
     }
 
-    async fn round_trip(&mut self, frame: &[u8]) -> Result<Bytes, RequestError> {
-        self.send(frame).await?;
-        self.receive().await
+    async fn round_trip(
+        &mut self,
+        what: &'static str,
+        frame: &[u8],
+        within: Duration,
+    ) -> Result<Bytes, RequestError> {
+        let mut timer = self.timer.clone();
+        let address = self.address.clone();
+        let response = async {
+            self.send(frame).await?;
+            self.receive().await
+        };
+        let outcome = timer.await_response(what, &address, within, response).await;
+        self.timer = timer;
+        outcome.map_err(|waited| self.timed_out(what, waited))?
     }
 
     /// Writes bytes as they are, without a timeout.
@@ -537,6 +480,16 @@ impl Conn {
             // A broker may quote one of its settings.
             message: secrets::hidden(&message.unwrap_or_default()),
         }
+    }
+
+    fn unencodable(&self, key: i16, version: i16, why: &anyhow::Error) -> RequestError {
+        let error = RequestError::Unencodable {
+            api: api_name(key),
+            version,
+            why: why.to_string(),
+        };
+        self.timer.limits().note_own_failure(error.to_string());
+        error
     }
 
     fn protocol(&self, why: String) -> RequestError {

@@ -4,12 +4,13 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use harness_base::limits::Limits;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{EndTxnRequest, GroupId, OffsetFetchRequest, TopicName};
 use kafka_protocol::protocol::{Request, StrBytes};
 
 use super::arguments::Arguments;
-use super::conn::{Conn, RequestError};
+use super::{Conn, RequestError};
 use super::coordinator::{CoordinatorKey, locate};
 use super::errors::name_of;
 use super::versions::RandomVersions;
@@ -77,6 +78,7 @@ pub struct Coordinator {
     /// Members of the consumer protocol must commit in the newest version (KIP-848).
     pub(super) is_of_consumer_protocol: bool,
     versions: Option<RandomVersions>,
+    limits: Limits,
     /// The metadata of each committed offset, unless `arguments` decides it.
     pub(super) metadata: Option<StrBytes>,
     pub(super) arguments: Arguments,
@@ -104,6 +106,7 @@ impl Coordinator {
             requires_stable: false,
             is_of_consumer_protocol: false,
             versions: None,
+            limits: Limits::default(),
             metadata: None,
             arguments: Arguments::default(),
             instance: None,
@@ -117,6 +120,13 @@ impl Coordinator {
     pub fn requiring_stable(mut self, requires_stable: bool) -> Self {
         self.requires_stable = requires_stable;
         self
+    }
+
+    /// See [`Conn::in_run`].
+    #[must_use]
+    pub fn in_run(self, limits: &Limits) -> Self {
+        let limits = limits.clone();
+        Self { limits, ..self }
     }
 
     /// See [`Conn::with_versions`].
@@ -202,7 +212,7 @@ impl Coordinator {
         let address = &self.bootstrap[self.turn % self.bootstrap.len()];
         self.turn += 1;
         let (versions, within) = (self.versions.as_ref(), self.within);
-        let mut conn = Conn::open(address, within)
+        let mut conn = Conn::in_run(address, None, within, &self.limits)
             .await?
             .with_versions(versions, within)
             .await?;
@@ -216,7 +226,7 @@ impl Coordinator {
         };
         match locate(&mut conn, key, self.within).await? {
             Some(found) if found.address == *address => Ok(conn),
-            Some(found) => Ok(Conn::open(&found.address, within)
+            Some(found) => Ok(Conn::in_run(&found.address, None, within, &self.limits)
                 .await?
                 .with_versions(versions, within)
                 .await?),

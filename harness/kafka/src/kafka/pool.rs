@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use harness_base::limits::Limits;
 use harness_security::{Connector, Failure};
 use tokio::sync::{MappedMutexGuard, Mutex, MutexGuard};
 use tokio::task::JoinSet;
-use tokio::time::timeout;
 
 use super::admin::{delete_groups, describe_topic};
 use super::coordinator::locate;
@@ -22,6 +22,7 @@ use super::{
     describe_cluster, list_offsets, quorum, quorum_leader, touch_topic,
 };
 
+const LOGIN: &str = "the login";
 /// The minimum timeout of each step of TLS and SASL.
 const LOGIN_STEP: Duration = Duration::from_secs(4);
 /// Amazon MSK Serverless counts partition changes over five minutes.
@@ -37,6 +38,7 @@ pub struct Brokers {
     slots: BTreeMap<i32, Slot>,
     connector: Option<Arc<Connector>>,
     ids: Arc<NodeIds>,
+    limits: Limits,
     /// Held during a recorded query: a process of the history has one operation at a time.
     pub turn: Mutex<()>,
 }
@@ -71,6 +73,7 @@ impl Brokers {
             slots,
             connector: None,
             ids: Arc::default(),
+            limits: Limits::default(),
             turn: Mutex::new(()),
         }
     }
@@ -79,6 +82,19 @@ impl Brokers {
     #[must_use]
     pub fn secured(self, connector: Option<Arc<Connector>>) -> Self {
         Self { connector, ..self }
+    }
+
+    /// See [`Conn::in_run`].
+    #[must_use]
+    pub fn in_run(self, limits: &Limits) -> Self {
+        let limits = limits.clone();
+        Self { limits, ..self }
+    }
+
+    /// The limits of the run that uses these connections.
+    #[must_use]
+    pub fn limits(&self) -> &Limits {
+        &self.limits
     }
 
     /// Recognises each broker by an address that it may advertise, whatever id it gives itself.
@@ -105,6 +121,7 @@ impl Brokers {
     pub fn at(&self, addresses: impl IntoIterator<Item = (i32, String)>) -> Self {
         Self {
             ids: self.ids.clone(),
+            limits: self.limits.clone(),
             ..Self::new(addresses)
         }
     }
@@ -139,7 +156,7 @@ impl Brokers {
 
     /// Opens a connection outside the pool.
     pub async fn open(&self, address: &str, within: Duration) -> Result<Conn, RequestError> {
-        Conn::secured(address, self.connector.as_deref(), within).await
+        Conn::in_run(address, self.connector.as_deref(), within, &self.limits).await
     }
 
     /// Discovers the brokers from any `bootstrap` address. If none responds, returns the last
@@ -154,6 +171,16 @@ impl Brokers {
         connector: Option<Arc<Connector>>,
         within: Duration,
     ) -> Result<Self, RequestError> {
+        Self::discover_in_run(bootstrap, connector, within, &Limits::default()).await
+    }
+
+    /// Like [`Brokers::discover_secured`] and [`Brokers::in_run`].
+    pub async fn discover_in_run(
+        bootstrap: &str,
+        connector: Option<Arc<Connector>>,
+        within: Duration,
+        limits: &Limits,
+    ) -> Result<Self, RequestError> {
         let mut last = RequestError::Unreachable {
             address: bootstrap.to_owned(),
             why: "no address was given".to_owned(),
@@ -163,14 +190,14 @@ impl Brokers {
             .map(str::trim)
             .filter(|a| !a.is_empty())
         {
-            let view = match Conn::secured(address, connector.as_deref(), within).await {
+            let view = match Conn::in_run(address, connector.as_deref(), within, limits).await {
                 Ok(mut conn) => describe_cluster(&mut conn, None, within).await,
                 Err(error) => Err(error),
             };
             match view {
                 Ok(view) if !view.brokers.is_empty() => {
                     let named = view.brokers.into_iter().map(|b| (b.id, b.address));
-                    return Ok(Self::new(named).secured(connector));
+                    return Ok(Self::new(named).secured(connector).in_run(limits));
                 }
                 Ok(_) => {
                     last = RequestError::Protocol {
@@ -517,8 +544,8 @@ impl Brokers {
         if !conn.as_ref().is_some_and(Conn::usable) {
             *conn = None;
             *conn = Some(match &self.connector {
-                Some(connector) => slot.logged_in(connector, within).await?,
-                None => Conn::open(&slot.address, within).await?,
+                Some(connector) => slot.logged_in(connector, within, &self.limits).await?,
+                None => self.open(&slot.address, within).await?,
             });
         }
         let open = MutexGuard::try_map(conn, Option::as_mut).ok();
@@ -533,6 +560,7 @@ impl Slot {
         &self,
         connector: &Arc<Connector>,
         within: Duration,
+        limits: &Limits,
     ) -> Result<Conn, RequestError> {
         let mut login = self.login.lock().await;
         // A failure that no caller waited for is stale, and is ignored.
@@ -543,14 +571,18 @@ impl Slot {
         }
         if login.is_empty() {
             let (address, connector) = (self.address.clone(), connector.clone());
+            let limits = limits.clone();
             login.spawn(async move {
-                Conn::secured(&address, Some(&connector), within.max(LOGIN_STEP)).await
+                Conn::in_run(&address, Some(&connector), within.max(LOGIN_STEP), &limits).await
             });
         }
-        let silent = |_| RequestError::of(Failure::Silent("the login"), &self.address, within);
-        let ended = timeout(within, login.join_next()).await.map_err(silent)?;
-        let ended = ended.and_then(Result::ok);
-        ended.expect("a login was begun, and does not panic")
+        let ended = async {
+            let ended = login.join_next().await.and_then(Result::ok);
+            ended.expect("a login was begun, and does not panic")
+        };
+        let mut timer = limits.request_timer();
+        let outcome = timer.await_response(LOGIN, &self.address, within, ended).await;
+        outcome.map_err(|waited| RequestError::of(Failure::Silent(LOGIN), &self.address, waited))?
     }
 }
 

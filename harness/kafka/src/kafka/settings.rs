@@ -9,7 +9,7 @@ use kafka_protocol::messages::incremental_alter_configs_request::{
 };
 use kafka_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 
-use super::conn::{Conn, RequestError};
+use super::{Conn, RequestError};
 
 const ALTER_VERSION_MAX: i16 = 1;
 const DESCRIBE_VERSION_MAX: i16 = 4;

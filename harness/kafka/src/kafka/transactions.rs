@@ -4,6 +4,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use harness_base::limits::Limits;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use kafka_protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
@@ -104,6 +105,15 @@ impl TransactionCoordinator {
         inner.is_of_transactions = true;
         let id = TransactionalId(id.to_owned().into());
         Self { inner, id, version }
+    }
+
+    /// See [`Conn::in_run`].
+    #[must_use]
+    pub fn in_run(self, limits: &Limits) -> Self {
+        Self {
+            inner: self.inner.in_run(limits),
+            ..self
+        }
     }
 
     /// See [`Conn::with_versions`].

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use async_trait::async_trait;
+use harness_base::history::Proof;
 use harness_kafka::kafka::{Brokers, newest};
 use harness_workload::workloads::{Activity, Context, Stage};
 
@@ -17,7 +18,7 @@ pub struct Elections {
 
 #[async_trait]
 impl Activity for Elections {
-    async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<String>> {
+    async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<Proof>> {
         if matches!(stage, Stage::Setup | Stage::Teardown) {
             let topic = Some(&*context.clients.topic);
             let partitions = newest(&self.brokers.views(topic, TICK * 10).await).into_values();

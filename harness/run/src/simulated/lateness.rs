@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use harness_base::history::Proof;
 use broker::sim::Links;
 use harness_workload::workloads::{Activity, Context, Stage};
 use tokio::time::{Instant, sleep};
@@ -27,7 +28,7 @@ pub struct Lateness(pub Duration);
 
 #[async_trait]
 impl Activity for Lateness {
-    async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<String>> {
+    async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<Proof>> {
         if stage == Stage::Start {
             tokio::spawn(watch(context.consumers.clone(), self.0));
         }

@@ -9,6 +9,7 @@ use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
 use harness_base::history::Recorder;
+use harness_base::limits::Limits;
 use harness_base::record::Described;
 use harness_base::threads::lock;
 
@@ -49,6 +50,9 @@ pub struct ClientOptions {
     /// The records to send and to expect, unless they are the harness's own.
     #[serde(skip)]
     pub records: Option<Arc<dyn Described>>,
+    /// The limits of the run. A client in a subprocess does not have them.
+    #[serde(skip)]
+    pub limits: Limits,
 }
 
 impl Default for ClientOptions {
@@ -63,6 +67,7 @@ impl Default for ClientOptions {
             first_turn: Arc::default(),
             breaches: ProtocolViolations::default(),
             records: None,
+            limits: Limits::default(),
         }
     }
 }

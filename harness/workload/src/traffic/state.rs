@@ -14,6 +14,7 @@ use crate::clients::library_client::LibraryClient;
 use crate::clients::subprocess::SlotOccupant;
 use crate::clients::{ClientSettings, ClientSlots, ClientTask, Library, TaskSlots};
 use harness_base::history::{Event, Kind, Process, Recorder, Value};
+use harness_base::limits::Limits;
 use harness_base::threads::lock;
 
 /// Counters for progress and for the end of the main phase; the verdict never rests on them.
@@ -322,6 +323,10 @@ impl Clients {
             client.record_process(number);
         }
         Process::Client(number)
+    }
+
+    pub(crate) fn limits(&self) -> &Limits {
+        &self.settings.manners.limits
     }
 
     /// The key of a partition in the history.

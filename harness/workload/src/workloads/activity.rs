@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use harness_base::history::Proof;
 use harness_kafka::secure::claim::Names;
 use nemesis_core::ApplicationControl;
 
@@ -36,9 +37,9 @@ pub enum Stage {
 /// Additional clients of a run. They record their operations through [`Context::clients`].
 #[async_trait]
 pub trait Activity: Send {
-    /// Acts at `stage`. Returns a description of what has not recovered, if anything: the checker
+    /// Acts at `stage`. Returns the proof of what has not recovered, if anything: the checker
     /// then calls the run stalled. An error is a failure of the test bed.
-    async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<String>>;
+    async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<Proof>>;
 
     /// The topics and groups that it may create beside `topic`. On an external cluster they are
     /// journalled first, and removed at the end.

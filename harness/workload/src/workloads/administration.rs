@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use async_trait::async_trait;
+use harness_base::history::Proof;
 use harness_base::flag::{Flag, Need};
 use harness_base::payload;
 use harness_base::seed::activity_stream;
@@ -63,7 +64,7 @@ pub(super) struct Administration {
 
 #[async_trait]
 impl Activity for Administration {
-    async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<String>> {
+    async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<Proof>> {
         match stage {
             Stage::Setup => self.set_up(context).await?,
             Stage::Start => {

@@ -22,6 +22,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
 use async_trait::async_trait;
+use harness_base::history::Proof;
 use checker_base::duration::Limits;
 use checker_history::application::{self as history, AT_LEAST_ONCE, EXACTLY_ONCE};
 use harness_base::flag::{Flag, InHunts, Optional, Shrink};
@@ -307,7 +308,7 @@ impl Exec {
 
 #[async_trait]
 impl Activity for Exec {
-    async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<String>> {
+    async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<Proof>> {
         if stage == Stage::Setup {
             let failure = match self.start(context).await {
                 Ok(()) => None,

@@ -1,6 +1,7 @@
 //! The activities that a workload's flags select, and that of `--change-topics`.
 
 use async_trait::async_trait;
+use harness_base::history::Proof;
 use harness_base::flag::{Flag, Need, Theme};
 use harness_kafka::secure::claim::Names;
 use tokio::task::JoinHandle;
@@ -87,7 +88,7 @@ struct TopicChanges {
 
 #[async_trait]
 impl Activity for TopicChanges {
-    async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<String>> {
+    async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<Proof>> {
         let (clients, brokers) = (context.producers.clone(), context.brokers.clone());
         match stage {
             Stage::Setup if self.is_on => clients.require_own_topic(CHANGE_TOPICS.name)?,

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use async_trait::async_trait;
+use harness_base::history::Proof;
 use harness_base::flag::{Flag, Need};
 use tokio::task::JoinHandle;
 
@@ -72,7 +73,7 @@ pub(super) struct Rereads {
 
 #[async_trait]
 impl Activity for Rereads {
-    async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<String>> {
+    async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<Proof>> {
         if stage == Stage::Setup {
             context.clients.require_own_topic(COMPACTION.name)?;
         } else if stage == Stage::Start {

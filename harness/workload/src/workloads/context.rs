@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use harness_base::limits::{Limit, Limits, Wait};
 use harness_base::seed::{self, Use};
 use harness_base::threads::on_thread;
 use harness_kafka::kafka::{Brokers, TransactionVersion};
@@ -189,6 +190,15 @@ impl Context {
     #[must_use]
     pub fn is_interrupted(&self) -> bool {
         (self.interrupted)()
+    }
+
+    pub(super) fn limits(&self) -> &Limits {
+        self.clients.limits()
+    }
+
+    /// Begins a wait that an interrupt ends.
+    pub(super) fn wait(&self, limit: Limit) -> Wait<'_> {
+        limit.wait(&*self.interrupted)
     }
 
     /// Starts the producers. They send until [`Context::producers`] is stopped.

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::bail;
 use async_trait::async_trait;
+use harness_base::history::Proof;
 use checker_history::deletion::DELETE_RECORDS as OPERATION;
 use checker_history::observation::NOTE;
 use harness_base::flag::{Flag, Need};
@@ -60,7 +61,7 @@ pub(super) struct Deletions {
 
 #[async_trait]
 impl Activity for Deletions {
-    async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<String>> {
+    async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<Proof>> {
         let (clients, brokers) = (context.producers.clone(), context.brokers.clone());
         if stage == Stage::Setup {
             clients.require_own_topic(DELETE_RECORDS.name)?;

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use harness_base::history::Proof;
 use checker_history::observation::NOTE;
 use harness_base::seed::activity_stream;
 use harness_kafka::secure::claim::Names;
@@ -30,7 +31,7 @@ pub(super) struct Group {
 
 #[async_trait]
 impl Activity for Group {
-    async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<String>> {
+    async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<Proof>> {
         match stage {
             Stage::Setup => context.begin_group(&context.clients, 0).await?,
             Stage::Start if context.spec.flags.get(&GROUP_CHURN) => {

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use harness_base::history::Proof;
 use checker_history::observation::NOTE;
 use harness_base::flag::{Flag, Need, Theme};
 use harness_base::history::Kind;
@@ -80,7 +81,7 @@ pub(super) struct IdleClients {
 
 #[async_trait]
 impl Activity for IdleClients {
-    async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<String>> {
+    async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<Proof>> {
         let clients = context.producers.own();
         let [idle, rewound, fillers @ ..] = groups(&clients.topic).map(|it| clients.in_group(it));
         match stage {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use async_trait::async_trait;
+use harness_base::history::Proof;
 use harness_base::seed::{self, Use};
 use harness_kafka::secure::claim::Names;
 use nemesis_core::Client;
@@ -34,7 +35,7 @@ pub(super) struct Processing {
 
 #[async_trait]
 impl Activity for Processing {
-    async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<String>> {
+    async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<Proof>> {
         let group = processors::group_of(context.clients.stem());
         let input = context.clients.in_group(group);
         match stage {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use harness_base::history::Proof;
 use harness_base::flag::{Flag, Need};
 use harness_base::seed::activity_stream;
 use tokio::task::JoinHandle;
@@ -31,7 +32,7 @@ pub(super) struct RandomReads {
 
 #[async_trait]
 impl Activity for RandomReads {
-    async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<String>> {
+    async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<Proof>> {
         if stage == Stage::Start {
             let (clients, rng) = (
                 context.consumers.own(),

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use harness_base::history::Proof;
 use harness_kafka::kafka::{OffsetSpec, offset_at};
 
 use super::{Activity, Context, Stage};
@@ -25,7 +26,7 @@ pub(super) struct FollowLogStart;
 
 #[async_trait]
 impl Activity for FollowLogStart {
-    async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<String>> {
+    async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<Proof>> {
         if stage == Stage::Start && has_retention(&context.created_with.1) {
             tokio::spawn(follow(context.consumers.own()));
         }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use harness_base::history::Proof;
 use checker_history::TopicState;
 use checker_history::observation::NOTE;
 use harness_base::flag::{Flag, Need, Optional};
@@ -83,7 +84,7 @@ pub(super) struct SettingChanges {
 
 #[async_trait]
 impl Activity for SettingChanges {
-    async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<String>> {
+    async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<Proof>> {
         match stage {
             Stage::Setup => {
                 context.clients.require_own_topic(CHANGE_SETTINGS.name)?;

@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use harness_base::history::Proof;
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -27,7 +28,7 @@ pub(super) struct Zombies(Option<(watch::Sender<bool>, tokio::task::JoinHandle<(
 
 #[async_trait]
 impl Activity for Zombies {
-    async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<String>> {
+    async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<Proof>> {
         if stage == Stage::Setup {
             let clients = context.clients.clone();
             let spec = context.spec.plan_spec(context.seed, clients.partitions);

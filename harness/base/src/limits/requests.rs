@@ -1,0 +1,256 @@
+//! How long one request waits for its response.
+//!
+//! Each caller names a short timeout, so that a broker that a fault has silenced holds up nobody.
+//! During the faults that timeout applies, unless the API was slower than that before them. At all
+//! other times silence counts against the broker, so a request gets the response limit.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::pin::pin;
+use std::time::Duration;
+
+use checker_history::limits::LimitKind;
+use tokio::time::{Instant, timeout};
+
+use super::{Expired, Limits, Unmet};
+use crate::interrupt;
+
+/// During faults, a timeout is at least this many times the usual response time.
+pub(super) const HEADROOM: u32 = 3;
+/// The usual response time of an API is the median of its last so many.
+const SAMPLES: usize = 7;
+/// These stand for the cluster's response time, because they wait for no other party.
+const IMMEDIATE_APIS: [&str; 3] = ["ApiVersions", "Metadata", "ListOffsets"];
+/// How often an overdue request looks whether a fault or an interrupt has ended its wait.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Stage {
+    BeforeFaults,
+    /// Limits that belong to no run stay here, so they lengthen no timeout.
+    #[default]
+    DuringFaults,
+    AfterFaults,
+}
+
+/// Identifies the time between two beginnings or ends of faults.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Period(u64);
+
+#[derive(Debug, Default)]
+pub(super) struct Requests {
+    stage: Stage,
+    period: Period,
+    /// By API, the last response times before the first fault.
+    times: BTreeMap<&'static str, VecDeque<Duration>>,
+    /// The last request that got no response within the response limit.
+    unanswered: Option<Expired>,
+    /// The first request that failed through a defect of the harness.
+    own_failure: Option<String>,
+}
+
+impl Requests {
+    pub fn begin_run(&mut self) {
+        self.enter(Stage::BeforeFaults);
+        self.unanswered = None;
+        self.own_failure = None;
+    }
+
+    fn enter(&mut self, stage: Stage) {
+        if self.stage != stage {
+            self.stage = stage;
+            self.period.0 += 1;
+        }
+    }
+
+    pub fn response_time(&self) -> Duration {
+        let times = IMMEDIATE_APIS.iter().map(|api| self.usual_time(api));
+        times.max().unwrap_or_default()
+    }
+
+    fn usual_time(&self, api: &str) -> Duration {
+        let Some(times) = self.times.get(api) else {
+            return Duration::ZERO;
+        };
+        let mut sorted = Vec::from_iter(times);
+        sorted.sort_unstable();
+        *sorted[(sorted.len() - 1) / 2]
+    }
+
+    fn note_response(&mut self, api: &'static str, time: Duration) {
+        if self.stage == Stage::BeforeFaults {
+            let times = self.times.entry(api).or_default();
+            times.push_front(time);
+            times.truncate(SAMPLES);
+        }
+    }
+}
+
+impl Limits {
+    /// From now on, a broker may be silent because of what the harness does to it.
+    pub fn begin_faults(&self) {
+        self.state().requests.enter(Stage::DuringFaults);
+    }
+
+    /// From now on, nothing may disturb the cluster or its clients on purpose.
+    pub fn end_faults(&self) {
+        self.state().requests.enter(Stage::AfterFaults);
+    }
+
+    #[must_use]
+    pub fn have_faults_ended(&self) -> bool {
+        self.state().requests.stage == Stage::AfterFaults
+    }
+
+    /// The timeout for a probe that silence must end quickly: `short`, or more on a slow cluster.
+    #[must_use]
+    pub fn probe_timeout(&self, short: Duration) -> Duration {
+        short.max(self.state().requests.response_time() * HEADROOM)
+    }
+
+    /// The timeout for an exchange that begins now, and cannot be prolonged later.
+    #[must_use]
+    pub fn current_timeout(&self, short: Duration) -> Duration {
+        let stage = self.state().requests.stage;
+        match stage {
+            Stage::DuringFaults => self.probe_timeout(short),
+            Stage::BeforeFaults | Stage::AfterFaults => short.max(self.response().time()),
+        }
+    }
+
+    /// The timer for a connection that is opened now.
+    #[must_use]
+    pub fn request_timer(&self) -> RequestTimer {
+        RequestTimer {
+            limits: self.clone(),
+            worked_in: self.state().requests.period,
+        }
+    }
+
+    /// The last request that got no response within the response limit.
+    #[must_use]
+    pub fn unanswered_request(&self) -> Option<Expired> {
+        self.state().requests.unanswered.clone()
+    }
+
+    /// Notes that a request has failed through a defect of the harness. Its caller may retry until
+    /// a limit expires, which then proves nothing about the cluster.
+    pub fn note_own_failure(&self, why: String) {
+        self.state().requests.own_failure.get_or_insert(why);
+    }
+
+    #[must_use]
+    pub fn own_failure(&self) -> Option<String> {
+        self.state().requests.own_failure.clone()
+    }
+}
+
+/// Times the requests of one connection.
+#[derive(Clone, Debug)]
+pub struct RequestTimer {
+    limits: Limits,
+    /// A fault may leave a connection dead without closing it. So only a connection that is known
+    /// to have worked since then gets the response limit.
+    worked_in: Period,
+}
+
+impl RequestTimer {
+    #[must_use]
+    pub fn limits(&self) -> &Limits {
+        &self.limits
+    }
+
+    /// Awaits the `response` to a request of `api` from the broker at `address`, for at least the
+    /// time `short`. The error is the time after which it gave up.
+    pub async fn await_response<T, E>(
+        &mut self,
+        api: &'static str,
+        address: &str,
+        short: Duration,
+        response: impl Future<Output = Result<T, E>>,
+    ) -> Result<Result<T, E>, Duration> {
+        let began = Instant::now();
+        let (limit, sent_in, is_real_time) = {
+            let state = self.limits.state();
+            let limit = state.limit(LimitKind::Response);
+            (limit, state.requests.period, state.given.is_real_time)
+        };
+        let is_interrupted = || is_real_time && interrupt::is_interrupted();
+        let wait = limit.wait(&is_interrupted);
+        let mut response = pin!(response);
+        let mut step = short;
+        let mut waited = Duration::ZERO;
+        loop {
+            let outcome = timeout(step, &mut response).await;
+            waited += step;
+            step = POLL_INTERVAL;
+            let requests = &mut self.limits.state().requests;
+            if let Ok(result) = outcome {
+                if result.is_ok() {
+                    requests.note_response(api, began.elapsed());
+                    self.worked_in = sent_in;
+                }
+                return Ok(result);
+            }
+            let is_undisturbed =
+                requests.stage != Stage::DuringFaults && self.worked_in == requests.period;
+            match wait.check(format_args!("broker {address} did not respond to {api}")) {
+                Ok(()) if is_undisturbed || waited < requests.usual_time(api) * HEADROOM => {}
+                Err(Unmet::Expired(expired)) if is_undisturbed => {
+                    requests.unanswered = Some(expired);
+                    return Err(short.max(limit.time()));
+                }
+                _ => return Err(waited),
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Given;
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    /// Whether a request with a timeout of one second gets a response that takes so many seconds.
+    async fn is_answered(timer: &mut RequestTimer, seconds: u32) -> bool {
+        let response = async {
+            let _ = timeout(SECOND * seconds, std::future::pending::<()>()).await;
+            Ok::<(), ()>(())
+        };
+        let result = timer.await_response("Metadata", "b:1", SECOND, response);
+        result.await.is_ok()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn without_faults_a_request_gets_the_response_limit() {
+        let limits = Limits::new(Given::default());
+        assert!(is_answered(&mut limits.request_timer(), 14).await);
+        assert_eq!(limits.unanswered_request(), None);
+        assert!(!is_answered(&mut limits.request_timer(), 16).await);
+        let expired = limits.unanswered_request().unwrap();
+        assert_eq!(expired.limit(), limits.response());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn during_faults_a_request_gets_three_usual_response_times() {
+        let limits = Limits::new(Given::default());
+        let timer = &mut limits.request_timer();
+        assert!(is_answered(timer, 2).await);
+        limits.begin_faults();
+        assert!(is_answered(timer, 5).await);
+        assert!(!is_answered(timer, 7).await);
+        assert_eq!(limits.unanswered_request(), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_connection_that_a_fault_may_have_cut_is_given_up_quickly() {
+        let limits = Limits::new(Given::default());
+        let older = &mut limits.request_timer();
+        limits.begin_faults();
+        limits.end_faults();
+        assert!(!is_answered(older, 2).await);
+        assert_eq!(limits.unanswered_request(), None);
+        assert!(is_answered(&mut limits.request_timer(), 14).await);
+    }
+}

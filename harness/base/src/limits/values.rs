@@ -1,0 +1,150 @@
+//! How the length of each limit follows from the flags and the cluster's response time.
+
+use std::time::Duration;
+
+use checker_base::duration::with_unit;
+use checker_history::limits::LimitKind;
+
+const DEFAULT_RECOVERY: Duration = Duration::from_secs(30);
+// A user who asks for a quick recovery does not thereby ask for a quick read, start or stop.
+const LEAST_RESPONSE: Duration = Duration::from_secs(15);
+const LEAST_SILENCE: Duration = Duration::from_secs(15);
+const LEAST_START: Duration = Duration::from_secs(120);
+const LEAST_STOP: Duration = Duration::from_secs(30);
+/// A client needs about this many requests in a row to find a leader and write to it.
+const RESPONSES_PER_RECOVERY: u32 = 10;
+const RECOVERIES_PER_START: u32 = 4;
+
+/// What is known of the limits before the cluster has responded.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Given {
+    /// `--recovery-limit`.
+    pub recovery: Duration,
+    /// `--response-limit`.
+    pub response: Option<Duration>,
+    /// `--start-limit`.
+    pub start: Option<Duration>,
+    /// `--failover-limit`.
+    pub failover: Duration,
+    /// False in a simulation, which neither the machine's load nor a signal may change.
+    pub is_real_time: bool,
+    pub(super) start_of_cluster: Duration,
+}
+
+impl Default for Given {
+    fn default() -> Self {
+        Self {
+            recovery: DEFAULT_RECOVERY,
+            response: None,
+            start: None,
+            failover: Duration::ZERO,
+            is_real_time: false,
+            start_of_cluster: Duration::ZERO,
+        }
+    }
+}
+
+impl Given {
+    pub(super) fn time(&self, kind: LimitKind, response_time: Duration) -> Duration {
+        let whole_seconds = (response_time * RESPONSES_PER_RECOVERY).as_secs();
+        let recovery = self.recovery.max(Duration::from_secs(whole_seconds));
+        let response = self.response.unwrap_or(LEAST_RESPONSE.max(recovery / 2));
+        let usual_start = LEAST_START.max(recovery * RECOVERIES_PER_START);
+        match kind {
+            LimitKind::Response => response,
+            LimitKind::Silence => LEAST_SILENCE.max(recovery).max(response),
+            LimitKind::Start => self.start.unwrap_or(usual_start.max(self.start_of_cluster)),
+            LimitKind::Stop => LEAST_STOP.max(recovery),
+            LimitKind::Failover => self.failover,
+            _ => recovery,
+        }
+    }
+}
+
+fn purpose(kind: LimitKind) -> &'static str {
+    match kind {
+        LimitKind::Response => "one response, before the first fault and after the last",
+        LimitKind::Silence => "the next record of a final read",
+        LimitKind::Start => "the start of a cluster, a broker, an application or an adapter",
+        LimitKind::Stop => "a graceful stop, after which a broker is killed",
+        LimitKind::Failover => "an acknowledgement while one broker is down",
+        _ => "leaders, full ISRs, writes and the progress of groups after the last fault",
+    }
+}
+
+fn rule(kind: LimitKind) -> String {
+    match kind {
+        LimitKind::Response => format!(
+            "the flag; otherwise half of the recovery limit, and at least {}",
+            with_unit(LEAST_RESPONSE)
+        ),
+        LimitKind::Silence => format!(
+            "the recovery limit, and at least the response limit and {}",
+            with_unit(LEAST_SILENCE)
+        ),
+        LimitKind::Start => format!(
+            "the flag; otherwise {RECOVERIES_PER_START} recovery limits, and at least {} and twice \
+             a target file's `start-timeout-seconds`",
+            with_unit(LEAST_START)
+        ),
+        LimitKind::Stop => format!("the recovery limit, and at least {}", with_unit(LEAST_STOP)),
+        LimitKind::Failover => "the flag".to_owned(),
+        _ => format!("the flag, and at least {RESPONSES_PER_RECOVERY} response times"),
+    }
+}
+
+/// The table of the limits in the manual, as Markdown.
+#[must_use]
+pub fn manual_table() -> String {
+    let mut table = "| limit | what it waits for | flag | default | value |\n".to_owned();
+    table += "|---|---|---|---|---|\n";
+    for &kind in LimitKind::ALL {
+        let default = match Given::default().time(kind, Duration::ZERO) {
+            Duration::ZERO => "off".to_owned(),
+            time => with_unit(time),
+        };
+        table += &format!(
+            "| {} | {} | `--{}` | {default} | {} |\n",
+            kind.name(),
+            purpose(kind),
+            kind.flag(),
+            rule(kind)
+        );
+    }
+    table
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR: Duration = Duration::from_secs(3_600);
+
+    #[test]
+    fn the_flag_of_each_limit_raises_it() {
+        for &kind in LimitKind::ALL {
+            let mut given = Given::default();
+            match kind.flag() {
+                "response-limit" => given.response = Some(HOUR),
+                "recovery-limit" => given.recovery = HOUR,
+                "start-limit" => given.start = Some(HOUR),
+                "failover-limit" => given.failover = HOUR,
+                other => panic!("--{other} is no flag of a limit"),
+            }
+            assert_eq!(given.time(kind, Duration::ZERO), HOUR, "{kind:?}");
+        }
+    }
+
+    #[test]
+    fn only_a_slow_cluster_lengthens_the_limits() {
+        let seconds = |kind, millis| {
+            let response_time = Duration::from_millis(millis);
+            Given::default().time(kind, response_time).as_secs()
+        };
+        assert_eq!(seconds(LimitKind::Recovery, 3_000), 30);
+        assert_eq!(seconds(LimitKind::Recovery, 5_000), 50);
+        assert_eq!(seconds(LimitKind::Response, 5_000), 25);
+        assert_eq!(seconds(LimitKind::Failover, 5_000), 0);
+    }
+}
