@@ -43,6 +43,7 @@ pub use evidence::losses::ProvenLosses;
 pub use evidence::reported_watermarks::ReportedWatermarks;
 pub use evidence::retention;
 pub use evidence::settings::acknowledges_one_copy;
+pub use evidence::timeouts::limit_of_check;
 pub use evidence::watermarks::{KeyResponses, ListOffsetsResponse, Watermarks};
 pub use findings::{Case, Details, Finding, Findings, Found, Judge, REASON};
 pub use kind::Kind;

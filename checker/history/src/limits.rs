@@ -12,6 +12,8 @@ use crate::History;
 pub const LIMITS: &str = "limits";
 /// The kind of observation that says that a `limit` of so many `seconds` has expired.
 pub const LIMIT_EXPIRED: &str = "limit-expired";
+/// The kind of observation that says that the test bed could not run in the last so many `seconds`.
+pub const STARVED: &str = "starved";
 
 /// What a limit is for. A user can raise each of them with a flag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

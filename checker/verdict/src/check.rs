@@ -10,7 +10,7 @@ use checker_analysis::{Findings, Kind};
 use checker_base::{CheckError, Model, Options, parallel};
 use checker_history::History;
 
-use crate::{Verdict, conclude, conformance, lists};
+use crate::{Verdict, conclude, conformance, expired_limits, lists};
 
 /// For an excerpt, keeps only findings of the type that it was made to show.
 fn restrict_to_excerpt(history: &History, findings: &mut Findings) {
@@ -57,7 +57,9 @@ pub fn check(history: &History, options: &Options) -> Result<Verdict, CheckError
         || checker_analysis::recheck::kafka(history, &findings),
         || conclude::conclude(&facts, &applied, &findings, &evidence, options),
     );
-    rechecked.map(|()| conformance::amend(verdict, history))
+    rechecked?;
+    let verdict = conformance::amend(verdict, history);
+    Ok(expired_limits::amend(verdict, history, options))
 }
 
 #[cfg(test)]

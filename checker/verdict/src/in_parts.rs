@@ -21,7 +21,7 @@ use serde_json::{Map, Value as Json};
 
 use crate::messages::MISSING_LISTED;
 use crate::phrase::{grouped, phrase};
-use crate::{Conclusion, Criterion, Verdict, check};
+use crate::{Conclusion, Criterion, Verdict, check, expired_limits};
 
 /// Anomalies that can only be decided on the whole history.
 const WHOLE_HISTORY_ONLY: [Kind; 1] = [Kind::EmptyTransactionGraph];
@@ -172,6 +172,10 @@ impl Sum {
         if let Some(messages) = messages.filter(|_| verdict.verdict != Conclusion::Infrastructure) {
             verdict.sentence += &format!(" {}.", capitalised(&messages.clause()));
         }
+        match verdict.verdict {
+            Conclusion::Stalled => expired_limits::append_sentence(&mut verdict),
+            _ => verdict.expired_limits.clear(),
+        }
         verdict.notes.push(format!("{}.", capitalised(&caveat)));
         verdict
     }
@@ -235,6 +239,11 @@ fn add(sum: &mut Verdict, part: Verdict, options: &Options) {
     if part.verdict < sum.verdict {
         sum.verdict = part.verdict;
         sum.sentence = part.sentence;
+    }
+    for limit in part.expired_limits {
+        if !sum.expired_limits.contains(&limit) {
+            sum.expired_limits.push(limit);
+        }
     }
     for mut incident in part.incidents {
         // Findings are numbered on from those of the earlier parts.

@@ -12,6 +12,7 @@ mod compaction;
 mod conclude;
 mod conformance;
 mod exercise;
+mod expired_limits;
 mod faults;
 pub mod hints;
 mod in_parts;
@@ -42,6 +43,7 @@ pub use blame::Blame;
 pub use check::check;
 pub use check_file::{bound, check_path, check_reader};
 pub use checker_analysis::excuses::Description as Reason;
+pub use expired_limits::ExpiredLimit;
 pub use faults::{Fault, fault_count, fault_label, fault_name, timeline};
 pub use incident::{Incident, Step};
 pub use messages::{Explained, Messages, Missing};
@@ -277,6 +279,9 @@ pub struct Verdict {
     /// The verdict in one sentence, without jargon.
     #[serde(default)]
     pub sentence: String,
+    /// The time limits that made the run `stalled`, as far as its history shows them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub expired_limits: Vec<ExpiredLimit>,
     /// The findings of an invalid or stalled run as stories, the most severe first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub incidents: Vec<Incident>,

@@ -5,6 +5,7 @@ use checker_analysis::profile::Profile;
 use checker_base::suggest::distance;
 use checker_history::application::{DESTINATIONS, GUARANTEE, IN_ORDER, INPUT_TOPIC};
 use checker_history::declarations::{LEADERLESS, SEARCH_TOLERANCE, VISIBILITY_DELAY};
+use checker_history::limits::LIMITS;
 use checker_history::{History, LATE_INVOCATIONS};
 use serde_json::Value as Json;
 
@@ -85,6 +86,7 @@ pub static SETTINGS: &[Setting] = &[
     setting(DESTINATIONS, "a list of outputs", |run, _| {
         run.declared_destinations().is_some()
     }),
+    setting(LIMITS, "an object", |_, value| value.is_object()),
 ];
 
 /// Notes on settings that were ignored because of an invalid value or a misspelled name.

@@ -1,9 +1,255 @@
 //! Measures the time in which the harness or its own processes could not run.
+//!
+//! A watcher thread that wakes up far too late shows that this process was frozen. The kernel's
+//! scheduler statistics show that a process has waited for a CPU. A machine that is merely busy
+//! does neither for long, so a broker that spins is still found to have stalled.
 
-use std::time::Duration;
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::ffi::OsString;
+use std::sync::{LazyLock, Mutex};
+use std::time::{Duration, Instant};
+use std::{fs, thread};
 
-/// The starved time since the process began. It never decreases.
+use checker_history::limits::STARVED;
+use serde_json::json;
+
+use crate::history::Recorder;
+use crate::threads::lock;
+
+/// How often the watcher wakes up. So much of a freeze may go unnoticed.
+const TICK: Duration = Duration::from_millis(200);
+const TICKS_PER_SAMPLE: u32 = 5;
+/// A watcher that is less late than this has only met a busy machine.
+const LEAST_FREEZE: Duration = Duration::from_millis(500);
+
+static CLOCK: LazyLock<Mutex<Clock>> = LazyLock::new(|| {
+    thread::Builder::new()
+        .name("starvation".to_owned())
+        .spawn(keep_watch)
+        .expect("the system gives a thread");
+    Mutex::new(Clock::new(Instant::now()))
+});
+
+/// The process id of each [`Watched`].
+static WATCHED: Mutex<Vec<u32>> = Mutex::new(Vec::new());
+
+/// The starved time since the first call. It never decreases.
 #[must_use]
 pub fn total() -> Duration {
-    Duration::ZERO
+    let clock = lock(&CLOCK);
+    clock.total(Instant::now())
+}
+
+/// Also counts the time in which this process, a client or an agent of ours, waits for a CPU. Time
+/// in which it is frozen does not count, because faults freeze it on purpose.
+pub fn watch(pid: u32) -> Watched {
+    lock(&WATCHED).push(pid);
+    Watched { pid }
+}
+
+/// A process is watched until this is dropped.
+#[derive(Debug)]
+#[must_use]
+pub struct Watched {
+    pid: u32,
+}
+
+impl Drop for Watched {
+    fn drop(&mut self) {
+        let mut watched = lock(&WATCHED);
+        if let Some(index) = watched.iter().position(|pid| *pid == self.pid) {
+            watched.swap_remove(index);
+        }
+    }
+}
+
+/// Records starved time as soon as it has passed, so that the checker does not count it either.
+pub async fn record(recorder: &Recorder) -> Infallible {
+    let mut recorded = total();
+    loop {
+        tokio::time::sleep(TICK).await;
+        let lost = total().saturating_sub(recorded);
+        if lost >= LEAST_FREEZE {
+            let seconds = lost.as_secs_f64();
+            let message = format!("the harness or its clients could not run for {seconds:.1} s");
+            recorder.observe_with(STARVED, message, json!({"seconds": seconds}));
+            recorded += lost;
+        }
+    }
+}
+
+/// Adds up the starved time.
+struct Clock {
+    of_earlier_samples: Duration,
+    of_this_sample: Duration,
+    next_tick: Instant,
+}
+
+impl Clock {
+    fn new(now: Instant) -> Self {
+        Self {
+            of_earlier_samples: Duration::ZERO,
+            of_this_sample: Duration::ZERO,
+            next_tick: now + TICK,
+        }
+    }
+
+    /// After a freeze, another thread may ask before the watcher has woken up.
+    fn total(&self, now: Instant) -> Duration {
+        self.of_earlier_samples + self.of_this_sample + self.current_freeze(now)
+    }
+
+    fn current_freeze(&self, now: Instant) -> Duration {
+        let lateness = now.saturating_duration_since(self.next_tick);
+        match lateness >= LEAST_FREEZE {
+            true => lateness,
+            false => Duration::ZERO,
+        }
+    }
+
+    fn tick(&mut self, now: Instant) {
+        self.of_this_sample += self.current_freeze(now);
+        self.next_tick = now + TICK;
+    }
+
+    /// A wait for a CPU also makes the watcher late, so the two are not added.
+    fn end_sample(&mut self, without_cpu: Duration) {
+        self.of_earlier_samples += self.of_this_sample.max(without_cpu);
+        self.of_this_sample = Duration::ZERO;
+    }
+}
+
+/// How long a thread has run, and has waited for a CPU, since it began.
+struct ThreadTimes {
+    ran: Duration,
+    waited: Duration,
+}
+
+impl ThreadTimes {
+    fn parse(schedstat: &str) -> Option<Self> {
+        let mut fields = schedstat.split_whitespace();
+        let ran = Duration::from_nanos(fields.next()?.parse().ok()?);
+        let waited = Duration::from_nanos(fields.next()?.parse().ok()?);
+        Some(Self { ran, waited })
+    }
+}
+
+/// The threads of one process, by their ids.
+type Threads = BTreeMap<OsString, ThreadTimes>;
+
+/// The starved part of a sample of this `length`. One thread must have waited for nearly all of it.
+/// The whole process must hardly have run, or its threads were only in each other's way.
+fn time_without_cpu(before: &Threads, after: &Threads, length: Duration) -> Duration {
+    let mut ran = Duration::ZERO;
+    let mut longest_wait = Duration::ZERO;
+    for (id, times) in after {
+        if let Some(earlier) = before.get(id) {
+            ran += times.ran.saturating_sub(earlier.ran);
+            longest_wait = longest_wait.max(times.waited.saturating_sub(earlier.waited));
+        }
+    }
+    let tenth = length / 10;
+    match ran <= tenth && longest_wait + tenth >= length {
+        true => longest_wait.min(length),
+        false => Duration::ZERO,
+    }
+}
+
+/// It is empty if the process has exited, or the system keeps no such statistics.
+fn read_threads(pid: u32) -> Threads {
+    let Ok(tasks) = fs::read_dir(format!("/proc/{pid}/task")) else {
+        return Threads::new();
+    };
+    let read = |task: fs::DirEntry| {
+        let schedstat = fs::read_to_string(task.path().join("schedstat")).ok()?;
+        Some((task.file_name(), ThreadTimes::parse(&schedstat)?))
+    };
+    tasks.map_while(Result::ok).filter_map(read).collect()
+}
+
+fn read_processes() -> BTreeMap<u32, Threads> {
+    let mut pids = lock(&WATCHED).clone();
+    pids.push(std::process::id());
+    pids.iter().map(|&pid| (pid, read_threads(pid))).collect()
+}
+
+fn keep_watch() {
+    let mut before = read_processes();
+    loop {
+        let began = Instant::now();
+        for _ in 0..TICKS_PER_SAMPLE {
+            thread::sleep(TICK);
+            // The time is read under the lock, so that the total never decreases.
+            let mut clock = lock(&CLOCK);
+            clock.tick(Instant::now());
+        }
+        let after = read_processes();
+        let length = began.elapsed();
+        let of_processes = after
+            .iter()
+            .filter_map(|(pid, threads)| Some(time_without_cpu(before.get(pid)?, threads, length)));
+        let without_cpu = of_processes.max().unwrap_or_default();
+        lock(&CLOCK).end_sample(without_cpu);
+        before = after;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    /// The starved part of a second in which each thread has run and waited for so many ms.
+    fn starved_millis(threads: usize, ran: u64, waited: u64) -> u128 {
+        let process = |ran: u64, waited: u64| -> Threads {
+            let schedstat = format!("{ran}000000 {waited}000000 7\n");
+            let ids = (0..threads).map(|id| OsString::from(id.to_string()));
+            ids.map(|id| (id, ThreadTimes::parse(&schedstat).unwrap()))
+                .collect()
+        };
+        let before = process(5_000, 5_000);
+        let after = process(5_000 + ran, 5_000 + waited);
+        time_without_cpu(&before, &after, SECOND).as_millis()
+    }
+
+    #[test]
+    fn a_process_starves_if_it_waits_for_nearly_all_of_a_sample() {
+        assert_eq!(starved_millis(1, 100, 900), 900);
+        assert_eq!(starved_millis(1, 100, 899), 0);
+        assert_eq!(starved_millis(3, 1, 4_000), 1_000);
+    }
+
+    #[test]
+    fn an_idle_or_busy_process_does_not_starve() {
+        assert_eq!(starved_millis(4, 0, 0), 0);
+        assert_eq!(starved_millis(50, 1, 100), 0);
+        assert_eq!(starved_millis(40, 50, 950), 0);
+    }
+
+    #[test]
+    fn a_freeze_counts_at_once_and_only_once() {
+        let began = Instant::now();
+        let mut clock = Clock::new(began);
+        let thawed = began + TICK + SECOND * 40;
+        assert_eq!(clock.total(thawed), SECOND * 40);
+        clock.tick(thawed);
+        assert_eq!(clock.total(thawed), SECOND * 40);
+        clock.end_sample(SECOND * 39);
+        assert_eq!(clock.total(thawed), SECOND * 40);
+        clock.end_sample(SECOND);
+        assert_eq!(clock.total(thawed), SECOND * 41);
+    }
+
+    #[test]
+    fn short_delays_do_not_add_up() {
+        let mut now = Instant::now();
+        let mut clock = Clock::new(now);
+        for _ in 0..100 {
+            now += TICK + LEAST_FREEZE / 2;
+            clock.tick(now);
+        }
+        assert_eq!(clock.total(now), Duration::ZERO);
+    }
 }

@@ -1,6 +1,6 @@
 //! `fetch-stuck`: with no fault in effect, fetches of one offset made no progress.
 //!
-//! One process repeated the request for at least five seconds, and every response was empty, out of
+//! One process repeated the request for the silence limit, and every response was empty, out of
 //! range, or an error that no change of leader explains. The offset is not below the log start
 //! offset, and a message at or after it had been polled, and must still be there. The first batch
 //! is due even if it exceeds the byte limits (KIP-74).
@@ -14,6 +14,7 @@ use serde_json::Value as Json;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::random_reads::Read;
 use crate::evidence::read_witnesses::{EXCEPTIONS, raw_read, request, was_stored};
+use crate::evidence::timeouts::{self, Timer};
 use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim};
@@ -48,7 +49,8 @@ const IN_LOGS: InLogs = InLogs {
     ..InLogs::found_by(Search::Alone(find), recheck)
 };
 
-const LASTS_NS: i64 = 5_000_000_000;
+/// For a history without a silence limit, whose reader has not insisted for much longer.
+const DEFAULT_LIMIT_NS: i64 = 5_000_000_000;
 const ATTEMPTS: usize = 3;
 /// The errors that are about the request, and not about which broker leads.
 const ERRORS: [&str; 6] = [
@@ -83,14 +85,14 @@ fn find(context: &Context, findings: &mut Findings) {
             false => attempts.clear(),
         }
     }
+    let limit = timeouts::silence_limit(history, context.options);
+    let timer = Timer::new(history, limit.unwrap_or(DEFAULT_LIMIT_NS));
     for attempts in series.values().filter(|it| it.len() >= ATTEMPTS) {
         let (first, last) = (history.op(attempts[0].op), attempts[attempts.len() - 1]);
-        let waited = history
-            .op(last.op)
-            .invoked
-            .time
-            .saturating_sub(first.completed.time);
-        if waited < LASTS_NS || last.value.at < context.removal_for(last).bound() {
+        let last_began = history.op(last.op).invoked.time;
+        let waited = last_began.saturating_sub(first.completed.time);
+        let is_overdue = last_began >= timer.deadline(first.completed.time);
+        if !is_overdue || last.value.at < context.removal_for(last).bound() {
             continue;
         }
         let mut due = context.retained(last, last.value.at..i64::MAX);

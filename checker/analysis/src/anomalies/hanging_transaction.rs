@@ -11,7 +11,7 @@ use checker_history::{FaultStage, History, Op, RunKind};
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
-use crate::evidence::timeouts;
+use crate::evidence::timeouts::{self, Timer};
 use crate::evidence::watermarks::{KeyResponses, ListOffsetsResponse};
 use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;
@@ -69,8 +69,9 @@ fn find(context: &Context, findings: &mut Findings) {
         return;
     };
     let limit = timeout.saturating_add(timeouts::recovery_limit(history, context.options));
+    let timer = Timer::new(history, limit);
     for (key, responses) in context.watermarks.iter() {
-        let Some((first, last)) = stuck(history, responses, healed, limit) else {
+        let Some((first, last)) = stuck(history, responses, healed, &timer) else {
             continue;
         };
         // A transaction that began by a clock that was ahead times out that much later.
@@ -121,14 +122,18 @@ fn waited(history: &History, first: &ListOffsetsResponse, last: &ListOffsetsResp
     if from < 0 { -1 } else { to - from }
 }
 
-/// Two responses of leaders, at least `limit` apart, with one last stable offset that is below the
-/// high watermark of the first.
+/// Two responses of leaders, at least the timer's limit apart, with one last stable offset that is
+/// below the high watermark of the first.
 fn stuck<'r>(
     history: &History,
     responses: &'r KeyResponses,
     healed: u32,
-    limit: i64,
+    timer: &Timer,
 ) -> Option<(&'r ListOffsetsResponse, &'r ListOffsetsResponse)> {
+    let is_overdue = |first: &ListOffsetsResponse, last: &ListOffsetsResponse| {
+        let began = history.op(first.sample.op).completed.time;
+        began >= 0 && history.op(last.sample.op).invoked.time >= timer.deadline(began)
+    };
     let restarts = Vec::from_iter(history.restarts());
     let (mut first, mut term) = (None::<&ListOffsetsResponse>, None);
     for response in &responses.answers {
@@ -147,7 +152,7 @@ fn stuck<'r>(
             first.sample.last_stable == Some(stable) && !restarts.iter().any(is_between)
         });
         match first {
-            Some(first) if waited(history, first, response) >= limit => {
+            Some(first) if is_overdue(first, response) => {
                 return Some((first, response));
             }
             None if stable < end => first = Some(response),
@@ -222,6 +227,18 @@ mod tests {
         assert_eq!(found(10_000, &[], 0), 1);
         assert_eq!(found(40_000, &[], 0), 0);
         assert_eq!(found(10_000, &[], 9), 0);
+    }
+
+    #[test]
+    fn starved_time_does_not_count() {
+        let starved = |seconds: u32| {
+            json!({
+                "time": 30_000_000_000_i64, "process": "sampler", "type": "ok", "f": "observation",
+                "value": {"kind": "starved", "seconds": seconds},
+            })
+        };
+        assert_eq!(found(10_000, &[starved(20)], 0), 1);
+        assert_eq!(found(10_000, &[starved(21)], 0), 0);
     }
 
     #[test]

@@ -12,7 +12,7 @@ use checker_history::{FaultStage, Function, History, KeyId, Op, Outcome, RunKind
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
-use crate::evidence::timeouts;
+use crate::evidence::timeouts::{self, Timer};
 use crate::facts::{Facts, acknowledged};
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
@@ -71,8 +71,8 @@ struct Key {
 }
 
 impl Key {
-    fn deadline(&self, limit: i64) -> Option<i64> {
-        let deadline = self.first?.saturating_add(limit);
+    fn deadline(&self, timer: &Timer) -> Option<i64> {
+        let deadline = timer.deadline(self.first?);
         let in_time = self.recovered.is_some_and(|time| time <= deadline);
         (!in_time).then_some(deadline)
     }
@@ -85,6 +85,7 @@ fn find(context: &Context, findings: &mut Findings) {
         return;
     };
     let limit = timeouts::recovery_limit(facts.history, context.options);
+    let timer = Timer::new(facts.history, limit);
     let mut keys = vec![Key::default(); facts.keys.len()];
     let earlier = |known: Option<i64>, time: i64| Some(known.map_or(time, |known| known.min(time)));
     each_attempt(facts, healed, |attempt| {
@@ -94,13 +95,13 @@ fn find(context: &Context, findings: &mut Findings) {
             key.recovered = earlier(key.recovered, attempt.ended);
         }
     });
-    if keys.iter().all(|key| key.deadline(limit).is_none()) {
+    if keys.iter().all(|key| key.deadline(&timer).is_none()) {
         return;
     }
     each_attempt(facts, healed, |attempt| {
         let key = &mut keys[attempt.key.at()];
         // An acknowledged send that began after the deadline proves nothing about the time before.
-        let failing_until = key.deadline(limit).is_some_and(|deadline| {
+        let failing_until = key.deadline(&timer).is_some_and(|deadline| {
             attempt.ended > deadline && !(attempt.acknowledged && attempt.began > deadline)
         });
         if failing_until {

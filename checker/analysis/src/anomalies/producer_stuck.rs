@@ -19,7 +19,7 @@ use serde_json::Value as Json;
 
 use super::not_recovered::last_verified;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
-use crate::evidence::timeouts;
+use crate::evidence::timeouts::{self, Timer};
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim, integer, text};
@@ -75,10 +75,11 @@ fn find(context: &Context, findings: &mut Findings) {
         return;
     }
     let limit = timeouts::recovery_limit(history, context.options);
+    let timer = Timer::new(history, limit);
     for (name, failures) in final_failures(history, healed) {
         let since = healed.max(history.op(failures.first).invoked.time);
         let last = history.op(failures.last);
-        let is_overdue = last.invoked.time.saturating_sub(since) >= limit;
+        let is_overdue = last.invoked.time >= timer.deadline(since);
         if is_overdue && only_others_succeeded(history, name, since) {
             findings.add_whole(Kind::ProducerStuck, 1, || {
                 Details::new(history)

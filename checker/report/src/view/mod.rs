@@ -116,7 +116,7 @@ pub(super) fn page_within(
         incidents: incidents::incidents(facts, &attention),
         in_all: facts
             .verdict
-            .map_or_else(String::new, |it| clip(&it.in_all(), 600)),
+            .map_or_else(String::new, |it| clip(&it.in_all(), 1_000)),
         next: incidents::next_steps(facts),
         remarks: remarks(facts),
         notes: notes(facts),

@@ -24,6 +24,7 @@ const FROM_THE_START: &str = "touch trigger";
 const AFTER_THE_RESTART: &str = "if [ $STARTS -gt 1 ]; then touch trigger; fi";
 const NO_FAULTS: &[&str] = &["--nemesis=none", "--time=2"];
 const ONE_KILL: &[&str] = &["--nemesis=kill", "--time=12"];
+const SHORT_START_LIMIT: &str = "--start-limit=20s";
 
 const fn by_proxy(
     name: &'static str,
@@ -149,7 +150,7 @@ pub(crate) static CASES: [Case; 12] = [
         brokers: 3,
         before_start: "if [ $STARTS -gt 1 ]; then exit 0; fi",
         defect: None,
-        flags: ONE_KILL,
+        flags: &["--nemesis=kill", "--time=12", SHORT_START_LIMIT],
         verdict: Stalled,
         sentence: "Stalled: broker * did not come back after fault 1 (kill): * is still down.",
     },
@@ -159,8 +160,8 @@ pub(crate) static CASES: [Case; 12] = [
         brokers: 1,
         before_start: "if [ $STARTS -gt 1 ]; then exit 0; fi",
         defect: None,
-        flags: NO_FAULTS,
+        flags: &["--nemesis=none", "--time=2", SHORT_START_LIMIT],
         verdict: Stalled,
-        sentence: "Stalled: after the restart, broker 1 did not respond at * within 60 s.",
+        sentence: "Stalled: after the restart, broker 1 did not respond at *.",
     },
 ];
