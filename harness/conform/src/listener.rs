@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 use checker_history::conformance::CaseResult;
+use harness_base::history::Proof;
 
 /// What became of the first topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,7 +25,7 @@ pub trait Listener {
     fn note(&mut self, _sentence: String) {}
 
     /// Records that a broker no longer responds, and that no single case is to blame.
-    async fn report_outage(&mut self, _what: String) {}
+    async fn report_outage(&mut self, _proof: Proof) {}
 
     /// Fails if the user lacks a right without which the cases cannot run or be removed. `topic`
     /// is the first of their topics.

@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
-use std::time::Duration;
 
 use checker_history::conformance::{CaseResult, Harm, Status};
 use futures_util::{StreamExt as _, stream};
@@ -27,7 +26,6 @@ const BASIC: [&str; 8] = [
 ];
 /// Most of the time goes into waiting for rebalances and long polls.
 const CONCURRENT: usize = 16;
-const CASE_WITHIN: Duration = Duration::from_secs(90);
 /// A broker may advertise thousands of versions that do not exist.
 const UNKNOWN_VERSIONS_LISTED: i16 = 2;
 
@@ -36,8 +34,8 @@ const DOWN: &str = "the broker no longer responds";
 /// A case, and the version of its API if it has one.
 type Instance = (&'static Case, Option<i16>);
 
-/// Runs the cases that match any of the patterns. Fails if no broker can be connected to, or if the
-/// cluster's rights or settings rule the cases out.
+/// Runs the cases that match any of the patterns. Fails if no broker can be connected to, if the
+/// cluster's rights or settings rule the cases out, or if the harness itself fails.
 pub async fn run(
     cluster: Cluster,
     patterns: &[&str],
@@ -47,9 +45,9 @@ pub async fn run(
     survey::run(&suite, listener).await?;
     suite.probe().await;
     restart_exited(&suite, listener).await;
-    if suite.is_down.get() {
+    if suite.is_down() {
         let what = "a broker stopped responding when the first topic was created and described";
-        listener.report_outage(what.to_owned()).await;
+        report_outage(&suite, listener, what.to_owned()).await;
     }
     suite.used.take();
 
@@ -63,11 +61,13 @@ pub async fn run(
     let (selected, others): (Vec<_>, Vec<_>) = all.partition(is_selected);
     if !others.is_empty() && listener.needs_results_of_full_run() {
         let results = run_selection(&suite, &selected, &others, listener).await;
+        suite.check_testbed()?;
         results.into_iter().for_each(|case| listener.record(case));
         return Ok(());
     }
     for stage in stages(selected) {
         let results = run_stage(&suite, &stage, listener).await;
+        suite.check_testbed()?;
         results.into_iter().for_each(|case| listener.record(case));
     }
     Ok(())
@@ -89,7 +89,7 @@ async fn run_selection(
         Vec::from_iter(others.iter().filter(goes_through).copied())
     };
     let alone = run_stages(suite, selected.to_vec(), listener).await;
-    if suite.is_down.get() {
+    if suite.is_down() {
         return alone;
     }
     let used = suite.used.take();
@@ -136,13 +136,22 @@ async fn run_selection(
     results
 }
 
+async fn report_outage(suite: &Suite, listener: &mut dyn Listener, what: String) {
+    let outage = suite.outage.borrow().clone();
+    if let Some(proof) = outage
+        && suite.check_testbed().is_ok()
+    {
+        listener.report_outage(proof.described(what)).await;
+    }
+}
+
 /// Reports an outage that these results would explain, if they were recorded.
 async fn report_if_down(
     suite: &Suite,
     unrecorded: &[CaseResult],
     listener: &mut dyn Listener,
 ) -> bool {
-    if !suite.is_down.get() {
+    if !suite.is_down() {
         return false;
     }
     let mut what = "a broker stopped responding during the cases that --only depends on".to_owned();
@@ -151,7 +160,7 @@ async fn report_if_down(
     if !failed.is_empty() {
         what = format!("{what}, of which these failed: {}", failed.join(", "));
     }
-    listener.report_outage(what).await;
+    report_outage(suite, listener, what).await;
     true
 }
 
@@ -184,7 +193,7 @@ async fn run_stage(
     instances: &[Instance],
     listener: &mut dyn Listener,
 ) -> Vec<CaseResult> {
-    let was_up_before = !suite.is_down.get();
+    let was_up_before = !suite.is_down();
     let attempts = instances
         .iter()
         .enumerate()
@@ -200,11 +209,11 @@ async fn run_stage(
         let own = problem.and_then(|problem| own_version(instances[*at], problem));
         (own.is_none(), *at)
     });
-    let was_down = suite.is_down.get();
+    let was_down = suite.is_down();
     let has_exited = restart_exited(suite, listener).await;
     let mut culprit = None;
-    if was_up_before && suite.is_down.get() {
-        culprit = find_culprit(instances, &ended, listener).await;
+    if was_up_before && suite.is_down() {
+        culprit = find_culprit(suite, instances, &ended, listener).await;
     }
 
     let mut confirmed = BTreeSet::new();
@@ -217,7 +226,7 @@ async fn run_stage(
                 own_version(instances[at], problem).is_none() && suite.can_avoid(problem);
             problem.may_be_transient && is_new || can_be_avoided
         };
-        if problem.as_ref().is_some_and(is_doubtful) && !suite.is_down.get() {
+        if problem.as_ref().is_some_and(is_doubtful) && !suite.is_down() {
             if listener.is_interrupted() {
                 continue;
             }
@@ -225,14 +234,14 @@ async fn run_stage(
             if restart_exited(suite, listener).await {
                 problem = problem.map(|problem| problem.followed_by("a broker exited"));
             }
-            culprit = suite.is_down.get().then_some(at);
+            culprit = suite.is_down().then_some(at);
             // One case that a quota holds up says nothing about the next.
             let failure = problem
                 .iter()
                 .filter(|problem| problem.status != Status::Skipped);
             confirmed.extend(failure.map(|problem| problem.signature.clone()));
         }
-        if suite.is_down.get()
+        if suite.is_down()
             && let Some(cut_off) = problem.take_if(|problem| is_cut_off(problem))
         {
             problem = Some(match culprit == Some(at) {
@@ -266,6 +275,7 @@ fn is_cut_off(problem: &Problem) -> bool {
 /// The case that has brought a broker down for good, if no other was waiting for a response then.
 /// Otherwise it reports the outage with all that were.
 async fn find_culprit(
+    suite: &Suite,
     instances: &[Instance],
     ended: &[(usize, Option<Problem>)],
     listener: &mut dyn Listener,
@@ -289,14 +299,14 @@ async fn find_culprit(
              each with --only: {list}"
         ),
     };
-    listener.report_outage(what).await;
+    report_outage(suite, listener, what).await;
     None
 }
 
 /// Returns whether a broker had exited.
 async fn restart_exited(suite: &Suite, listener: &mut dyn Listener) -> bool {
     let has_exited = listener.restart_exited().await;
-    if has_exited || suite.is_down.get() {
+    if has_exited || suite.is_down() {
         suite.forget_fixtures().await;
         suite.probe().await;
     }
@@ -330,16 +340,21 @@ async fn attempt(suite: &Rc<Suite>, (case, version): Instance) -> Option<Problem
         may_be_transient: true,
         ..Problem::new(status, why)
     };
-    if suite.is_down.get() {
+    if suite.is_down() {
         return Some(transient(Status::Skipped, DOWN));
+    }
+    if let Err(error) = suite.check_testbed() {
+        return Some(Problem::new(Status::Skipped, error.to_string()));
     }
     let client = Client::new(suite, case.each.zip(version));
     let work = async {
         case.each.map(|api| client.version(api)).transpose()?;
         (case.run)(&client).await
     };
-    let ended = tokio::time::timeout(CASE_WITHIN, work).await;
-    let late = format!("it did not end within {} s", CASE_WITHIN.as_secs());
+    let limit = client.patience().for_case();
+    let ended = client.patience().within(limit, work).await;
+    let seconds = limit.time().as_secs();
+    let late = format!("it did not end within {seconds} s, which follows from {limit}");
     let problem = client
         .finish(ended.unwrap_or_else(|_| Err(transient(Status::Fails, &late))))
         .await;
@@ -376,6 +391,7 @@ fn conclude(suite: &Suite, (case, version): Instance, problem: Option<Problem>) 
         None if is_shared => drop(known.insert(signature, case.name())),
         None => {}
     }
+    result.message = problem.message_with_limit();
     if problem.status <= Status::Differs {
         suite.document(&problem, &mut result);
         result.expected = problem.expected;
@@ -395,7 +411,6 @@ fn conclude(suite: &Suite, (case, version): Instance, problem: Option<Problem>) 
         result.harm = Some(harm);
     }
     result.status = problem.status;
-    result.message = problem.message;
     result.defect = problem.defect;
     result
 }

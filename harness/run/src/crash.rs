@@ -17,6 +17,7 @@ use crate::testbed::Testbed;
 
 /// The time for healing the faults. The clients may never end, since they wait for a dead thread.
 const ENDED_WITHIN: Duration = Duration::from_secs(5);
+/// The cases get the recovery limit, and at least this time.
 const EXAMINED_WITHIN: Duration = Duration::from_secs(20);
 /// The cases that exchange what librdkafka sends in every run.
 const CASES: [&str; 5] = [
@@ -45,7 +46,7 @@ impl Session<'_> {
         if self.config.workload.existing_topic().is_none() && self.sharing.is_primary() {
             // Whatever it finds by then is recorded.
             let _ = timeout(
-                EXAMINED_WITHIN,
+                EXAMINED_WITHIN.max(testbed.limits().recovery().time()),
                 testbed.conform(self.config, (&CASES, Rc::default()), &mut Examiner(self)),
             )
             .await;

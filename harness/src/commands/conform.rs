@@ -39,7 +39,7 @@ Exit codes:
    2  inconclusive: the cases were interrupted
    3  vacuous: no case ran, or more were skipped than ran
    4  stalled: no case fails, but a broker exited or stopped responding
-   5  infrastructure: there was no cluster, or its rights or settings rule the cases out
+   5  infrastructure: the test bed failed, or the cluster's rights or settings rule the cases out
   64  usage: the command line is wrong
   65  bad input: a file is malformed
   70  internal error: a bug in the harness";
@@ -106,6 +106,8 @@ fn arrange(flag: &Definition, arg: Arg) -> Arg {
     match (flag.name, flag.brief) {
         ("driver", _) => arg.help("The cluster of this driver.toml"),
         ("compose", _) => arg.help("The cluster of this Compose file"),
+        ("response-limit", _) => arg.help("The time for a response, and for a change to show"),
+        ("recovery-limit", _) => arg.help("The time for a broker that has exited to respond again"),
         ("dry-run", _) => arg.help("Say what the cases would do to the cluster, and run none"),
         (_, Some(brief)) => arg.help(brief).long_help(full_help),
         (_, None) => arg,

@@ -161,7 +161,7 @@ fn each_bug_fails_its_case_and_hides_no_other() {
         (
             "list-offsets/time-inside-a-batch",
             "fails",
-            "finds the offset 12",
+            "finds the offset 12, even after the response limit of 10s (--response-limit)",
         ),
         ("list-offsets/time-after-all", "differs", "offset is 12"),
         ("fetch/beyond-the-end", "fails", "no error"),
@@ -185,7 +185,7 @@ fn each_bug_fails_its_case_and_hides_no_other() {
     ];
     assert_exit(
         &it.run(&format!(
-            "conform --only offsets/fetch,{}",
+            "conform --response-limit 10s --only offsets/fetch,{}",
             expected.map(|it| it.0).join(",")
         )),
         1,
@@ -287,7 +287,10 @@ fn an_endpoint_that_is_no_broker_is_named_as_such() {
             TcpListener::bind("127.0.0.1:0").unwrap(),
             tempfile::tempdir().unwrap(),
         );
-        let words = format!("conform --bootstrap {}", listener.local_addr().unwrap());
+        let words = format!(
+            "conform --response-limit 2s --bootstrap {}",
+            listener.local_addr().unwrap()
+        );
         std::thread::spawn(move || {
             for mut client in listener.incoming().flatten() {
                 response.map(|it| {
@@ -327,7 +330,10 @@ fn the_script_of_a_failure_fails_on_that_broker_and_passes_on_a_correct_one() {
         "offsets/fetch/v1",
         "groups/unknown-member-commit",
     ];
-    let output = faulty.run(&format!("conform --only {}", cases.join(",")));
+    let output = faulty.run(&format!(
+        "conform --response-limit 10s --only {}",
+        cases.join(",")
+    ));
     assert_exit(&output, 1, "[[accepted]]");
     let verdict = stored(&faulty.broker.out(), "verdict.json");
     let first = verdict["incidents"][0]["headline"].to_string();
@@ -394,7 +400,8 @@ fn a_search_differs_only_within_its_declared_tolerance() {
     // It finds the record that is two seconds older.
     for (tolerance, code, status) in [("2s", 0, "differs"), ("1999ms", 1, "fails")] {
         let case = "list-offsets/time-inside-a-batch";
-        let flags = format!("conform --only {case} --search-tolerance {tolerance}");
+        let flags =
+            format!("conform --only {case} --search-tolerance {tolerance} --response-limit 10s");
         assert_exit(&broker.run(&flags), code, "As declared");
         assert_eq!(broker.case(case)["status"], status);
     }

@@ -29,7 +29,7 @@ async fn compare_setting(client: &Client, topic: &Topic, name: &str, value: &str
     };
     let first = describe().await?;
     first.tolerate(
-        eventually(async || {
+        eventually(client, async || {
             let response = describe().await?;
             let got = response
                 .find("configs", "name", name)

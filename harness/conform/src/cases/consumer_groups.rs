@@ -22,8 +22,9 @@ impl<'a> Consumer<'a> {
         // The coordinator assigns partitions in the background.
         member.client.depends_on_time();
         (member.id, member.generation) = (member.client.name(), 0);
+        let timeout_ms = member.client.patience().with_latency_ms(30_000);
         let body = with(
-            json!({"rebalance_timeout_ms": 30_000, "subscribed_topic_names": [member.topic.name]}),
+            json!({"rebalance_timeout_ms": timeout_ms, "subscribed_topic_names": [member.topic.name]}),
             changes,
         );
         let mut consumer = Self {
@@ -75,7 +76,7 @@ impl<'a> Consumer<'a> {
     }
 
     async fn comes_to_own(&mut self, count: usize) -> Outcome {
-        eventually(async || {
+        eventually(self.member.client, async || {
             let response = self.heartbeat(json!({})).await?;
             response.succeeded()?;
             response.equal(
@@ -90,7 +91,7 @@ impl<'a> Consumer<'a> {
     /// Lets another member join, until both have partitions. No partition may have two owners.
     async fn share(&mut self) -> Outcome<Self> {
         let mut other = Self::join(self.member.peer(), json!({})).await?;
-        eventually(async || {
+        eventually(self.member.client, async || {
             let response = other.heartbeat(json!({})).await?;
             if other
                 .partitions()
@@ -238,7 +239,7 @@ cases!(
         let mut is_told = false;
         // A member lists its partitions only when they change, or after an error.
         for owned in [Json::Null, all].iter().cycle().take(6) {
-            eventually(async || {
+            eventually(client, async || {
                 let response = first.heartbeat(json!({"topic_partitions": owned})).await?;
                 response.succeeded()?;
                 is_told |= first.partitions().len() < first.member.topic.partitions;

@@ -38,7 +38,7 @@ cases!(
     #[case("KIP-107")]
     async fn fetch_below_the_start(client: &Client) -> Outcome {
         let (topic, start) = halved(client).await?;
-        eventually(async || {
+        eventually(client, async || {
             client
                 .fetch(&topic, start - 1, json!({}))
                 .await?

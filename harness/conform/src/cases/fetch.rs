@@ -8,7 +8,7 @@ use super::prelude::*;
 async fn starts_at(client: &Client, record: usize, changes: Json) -> Outcome<Log> {
     let (topic, log) = client.sample().await?;
     let offset = log.offsets()[record];
-    eventually(async || {
+    eventually(client, async || {
         let got = client
             .fetch(&topic, offset, changes.clone())
             .await?
@@ -80,7 +80,7 @@ cases!(
         let request = fetch_request(&[&topic], 0, json!({}));
         let partitions = json!([{"partition_index": 0}]);
         let named = json!({"topic": topic.name, "topic_id": topic.id, "partitions": partitions});
-        eventually(async || {
+        eventually(client, async || {
             let response = client.call(topic.leader(), Fetch, request.clone()).await?;
             response.expect(json!({"responses": [named]}))?;
             let log = response.at(FETCHED)?.consume(0, READ_UNCOMMITTED)?;
@@ -103,7 +103,7 @@ cases!(
     #[case("Protocol guide: Fetch")]
     async fn high_watermark(client: &Client) -> Outcome {
         let (topic, log) = client.sample().await?;
-        eventually(async || {
+        eventually(client, async || {
             client
                 .fetch(&topic, 0, json!({"partition_max_bytes": 100}))
                 .await?
@@ -233,7 +233,7 @@ cases!(
             0,
             json!({"max_bytes": 1, "partition_max_bytes": 1}),
         );
-        eventually(async || {
+        eventually(client, async || {
             let response = client.send(full.leader(), Fetch, request.clone()).await?;
             let partitions = response
                 .each("responses")

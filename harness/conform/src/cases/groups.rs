@@ -250,11 +250,11 @@ cases!(
         client.depends_on_time();
         let mut first = client.member().await?;
         let mut silent = Member {
-            session_ms: 6_000,
+            session_ms: client.patience().with_latency_ms(6_000),
             ..first.peer()
         };
         first.share_with(&mut silent).await?;
-        // The session cannot expire sooner, and `rejoin` polls for only 10 s.
+        // The session cannot expire sooner, and `rejoin` polls only for the response limit.
         tokio::time::sleep(std::time::Duration::from_secs(5)).await;
         first
             .rejoin()

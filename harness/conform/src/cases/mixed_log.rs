@@ -118,7 +118,7 @@ async fn fetches(
     (isolation, limit): (i8, i32),
 ) -> Outcome {
     let changes = json!({"isolation_level": isolation, "partition_max_bytes": limit});
-    let got = eventually(async || {
+    let got = eventually(client, async || {
         let got = client.fetch(topic, offset, changes.clone()).await?.consume(offset, isolation)?;
         let what = format!("a fetch at offset {offset} with a limit of {limit} bytes returns no batch that reaches it");
         let checked = got.response.ensure(got.end > offset, what, "the batch with that offset");
@@ -182,7 +182,7 @@ async fn starts_everywhere(client: &Client, written: &(Topic, Log), isolation: i
             .into_iter()
             .find(|it| *it >= start)
             .unwrap_or(start);
-        let earliest = eventually(async || {
+        let earliest = eventually(client, async || {
             let response = client
                 .list_offsets(topic, EARLIEST, READ_UNCOMMITTED)
                 .await?;

@@ -177,7 +177,7 @@ cases!(
         member.topic = client.topic().await?;
         member.commit(5).await?;
         member.topic = client.recreate(&member.topic).await?;
-        eventually(async || member.expect_forgotten(5).await).await
+        eventually(client, async || member.expect_forgotten(5).await).await
     }
 
     /// OffsetDelete removes the offset of one partition, and leaves the others.

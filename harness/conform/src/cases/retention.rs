@@ -19,17 +19,20 @@ async fn expire_one(client: &Client, topic: &Topic) -> Outcome<i64> {
         .produce(topic, batch_of(&[old("old")], Codec::None))
         .await?;
     let offset = response.supported()?.number("base_offset");
-    let deleted = eventually(async || {
+    let deleted = eventually(client, async || {
         let response = client
             .list_offsets(topic, EARLIEST, READ_UNCOMMITTED)
             .await?;
         response.ensure(response.number("offset") > offset, "it is not deleted", "")
     });
-    match tokio::time::timeout(DELETED_WITHIN, deleted).await {
-        Ok(ended) => ended.map(|()| offset),
-        Err(_) => Err(Problem::unsupported(format!(
+    let within = DELETED_WITHIN + client.patience().latency_allowance();
+    match tokio::time::timeout(within, deleted).await {
+        Ok(Ok(())) => Ok(offset),
+        // The response limit may be the shorter one, and says nothing about retention.
+        Ok(Err(problem)) if problem.expired.is_none() || problem.may_be_transient => Err(problem),
+        _ => Err(Problem::unsupported(format!(
             "the broker does not apply retention within {} s; --fast-aging may hasten it",
-            DELETED_WITHIN.as_secs()
+            within.as_secs()
         ))),
     }
 }
@@ -50,7 +53,7 @@ async fn keeps(client: &Client, settings: &[(&str, &str)], batches: &[&[Record]]
     for _ in 0..2 {
         expire_one(client, &clock).await?;
     }
-    eventually(async || {
+    eventually(client, async || {
         let start = client
             .list_offsets(&topic, EARLIEST, READ_UNCOMMITTED)
             .await?

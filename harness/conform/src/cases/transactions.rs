@@ -56,7 +56,7 @@ async fn with_offset(client: &Client) -> Outcome<(Producer<'_>, Member<'_>)> {
 async fn commits_an_offset(client: &Client) -> Outcome {
     let (mut producer, member) = with_offset(client).await?;
     producer.commit().await?;
-    eventually(async || member.expect_committed(5).await)
+    eventually(client, async || member.expect_committed(5).await)
         .await
         .map(drop)
 }
@@ -168,7 +168,7 @@ cases!(
         };
         has_passed(false).await?;
         producer.commit().await?;
-        eventually(async || has_passed(true).await).await
+        eventually(client, async || has_passed(true).await).await
     }
 
     /// A commit and an abort each cover all partitions of their transaction.
@@ -355,8 +355,9 @@ cases!(
         let (mut producer, topic) = (client.transactional().await?, client.topic().await?);
         // Some brokers keep the timeout with which an id was first used.
         producer.transactional_id = Some(client.name());
+        let timeout_ms = client.patience().with_latency_ms(3_000);
         producer
-            .init(json!({"transaction_timeout_ms": 3_000}))
+            .init(json!({"transaction_timeout_ms": timeout_ms}))
             .await?
             .supported()?;
         producer
@@ -367,7 +368,7 @@ cases!(
                 ..it
             })?;
         client.append(&topic, batch(&["b"])).await?;
-        // A read waits for 10 s, and Kafka looks for such transactions only that often.
+        // Kafka looks for such transactions only every 10 s, so one read may give up too soon.
         for _ in 0..2 {
             client.read(&topic, (0, READ_COMMITTED), 1).await?;
         }
@@ -508,7 +509,7 @@ cases!(
         producer.abort().await?;
         producer.send_offset(&other, 7).await?.succeeded()?;
         producer.commit().await?;
-        eventually(async || other.expect_committed(7).await).await?;
+        eventually(client, async || other.expect_committed(7).await).await?;
         member.expect_committed(1).await.map(drop)
     }
 

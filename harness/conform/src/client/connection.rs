@@ -1,5 +1,6 @@
 //! One connection, on which a case decides what is written when. It decodes responses strictly.
 
+use std::borrow::Cow;
 use std::cell::RefCell;
 use std::fmt::Display;
 use std::rc::Rc;
@@ -11,13 +12,13 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{ApiKey, ResponseHeader};
 use kafka_protocol::protocol::Decodable as _;
 use serde_json::{Value as Json, json};
-use tokio::time::timeout;
 
 use super::exchanges::Recorded;
+use super::patience::Patience;
 use super::problem::{Outcome, Problem};
 use super::response::Response;
 use super::trace::Trace;
-use super::{JOINED_WITHIN, RESPONSE_WITHIN, THROTTLED, To, definition};
+use super::{THROTTLED, To, definition};
 
 /// So many bytes of a malformed response are recorded.
 const BYTES_KEPT: usize = 600;
@@ -26,6 +27,7 @@ const LACKING_RIGHT: &str = "_AUTHORIZATION_FAILED";
 
 pub struct Connection {
     conn: Conn,
+    patience: Patience,
     trace: Rc<RefCell<Trace>>,
     /// How the client has chosen the broker. It is `None` while a case writes its own requests.
     pub(super) route: Option<To>,
@@ -43,9 +45,10 @@ pub struct Pending {
 }
 
 impl Connection {
-    pub(super) fn new(conn: Conn, trace: Rc<RefCell<Trace>>) -> Self {
+    pub(super) fn new(conn: Conn, patience: Patience, trace: Rc<RefCell<Trace>>) -> Self {
         Self {
             conn,
+            patience,
             trace,
             route: None,
             correlation_id: 100,
@@ -69,7 +72,12 @@ impl Connection {
         frame.put_i16(self.client_id.map_or(-1, |it| it.len() as i16));
         frame.extend(self.client_id.unwrap_or_default().bytes());
         frame.extend(request.is_flexible(version).then_some(0));
-        let encoded = request.encode_with(version, body, self.adds_unknown_tags);
+        let mut body = Cow::Borrowed(body);
+        let least_ms = i64::from(self.patience.request_timeout_ms());
+        if body["timeout_ms"].as_i64().is_some_and(|ms| ms < least_ms) {
+            body.to_mut()["timeout_ms"] = json!(least_ms);
+        }
+        let encoded = request.encode_with(version, &body, self.adds_unknown_tags);
         frame.extend(&encoded);
         let length = frame.len() as u32 - 4;
         frame[..4].copy_from_slice(&length.to_be_bytes());
@@ -86,6 +94,7 @@ impl Connection {
             number: self.trace.borrow().add(recorded),
             path: Vec::new(),
             harm: Harm::WrongResult,
+            expired: None,
             value: Json::Null,
         };
         Pending {
@@ -97,7 +106,9 @@ impl Connection {
 
     /// Writes some bytes of a request.
     pub async fn write(&mut self, request: &Pending, bytes: &[u8]) -> Outcome {
-        request.within_timeout(self.conn.send(bytes)).await
+        request
+            .within_limit(&self.patience, self.conn.send(bytes))
+            .await
     }
 
     pub async fn send(&mut self, api: ApiKey, version: i16, body: &Json) -> Outcome<Pending> {
@@ -107,7 +118,9 @@ impl Connection {
 
     /// Reads the next response, which must be that to `request`.
     pub async fn receive(&mut self, request: Pending) -> Outcome<Response> {
-        let received = request.within_timeout(self.conn.receive()).await;
+        let received = request
+            .within_limit(&self.patience, self.conn.receive())
+            .await;
         self.trace.borrow().end_wait(request.response.number);
         let frame = received?;
         #[cfg(test)]
@@ -122,21 +135,19 @@ impl Connection {
 }
 
 impl Pending {
-    async fn within_timeout<T>(
+    async fn within_limit<T>(
         &self,
+        patience: &Patience,
         step: impl Future<Output = Result<T, RequestError>>,
     ) -> Outcome<T> {
-        let within = match self.response.api {
-            ApiKey::JoinGroup => JOINED_WITHIN,
-            _ => RESPONSE_WITHIN,
-        };
-        let ended = timeout(within, step).await;
+        let limit = patience.for_response(self.response.api);
+        let ended = patience.within(limit, step).await;
         let is_timeout = ended.is_err();
         let (what, is_disconnect) = match ended {
             Ok(Ok(done)) => return Ok(done),
             Ok(Err(RequestError::Protocol { why, .. })) => (why, false),
             Ok(Err(_)) => ("the broker closed the connection".to_owned(), true),
-            Err(_) => (format!("no response within {} s", within.as_secs()), false),
+            Err(_) => (format!("no response within {limit}"), false),
         };
         Err(Problem {
             may_be_transient: true,

@@ -178,7 +178,7 @@ impl Member<'_> {
 
     /// Sends JoinGroup until the response no longer asks for another.
     pub async fn try_join(&mut self) -> Outcome<Response> {
-        eventually(async || {
+        eventually(self.client, async || {
             let response = self.join_once().await?;
             // Kafka 3 drops a group that has only pending members whenever a topic is deleted.
             if response.error() == Some("UNKNOWN_MEMBER_ID") {
@@ -224,7 +224,7 @@ impl Member<'_> {
 
     /// Sends heartbeats until one tells it to join again, and does so.
     pub async fn rejoin(&mut self) -> Outcome<Response> {
-        let told = eventually(async || {
+        let told = eventually(self.client, async || {
             let response = self.heartbeat().await?;
             response.refused("REBALANCE_IN_PROGRESS").map(|()| response)
         })
@@ -250,7 +250,7 @@ impl Member<'_> {
             } else {
                 &[]
             };
-            eventually(async || {
+            eventually(self.client, async || {
                 member
                     .sync(own)
                     .await

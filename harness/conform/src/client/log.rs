@@ -382,7 +382,8 @@ impl Client {
         (from, isolation): (i64, i8),
         count: usize,
     ) -> Outcome<Log> {
-        let (mut records, mut position, began) = (Vec::new(), from, tokio::time::Instant::now());
+        let (mut records, mut position) = (Vec::new(), from);
+        let wait = self.patience().wait_for_change();
         loop {
             let request = fetch_request(&[topic], position, json!({"isolation_level": isolation}));
             let mut log = self
@@ -397,10 +398,11 @@ impl Client {
                 "high_watermark"
             });
             let is_complete = records.len() >= count && (log.end >= end || log.end == position);
-            if is_complete
-                || records.len() >= RECORDS_MAX
-                || log.end == position && !super::pause(began).await
-            {
+            let is_done = is_complete || records.len() >= RECORDS_MAX;
+            if !is_done && log.end == position && self.patience().pause(&wait).await.is_err() {
+                log.response.expired = Some(wait.limit().named());
+            }
+            if is_done || log.response.expired.is_some() {
                 return Ok(Log {
                     records,
                     from,
@@ -453,7 +455,7 @@ impl Client {
             EARLIEST => "the earliest offset is",
             _ => "the search finds the offset",
         };
-        eventually(async || {
+        eventually(self, async || {
             let response = self
                 .list_offsets(topic, timestamp, READ_UNCOMMITTED)
                 .await?;

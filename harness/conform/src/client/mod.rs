@@ -8,6 +8,7 @@ mod exchanges;
 mod groups;
 mod log;
 pub mod message_set;
+mod patience;
 mod problem;
 mod producer;
 mod response;
@@ -25,16 +26,17 @@ use std::time::Duration;
 
 use checker_history::conformance::{Harm, Status};
 use futures_util::future::LocalBoxFuture;
-use harness_kafka::kafka::RequestError;
+use harness_base::history::Proof;
 use harness_kafka::schema::Message;
 use harness_kafka::secure::claim::Names;
 use kafka_protocol::messages::ApiKey;
 use serde_json::{Value as Json, json};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 use connection::Connection;
 pub use groups::{Member, assignment, subscription};
 pub use log::*;
+use patience::Patience;
 pub use problem::{Outcome, Problem};
 pub use producer::Producer;
 pub use response::Response;
@@ -43,11 +45,6 @@ pub use script::NO_RULE;
 pub use suite::{Cluster, Suite};
 use trace::Trace;
 
-const RESPONSE_WITHIN: Duration = Duration::from_secs(15);
-/// Kafka's Java client waits for JoinGroup 5 s longer than its rebalance timeout.
-const JOINED_WITHIN: Duration = Duration::from_secs(25);
-/// A change shows on every broker within this time, and a retriable error passes.
-const SETTLED_WITHIN: Duration = Duration::from_secs(10);
 /// A Fetch request is repeated for this long while a quota empties its responses.
 const THROTTLED_FOR: Duration = Duration::from_secs(30);
 const THROTTLED: &str = "a quota of this user or client has throttled its requests";
@@ -159,6 +156,10 @@ impl Client {
             client.limit(api, first..);
         }
         client
+    }
+
+    pub fn patience(&self) -> &Patience {
+        &self.suite.cluster.patience
     }
 
     /// Makes all further requests of an API use one of these versions, unless it is the case's own.
@@ -276,7 +277,8 @@ impl Client {
         retriable: &'static [&str],
     ) -> LocalBoxFuture<'_, Outcome<Response>> {
         Box::pin(async move {
-            let (version, began) = (self.version(api)?, Instant::now());
+            let version = self.version(api)?;
+            let wait = self.patience().wait_for_change();
             loop {
                 let mut connection = self.connect(&to).await?;
                 connection.route = Some(to.clone());
@@ -287,7 +289,7 @@ impl Client {
                     sleep(throttle).await;
                 }
                 // A throttled request of a fetch session has used up its epoch.
-                let can_repeat = began.elapsed() < THROTTLED_FOR
+                let can_repeat = wait.elapsed() < THROTTLED_FOR
                     && body["session_epoch"]
                         .as_i64()
                         .is_none_or(|epoch| epoch <= 0);
@@ -303,9 +305,9 @@ impl Client {
                 if !NOT_READY.contains(&code) && !retriable.contains(&code) {
                     return Ok(response);
                 }
-                if !pause(began).await {
+                if self.patience().pause(&wait).await.is_err() {
                     let problem = response.failure(
-                        format!("the error {code} for {} s", SETTLED_WITHIN.as_secs()),
+                        format!("the error {code} persists"),
                         "that error only for a moment",
                     );
                     let problem = problem.checked_by(json!({"rule": "error", "code": "NONE"}));
@@ -313,6 +315,7 @@ impl Client {
                     return Err(match code {
                         OVER_QUOTA => problem.merely(Status::Skipped),
                         _ => Problem {
+                            expired: Some(wait.limit().named()),
                             may_be_transient: true,
                             ..problem
                         },
@@ -344,27 +347,20 @@ impl Client {
         {
             return Ok(idle);
         }
-        match self
-            .suite
-            .cluster
-            .brokers
-            .open(&address, RESPONSE_WITHIN)
-            .await
-        {
-            Ok(conn) => Ok(Connection::new(conn, self.trace.clone())),
-            Err(error) => {
-                let why = match error {
-                    // Its own message ends in advice for the user, which a case does not give.
-                    RequestError::Unreachable { address, why } => {
-                        format!("broker {address} cannot be reached: {why}")
-                    }
-                    other => other.to_string(),
-                };
-                Err(Problem {
-                    may_be_transient: true,
-                    ..Problem::new(Status::Fails, why)
-                })
-            }
+        match self.suite.cluster.open(&address).await {
+            Ok(conn) => Ok(Connection::new(
+                conn,
+                self.patience().clone(),
+                self.trace.clone(),
+            )),
+            Err(proof) => Err(Problem {
+                may_be_transient: true,
+                expired: match &proof {
+                    Proof::Expired(expired) => Some(expired.limit().named()),
+                    _ => None,
+                },
+                ..Problem::new(Status::Fails, proof.symptom())
+            }),
         }
     }
 
@@ -470,27 +466,31 @@ impl Client {
         if self.has_written_twice.get() && problem.take_if(is_of_records).is_some() {
             problem = Some(Problem::skipped_for_now(WRITTEN_TWICE));
         }
+        let within = CLEANED_WITHIN + self.patience().latency_allowance();
         for (to, api, body) in self.deferred.take() {
             // Otherwise sessions and transactions expire.
-            let _ = timeout(CLEANED_WITHIN, self.send(to, api, body)).await;
+            let _ = timeout(within, self.send(to, api, body)).await;
         }
         problem
     }
 }
 
-/// Waits before another attempt. Returns false if there has been time enough since the first.
-async fn pause(began: Instant) -> bool {
-    sleep(Duration::from_millis(20) + began.elapsed() / 8).await;
-    began.elapsed() < SETTLED_WITHIN
-}
-
 /// Repeats a check until it passes, since Kafka spreads many changes in the background.
-pub async fn eventually<T>(mut check: impl AsyncFnMut() -> Outcome<T>) -> Outcome<T> {
-    let began = Instant::now();
+pub async fn eventually<T>(
+    client: &Client,
+    mut check: impl AsyncFnMut() -> Outcome<T>,
+) -> Outcome<T> {
+    let wait = client.patience().wait_for_change();
     loop {
         match check().await {
             Err(problem) if problem.is_final() => return Err(problem),
-            Err(problem) if problem.status == Status::Fails && pause(began).await => {}
+            Err(mut problem) if problem.status == Status::Fails => {
+                let paused = client.patience().pause(&wait).await;
+                if let Err(expired) = paused {
+                    problem.expired = Some(expired.limit().named());
+                    return Err(problem);
+                }
+            }
             ended => return ended,
         }
     }

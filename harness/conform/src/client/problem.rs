@@ -4,6 +4,7 @@ use std::panic::Location;
 
 use checker_base::text::{clip, visible};
 use checker_history::conformance::{Defect, Harm, Status};
+use harness_base::limits::NamedLimit;
 use kafka_protocol::messages::ApiKey;
 use serde_json::{Value as Json, json};
 
@@ -34,6 +35,8 @@ pub struct Problem {
     pub is_disconnect: bool,
     /// The response did not come in time.
     pub is_timeout: bool,
+    /// The limit for which the case has waited in vain.
+    pub expired: Option<NamedLimit>,
     /// The user lacks a right.
     pub is_denial: bool,
     /// A quota has emptied a Fetch response.
@@ -72,6 +75,7 @@ impl Problem {
             may_be_transient: false,
             is_disconnect: false,
             is_timeout: false,
+            expired: None,
             is_denial: false,
             is_throttled: false,
             defect: None,
@@ -142,11 +146,23 @@ impl Problem {
         }
     }
 
+    /// Its message, with the limit that a user can raise if the broker is only slow.
+    pub fn message_with_limit(&self) -> String {
+        match self.expired {
+            // The message of a timeout has the limit already.
+            Some(limit) if self.status == Status::Fails && !self.is_timeout => {
+                format!("{}, even after {limit}", self.message)
+            }
+            _ => self.message.clone(),
+        }
+    }
+
     /// The same when it has brought a broker down.
     pub fn followed_by(self, what: &str) -> Self {
         Self {
             status: Status::Fails,
-            message: format!("{}, and {what}", self.message),
+            message: format!("{}, and {what}", self.message_with_limit()),
+            expired: None,
             signature: format!("{} {what}", self.signature),
             symptom: format!("{} {what}", self.symptom),
             ..self

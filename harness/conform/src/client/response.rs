@@ -9,6 +9,7 @@ use std::rc::Rc;
 
 use checker_base::text::clip;
 use checker_history::conformance::{Harm, Status};
+use harness_base::limits::NamedLimit;
 use kafka_protocol::messages::ApiKey;
 use serde_json::{Value as Json, json};
 
@@ -39,6 +40,8 @@ pub struct Response {
     pub(super) path: Vec<Json>,
     /// What a failed check of it means.
     pub(super) harm: Harm,
+    /// The limit after which a read has given up with this response.
+    pub(super) expired: Option<NamedLimit>,
     pub value: Json,
 }
 
@@ -139,6 +142,7 @@ impl Response {
             evidence: Some(self.trace.borrow().evidence_up_to(self.number)),
             check: json!({"path": self.path}),
             harm: self.harm,
+            expired: self.expired,
             ..Problem::new(
                 Status::Fails,
                 format!("{:?} v{}: {what}", self.api, self.version),

@@ -8,26 +8,32 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use harness_kafka::kafka::Brokers;
+use harness_base::history::Proof;
+use harness_kafka::kafka::{Brokers, Conn, RequestError};
 use harness_kafka::secure::claim::Names;
 use kafka_protocol::messages::ApiKey;
 use tokio::sync::{Mutex, Semaphore};
+use tokio::time::{Instant, timeout};
 
+use super::Topic;
 use super::exchanges::Recorded;
+use super::patience::{Patience, begin};
 use super::problem::{Outcome, Problem};
-use super::{RESPONSE_WITHIN, Topic};
 
 /// A broker on an object store may create one topic after another, and take a second for each.
 const CONCURRENT_CREATIONS: usize = 4;
 const TRANSACTION_TIMEOUT_MS: i32 = 60_000;
 /// A standby, or a broker that is down from the start, must not delay the cases for long.
 const PROBE_WITHIN: Duration = Duration::from_secs(2);
+/// TLS and SASL take several exchanges before a connection is open.
+const PROBES_PER_LOGIN: u32 = 4;
 
 type Claim = Box<dyn Fn(&Names) -> anyhow::Result<()>>;
 
 /// The cluster under test.
 pub struct Cluster {
     pub(super) brokers: Arc<Brokers>,
+    pub(crate) patience: Patience,
     pub(super) bootstrap: String,
     pub(super) replication_factor: Cell<i16>,
     pub(super) stem: String,
@@ -47,6 +53,9 @@ impl Cluster {
         claim: Claim,
     ) -> Self {
         Self {
+            patience: Patience {
+                limits: brokers.limits().clone(),
+            },
             brokers,
             bootstrap,
             replication_factor: replication_factor.into(),
@@ -84,6 +93,40 @@ impl Cluster {
             ..self
         }
     }
+
+    /// Connects to a broker that has to respond.
+    pub(super) async fn open(&self, address: &str) -> Result<Conn, Proof> {
+        let limit = self.patience.limits.response();
+        let wait = begin(limit);
+        loop {
+            let began = Instant::now();
+            let why = match self.brokers.open(address, limit.time()).await {
+                Ok(conn) => return Ok(conn),
+                // Its own message ends in advice for the user, which a case does not give.
+                Err(RequestError::Unreachable { address, why }) => {
+                    format!("broker {address} cannot be reached: {why}")
+                }
+                Err(other) => other.to_string(),
+            };
+            if began.elapsed() < limit.time() {
+                return Err(Proof::Permanent(why));
+            }
+            // Only starvation leaves time for another attempt.
+            self.patience.check(&wait, why)?;
+        }
+    }
+
+    /// Whether a broker that may be a standby responds.
+    async fn responds_soon(&self, address: &str) -> bool {
+        let step = self.patience.limits.probe_timeout(PROBE_WITHIN);
+        let within = match self.brokers.is_secured() {
+            true => step * PROBES_PER_LOGIN,
+            false => step,
+        };
+        // By itself, the connection would wait for the whole response limit.
+        let opened = timeout(within, self.brokers.open(address, step)).await;
+        matches!(opened, Ok(Ok(_)))
+    }
 }
 
 /// A topic that the first case to need it creates, and that no case changes, with the requests that
@@ -101,8 +144,8 @@ pub struct Suite {
     pub(super) creations: Semaphore,
     /// The longest transaction timeout, in ms, that the cluster has not refused.
     pub(super) transaction_timeout: Cell<i32>,
-    /// A broker did not respond to the last probe.
-    pub is_down: Cell<bool>,
+    /// Why the last probe of the brokers has failed.
+    pub outage: RefCell<Option<Proof>>,
     /// The API keys and versions that other cases do without, if they can.
     pub avoided: RefCell<BTreeSet<(i16, i16)>>,
     /// The API keys and versions that cases have chosen.
@@ -115,21 +158,19 @@ pub struct Suite {
 
 impl Suite {
     pub async fn connect(cluster: Cluster) -> anyhow::Result<Rc<Self>> {
-        let conn = cluster
-            .brokers
-            .open(&cluster.bootstrap, RESPONSE_WITHIN)
-            .await?;
+        let conn = cluster.open(&cluster.bootstrap).await?;
         let keys = ApiKey::iter().map(|it| it as i16);
         let mut responsive = vec![cluster.bootstrap.clone()];
         for (_, address) in cluster.brokers.addresses() {
             let is_another = address != cluster.bootstrap;
-            if is_another && cluster.brokers.open(address, PROBE_WITHIN).await.is_ok() {
+            if is_another && cluster.responds_soon(address).await {
                 responsive.push(address.to_owned());
             }
         }
+        let timeout_ms = cluster.patience.with_latency_ms(TRANSACTION_TIMEOUT_MS);
         Ok(Rc::new(Self {
             responsive,
-            transaction_timeout: TRANSACTION_TIMEOUT_MS.into(),
+            transaction_timeout: timeout_ms.into(),
             used: RefCell::default(),
             advertised: keys
                 .filter_map(|key| Some((key, conn.advertised(key)?)))
@@ -139,7 +180,7 @@ impl Suite {
             empty_topic: Fixture::default(),
             sample_topic: Fixture::default(),
             creations: Semaphore::new(CONCURRENT_CREATIONS),
-            is_down: Cell::default(),
+            outage: RefCell::default(),
             avoided: RefCell::default(),
             broken: RefCell::default(),
             failures: RefCell::default(),
@@ -160,9 +201,24 @@ impl Suite {
     }
 
     pub async fn probe(&self) {
-        let open = |address| self.cluster.brokers.open(address, RESPONSE_WITHIN);
-        let opened = try_join_all(self.responsive.iter().map(|address| open(address))).await;
-        self.is_down.set(opened.is_err());
+        let opened = self
+            .responsive
+            .iter()
+            .map(|address| self.cluster.open(address));
+        let outage = try_join_all(opened).await.err();
+        self.outage.replace(outage);
+    }
+
+    pub fn is_down(&self) -> bool {
+        self.outage.borrow().is_some()
+    }
+
+    /// Fails if the harness was starved or could not encode a request. No result counts then.
+    pub fn check_testbed(&self) -> anyhow::Result<()> {
+        match self.cluster.patience.limits.own_failure() {
+            Some(why) => Err(anyhow::Error::msg(why)),
+            None => Ok(()),
+        }
     }
 
     /// Forgets what cases have shown.

@@ -1,5 +1,7 @@
 //! Creates, describes and deletes the topics of a case.
 
+use std::time::Duration;
+
 use checker_history::conformance::Status;
 use harness_kafka::secure::claim::Names;
 use kafka_protocol::messages::ApiKey::{
@@ -12,8 +14,10 @@ use super::response::Response;
 use super::suite::Fixture;
 use super::{Client, To, Topic, eventually, with};
 
-/// Shorter than the client's own timeout.
+/// Shorter than the default response limit. A connection raises it along with that limit.
 pub const TIMEOUT_MS: i32 = 10_000;
+/// After this time a case begins although ListOffsets does not work on its topic.
+const LEADS_WITHIN: Duration = Duration::from_secs(5);
 
 /// A Metadata request that creates nothing.
 pub(super) fn describe(topic: &str) -> Json {
@@ -134,7 +138,7 @@ impl Client {
     /// Asks Metadata for a new topic. Returns its number of partitions, or 0 if it was not created.
     async fn create_on_request(&self, name: &str) -> usize {
         // Some brokers give such a topic its leaders only in a periodic round of assignments.
-        const ATTEMPTS: usize = 3;
+        const ATTEMPTS: usize = 2;
         let request = json!({"topics": [{"name": name}]});
         for _ in 0..ATTEMPTS {
             match self.call(To::Any, Metadata, request.clone()).await {
@@ -163,7 +167,7 @@ impl Client {
             ..Topic::default()
         };
         for broker in self.every_broker().await? {
-            let described = eventually(async || {
+            let described = eventually(self, async || {
                 let described = self
                     .call(broker.clone(), Metadata, describe(name))
                     .await?
@@ -203,7 +207,8 @@ impl Client {
                 body,
                 &["NOT_LEADER_OR_FOLLOWER"],
             );
-            let _ = tokio::time::timeout(super::SETTLED_WITHIN / 2, leads).await;
+            let within = LEADS_WITHIN + self.patience().latency_allowance();
+            let _ = tokio::time::timeout(within, leads).await;
         }
         Ok(topic)
     }
@@ -323,7 +328,7 @@ impl Client {
     /// Waits until no broker lists the topic. It asks for all topics, which creates none.
     pub async fn await_deletion(&self, topic: &Topic) -> Outcome {
         for broker in self.every_broker().await? {
-            eventually(async || {
+            eventually(self, async || {
                 let all = self
                     .send(broker.clone(), Metadata, json!({"topics": null}))
                     .await?;
@@ -343,7 +348,10 @@ impl Client {
     /// Deletes a topic, and creates another of the same name.
     pub async fn recreate(&self, topic: &Topic) -> Outcome<Topic> {
         self.delete(topic).await?;
-        eventually(async || self.create(&topic.name, json!({})).await?.succeeded()).await?;
+        eventually(self, async || {
+            self.create(&topic.name, json!({})).await?.succeeded()
+        })
+        .await?;
         self.ready(&topic.name, 1).await
     }
 }

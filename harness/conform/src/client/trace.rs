@@ -12,7 +12,7 @@ use super::problem::Problem;
 
 /// Kafka throttles for no longer than its quota window, which is 11 s by default.
 const THROTTLE_MAX: Duration = Duration::from_secs(15);
-/// A tenth of a case's shortest time limit. Shorter waits do not explain a timeout.
+/// Shorter waits do not explain a timeout.
 const THROTTLE_THAT_MATTERS: Duration = Duration::from_secs(1);
 
 /// What has happened in one case.

@@ -4,7 +4,10 @@ use std::rc::Rc;
 
 use async_trait::async_trait;
 use checker_history::conformance::{CASE, CaseResult, PHASE, Status};
+use checker_history::limits::LIMITS;
 use checker_history::observation::NOTE;
+use harness_base::history::Proof;
+use harness_base::limits::Unmet;
 use harness_conform::{Creation, Listener, matches};
 use harness_security::secrets;
 use serde_json::json;
@@ -17,6 +20,8 @@ impl Run<'_> {
         let (session, testbed, topics) = (self.session, self.testbed, Rc::default());
         let mut settings = session.config_event.planned.clone();
         (settings["passes"], settings["brokers"]) = (json!(0), json!(testbed.brokers.ids().len()));
+        testbed.limits().allow_for_response_times();
+        settings[LIMITS] = testbed.limits().to_json();
         session.config_event.record(settings);
         self.enter(PHASE)?;
         let patterns = Vec::from_iter(list.split(','));
@@ -92,8 +97,8 @@ impl Listener for Run<'_> {
         self.session.recorder.observe(NOTE, sentence);
     }
 
-    async fn report_outage(&mut self, what: String) {
-        self.broker_unavailable(None, what).await;
+    async fn report_outage(&mut self, proof: Proof) {
+        self.broker_unavailable(None, proof).await;
     }
 
     async fn check_rights(&mut self, topic: &str, creation: Creation) -> anyhow::Result<()> {
@@ -114,15 +119,20 @@ impl Listener for Run<'_> {
     }
 
     async fn restart_exited(&mut self) -> bool {
-        let any = Run::restart_exited(self).await;
-        if any
-            && let Err(error) = self
-                .testbed
-                .ready(self.config.workload.recovery_limit)
-                .await
-        {
-            self.broker_unavailable(None, error.to_string()).await;
+        if !Run::restart_exited(self).await {
+            return false;
         }
-        any
+        let shutdown = &self.session.shutdown;
+        let is_interrupted = || shutdown.is_requested();
+        let wait = self.testbed.limits().recovery().wait(&is_interrupted);
+        if let Err(error) = self.testbed.ready(wait.clone()).await {
+            let proof = match wait.check(&error) {
+                Ok(()) => Proof::Permanent(error.to_string()),
+                Err(Unmet::Expired(expired)) => expired.into(),
+                Err(_) => return true,
+            };
+            self.broker_unavailable(None, proof).await;
+        }
+        true
     }
 }

@@ -154,6 +154,27 @@ fn duplicates_fail_a_case_unless_the_harness_has_repeated_an_accepted_write() {
 }
 
 #[test]
+fn a_case_that_waits_in_vain_names_its_limit() {
+    on_simulated_broker(async |suite| {
+        let not_ready = edits::refuse(ApiKey::Produce, ResponseError::NotEnoughReplicas);
+        for (name, alteration) in [
+            ("produce/acks-1", not_ready),
+            ("produce/acks-1", edits::lose("a")),
+            (
+                "list-offsets/empty-log",
+                edits::add(ApiKey::ListOffsets, "offset", 1),
+            ),
+        ] {
+            let case = cases::all().find(|case| case.name() == name).unwrap();
+            let client = Client::new(suite, None);
+            client.alter(alteration);
+            let message = (case.run)(&client).await.unwrap_err().message_with_limit();
+            assert!(message.ends_with("15s (--response-limit)"), "{message}");
+        }
+    });
+}
+
+#[test]
 fn each_case_has_an_alteration_or_cannot_fail() {
     let without = cases::all().map(Case::name);
     let without = BTreeSet::from_iter(without.filter(|name| table::of(name).is_none()));
