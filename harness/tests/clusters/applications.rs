@@ -57,7 +57,8 @@ fn a_service_is_checked_as_described_and_a_wrong_description_is_no_finding() {
         5,
         r#"its set-up is wrong: the output `{"v": 2, "id": "#,
     );
-    let output = exec(LOCAL, dir.path(), &file("output.id.json = '/id'"), &script);
+    let flags = format!("{LOCAL} --response-limit 3");
+    let output = exec(&flags, dir.path(), &file("output.id.json = '/id'"), &script);
     assert_exit(
         &output,
         5,
@@ -99,7 +100,7 @@ fn a_sink_is_judged_by_its_list() {
 fn a_list_that_fails_hangs_or_prints_nonsense_gives_unknown() {
     for (list, why) in [
         ("echo locked >&2; exit 3", "exited with code 3: `locked`"),
-        ("sleep 600", "did not end within 2s"),
+        ("sleep 600", "did not end within the recovery limit of 2s"),
         (
             "echo <b>no table</b>",
             "printed `<b>no table</b>`, which has no id",
@@ -111,7 +112,7 @@ fn a_list_that_fails_hangs_or_prints_nonsense_gives_unknown() {
         );
         let file = format!("{ORDERS}output = {{ id.json = '/id', list = '{list}' }}");
         let output = exec(
-            "--runtime local --brokers 1 --recovery-limit 2",
+            "--runtime local --brokers 1 --recovery-limit 2 --start-limit 4",
             dir.path(),
             &file,
             "sleep 600",
@@ -346,15 +347,25 @@ fn a_codec_that_prints_nonsense_exits_or_hangs_is_quoted() {
             "echo no schema >&2; exit 3",
             "exited with code 3: `no schema`",
         ),
-        ("sleep 600", "printed no line within 2s"),
+        ("sleep 600", "printed no line within the start limit of 4s"),
     ] {
         let dir = tempdir().unwrap();
         let file = format!("input.encode = \"{codec}\"");
-        let flags = "--runtime local --brokers 1 --recovery-limit 6";
+        let flags = "--runtime local --brokers 1 --start-limit 4";
         let output = exec(flags, dir.path(), &file, "sleep 600");
         assert_exit(&output, 5, &format!("the `encode` command {why}"));
         assert!(!stored_text(dir.path(), "report.html").contains("<b>hello"));
     }
+}
+
+#[needs(kcat)]
+#[test]
+fn a_sink_may_take_longer_than_the_recovery_limit_to_start() {
+    let dir = tempdir().unwrap();
+    let file = "input.topic = 'orders'\noutput.list = 'cat store'";
+    let script = format!("sleep 5; {READ} >store");
+    let flags = "--runtime local --brokers 1 --recovery-limit 3";
+    assert_exit(&exec(flags, dir.path(), file, &script), 0, "Valid");
 }
 
 #[needs(kcat)]

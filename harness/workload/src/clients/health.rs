@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use checker_base::text::{clip, visible};
+use harness_base::limits::{Limit, Wait};
 
 use super::streaks::Streaks;
 use super::{AssignmentChange, DeliveryOutcome, Outgoing, Received};
@@ -35,10 +36,10 @@ pub(crate) struct Health {
     recovery: Option<Recovery>,
 }
 
-/// The start of a verifiable client that has not printed a report yet.
+/// The start of a program that has not printed a report or an announcement yet.
 struct Launch {
     began: Instant,
-    limit: Duration,
+    wait: Wait<'static>,
 }
 
 /// What the harness is waiting for.
@@ -90,14 +91,14 @@ impl Health {
         }
     }
 
-    /// A verifiable client has been launched, and has the time `limit` for its first report.
-    pub fn launched(&mut self, limit: Duration) {
+    /// Its program has been launched, and has `limit` for its first line.
+    pub fn launched(&mut self, limit: Limit) {
         let began = Instant::now();
-        self.launch = Some(Launch { began, limit });
-        self.began(None);
+        let wait = limit.wait(&|| false);
+        self.launch = Some(Launch { began, wait });
     }
 
-    /// The time until a verifiable client's first report does not count against it.
+    /// The time until a program's first line does not count against it.
     pub fn reported(&mut self) {
         if let Some(launch) = self.launch.take()
             && let Some(recovery) = &mut self.recovery
@@ -286,7 +287,7 @@ impl Health {
 
     /// For how long it has tried in vain since the faults. The workload's own pauses do not count.
     pub fn time_without_progress(&self) -> Duration {
-        let is_in_time = |launch: &Launch| launch.began.elapsed() < launch.limit;
+        let is_in_time = |launch: &Launch| !launch.wait.is_over();
         if self.launch.as_ref().is_some_and(is_in_time) {
             return Duration::ZERO;
         }
@@ -336,6 +337,7 @@ pub(super) fn describe_silence(command: Option<&str>, since: Instant) -> String 
 #[cfg(test)]
 mod tests {
     use harness_base::history::Polled;
+    use harness_base::limits::Limits;
     use rdkafka::types::RDKafkaErrorCode;
 
     use super::*;
@@ -403,7 +405,8 @@ mod tests {
     fn a_short_lived_producer_has_not_recovered_if_its_last_send_failed() {
         let mut health = Health::default();
         health.faults_ended(vec![0]);
-        health.launched(Duration::MAX);
+        health.launched(Limits::default().start());
+        health.began(None);
         assert_eq!(health.time_without_progress(), Duration::ZERO);
         health.reported_success(0);
         health.failed(None, "no leader");

@@ -7,27 +7,21 @@ use std::time::{Duration, Instant};
 
 use checker_base::text::{clip, visible};
 use checker_history::client_library::{
-    CLIENT_FAILED, CLIENT_STALLED, CLUSTER_WORKED, LAST_SUCCESS, LIBRARY_NAME, LIBRARY_PROCESS,
-    USES_COORDINATOR,
+    CLIENT_FAILED, CLUSTER_WORKED, LAST_SUCCESS, LIBRARY_NAME, LIBRARY_PROCESS, USES_COORDINATOR,
 };
 use checker_history::observation::{NOTE, TESTBED_FAILURE};
-use harness_base::history::Recorder;
-use harness_base::process::Process;
+use harness_base::history::{Recorder, Stall};
+use harness_base::limits::{Expired, Limit, Limits, Unmet, Wait};
 use harness_base::program::{Log, Program};
-use harness_base::supervisor;
 use harness_base::threads::lock;
 use nemesis_core::Client;
-use serde_json::{Value as Json, json};
+use serde_json::json;
 
 use super::Features;
 use super::health::{Health, describe_silence};
 
-/// A busy program must have started within this time, unless the machine is overloaded.
-const STARTS_WITHIN: Duration = Duration::from_secs(45);
-/// A program that uses less CPU time than this in [`CPU_WINDOW`] is waiting, not starting.
-const IDLE_CPU_TIME: Duration = Duration::from_millis(160);
-const CPU_WINDOW: Duration = Duration::from_secs(4);
-const SLOWDOWN_MAX: f64 = 4.0;
+/// A program that has not started after this time gets a notice.
+const NOTICEABLE_START: Duration = Duration::from_secs(8);
 const LINES_SHOWN: usize = 8;
 
 /// The shortest silence that gets a notice. Each notice doubles it, for all the runs of a hunt,
@@ -38,18 +32,14 @@ pub(crate) struct LibraryClient {
     pub name: Client,
     pub program: Program,
     pub features: Features,
+    pub limits: Limits,
     recorder: Recorder,
     is_interrupted: Arc<dyn Fn() -> bool + Send + Sync>,
     health: Mutex<Health>,
-    process: Mutex<Option<Process>>,
+    has_started: AtomicBool,
     /// The longest silence, once it has recovered from the faults.
-    silence_limit: OnceLock<SilenceLimit>,
+    silence_limit: OnceLock<Limit>,
     is_dismissed: AtomicBool,
-}
-
-struct SilenceLimit {
-    set_at: Instant,
-    length: Duration,
 }
 
 impl LibraryClient {
@@ -57,6 +47,7 @@ impl LibraryClient {
         name: Client,
         program: Program,
         features: Features,
+        limits: Limits,
         recorder: Recorder,
         is_interrupted: Arc<dyn Fn() -> bool + Send + Sync>,
     ) -> Self {
@@ -64,10 +55,11 @@ impl LibraryClient {
             name,
             program,
             features,
+            limits,
             recorder,
             is_interrupted,
             health: Mutex::default(),
-            process: Mutex::default(),
+            has_started: AtomicBool::new(false),
             silence_limit: OnceLock::new(),
             is_dismissed: AtomicBool::new(false),
         }
@@ -77,15 +69,15 @@ impl LibraryClient {
         lock(&self.health)
     }
 
-    /// The latest process of its program that is ready for work.
-    pub fn process(&self) -> Option<Process> {
-        lock(&self.process).clone()
+    /// Whether a process of its program has been ready for work.
+    pub fn has_started(&self) -> bool {
+        self.has_started.load(Ordering::Acquire)
     }
 
     /// Notes a start of its program, with the name that an adapter has announced.
-    pub fn started(&self, process: &Process, library: Option<&str>) {
+    pub fn started(&self, library: Option<&str>) {
         self.health().started();
-        let is_first = lock(&self.process).replace(process.clone()).is_none();
+        let is_first = !self.has_started.swap(true, Ordering::AcqRel);
         if let Some(library) = library.filter(|_| is_first) {
             self.recorder.observe(LIBRARY_NAME, library);
         }
@@ -108,19 +100,26 @@ impl LibraryClient {
     }
 
     /// From now on, a silence of this length is a hang.
-    pub fn limit_silence(&self, length: Duration) {
-        let set_at = Instant::now();
-        self.silence_limit
-            .get_or_init(|| SilenceLimit { set_at, length });
+    pub fn limit_silence(&self, limit: Limit) {
+        self.silence_limit.get_or_init(|| limit);
     }
 
-    /// Reports a hang, if a process that has been silent since then is over the limit. Before
-    /// that the user only gets a notice, because a library may wait for a fault to end.
-    pub fn check_silence(&self, since: Instant, command: Option<&str>) {
-        self.notice_silence(since, command);
-        let is_exceeded = |limit: &SilenceLimit| since.max(limit.set_at).elapsed() >= limit.length;
-        if self.silence_limit.get().is_some_and(is_exceeded) {
-            self.report_stall(&describe_silence(command, since), true);
+    /// Returns a check for a command that is sent now, which reports a hang once the silence is
+    /// over the limit. Before that the user only gets a notice, because a library may wait for a
+    /// fault to end.
+    pub fn silence_check(&self, command: &'static str) -> impl FnMut() {
+        let since = Instant::now();
+        let mut wait = None;
+        move || {
+            self.notice_silence(since, Some(command));
+            let Some(limit) = self.silence_limit.get() else {
+                return;
+            };
+            let wait: &Wait<'_> = wait.get_or_insert_with(|| limit.wait(&|| false));
+            let symptom = describe_silence(Some(command), since);
+            if let Err(Unmet::Expired(expired)) = wait.check(symptom) {
+                self.report_stall(expired, true);
+            }
         }
     }
 
@@ -148,7 +147,7 @@ impl LibraryClient {
     /// Its program breaks the protocol or does not start, which says nothing about the library.
     pub fn report_mistake(&self, what: &str) {
         let message = format!("the program of {} {what}", self.name);
-        self.report(TESTBED_FAILURE, &message, json!({}));
+        self.report(TESTBED_FAILURE, &message);
     }
 
     /// Its program has ended by itself.
@@ -156,30 +155,40 @@ impl LibraryClient {
         if !self.health().has_worked() {
             return self.report_mistake(&format!("{how}, before its first success"));
         }
-        self.report(CLIENT_FAILED, &format!("{} {how}", self.name), json!({}));
+        self.report(CLIENT_FAILED, &format!("{} {how}", self.name));
     }
 
     /// It does not work after the faults. `cluster_worked` says whether the harness's clients did.
-    pub fn report_stall(&self, symptom: &str, cluster_worked: bool) {
+    pub fn report_stall(&self, expired: Expired, cluster_worked: bool) {
         let age = self.health().time_since_success();
         let time = age.map(|age| self.recorder.elapsed().saturating_sub(age).as_nanos() as u64);
         let mut details = json!({CLUSTER_WORKED: cluster_worked, LAST_SUCCESS: time});
         details[USES_COORDINATOR] = json!(self.health().uses_coordinator);
-        self.report(CLIENT_STALLED, &format!("{} {symptom}", self.name), details);
+        details["client"] = json!(self.name.to_string());
+        if let Some(message) = self.dismiss_for(&format!("{} {}", self.name, expired.last())) {
+            self.recorder
+                .stall(Stall::Client, expired.described(message), details);
+        }
     }
 
-    fn report(&self, kind: &str, what: &str, mut details: Json) {
+    fn report(&self, kind: &str, what: &str) {
+        if let Some(message) = self.dismiss_for(what) {
+            let details = json!({"client": self.name.to_string()});
+            self.recorder.observe_with(kind, message, details);
+        }
+    }
+
+    /// Ends it for a failure. Returns the message to record, unless it was to end anyway.
+    fn dismiss_for(&self, what: &str) -> Option<String> {
         if self.is_dismissed.swap(true, Ordering::AcqRel) || (self.is_interrupted)() {
-            return;
+            return None;
         }
         let log = self.program.log();
         match log.last_line() {
             Some(_) => notice!("{what}; {}", log.quote(LINES_SHOWN)),
             None => notice!("{what}"),
         }
-        details["client"] = json!(self.name.to_string());
-        let message = format!("{what}{}", last_output(log));
-        self.recorder.observe_with(kind, message, details);
+        Some(format!("{what}{}", last_output(log)))
     }
 }
 
@@ -197,52 +206,18 @@ pub(crate) fn last_output(log: &Log) -> String {
     }
 }
 
-/// Tells a program that hangs from one that starts slowly on a busy machine, by its CPU time.
-pub(crate) struct StartupTimer {
-    began: Instant,
-    least: Duration,
-    sampled_at: Instant,
-    cpu_time: Duration,
+/// Nothing tells a slow start from a program that will never print. So each gets the whole start
+/// limit, and the user learns early what the harness is waiting for.
+#[derive(Default)]
+pub(crate) struct StartNotice {
+    was_printed: bool,
 }
 
-impl StartupTimer {
-    /// A program gets the time `least` even if it is idle.
-    pub fn new(least: Duration) -> Self {
-        Self {
-            began: Instant::now(),
-            least,
-            sampled_at: Instant::now(),
-            cpu_time: Duration::ZERO,
+impl StartNotice {
+    pub fn print_if_due(&mut self, wait: &Wait<'_>, awaited: &str) {
+        if !self.was_printed && wait.elapsed() >= NOTICEABLE_START {
+            self.was_printed = true;
+            notice!("still waiting, up to {}, for {awaited}", wait.limit());
         }
     }
-
-    pub fn elapsed(&self) -> Duration {
-        self.began.elapsed()
-    }
-
-    pub fn has_expired(&mut self, process: &Process) -> bool {
-        if self.sampled_at.elapsed() < CPU_WINDOW {
-            return false;
-        }
-        let before = std::mem::replace(&mut self.cpu_time, supervisor::cpu_time(process.pid()));
-        self.sampled_at = Instant::now();
-        let is_idle = self.cpu_time.abs_diff(before) < IDLE_CPU_TIME.div_f64(slowdown());
-        self.elapsed() >= if is_idle { self.least } else { startup_limit() }
-    }
-}
-
-/// The time in which a busy program must start.
-pub(crate) fn startup_limit() -> Duration {
-    STARTS_WITHIN.mul_f64(slowdown().min(SLOWDOWN_MAX))
-}
-
-/// How many times longer than usual work takes, because other processes compete for the cores.
-fn slowdown() -> f64 {
-    let averages = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
-    let load = averages
-        .split(' ')
-        .next()
-        .and_then(|load| load.parse().ok());
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    (load.unwrap_or(0.0_f64) / cores as f64).max(1.0)
 }

@@ -22,13 +22,14 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
 use async_trait::async_trait;
-use harness_base::history::Proof;
 use checker_base::duration::Limits;
 use checker_history::application::{self as history, AT_LEAST_ONCE, EXACTLY_ONCE};
 use harness_base::flag::{Flag, InHunts, Optional, Shrink};
+use harness_base::history::Proof;
+use harness_base::limits::Unmet;
 use harness_kafka::secure::claim::Names;
 use nemesis_core::{ApplicationControl, Schedule};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::spec::one_of;
 use super::spec::parse_command;
@@ -291,15 +292,10 @@ impl Exec {
             return;
         }
         notice!("the main phase is over; waiting up to {limit:?} for the command (--exit-within)");
-        let deadline = Instant::now() + limit;
+        let wait = context.wait(context.limits().exit());
         while !application.has_ended() && !context.is_interrupted() {
-            if Instant::now() >= deadline {
-                let hint = "for a service, use --exit-within 0";
-                application.give_up(
-                    history::APPLICATION_STALLED,
-                    "the command did not end in time",
-                    hint,
-                );
+            if let Err(Unmet::Expired(expired)) = wait.check("the command did not end in time") {
+                application.report_stall(expired, "for a service, use --exit-within 0");
             }
             sleep(POLL).await;
         }

@@ -7,8 +7,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use checker_history::client_library::{CLIENT_STALLED, CLUSTER_WORKED, USES_COORDINATOR};
+use checker_history::client_library::{CLUSTER_WORKED, USES_COORDINATOR};
+use harness_base::history::{Proof, Stall};
+use harness_base::limits::{Expired, Limit, Unmet, Wait};
 use harness_base::program::Program;
+use harness_base::starvation;
 use harness_base::threads::lock;
 use nemesis_core::Client;
 use serde_json::json;
@@ -16,13 +19,13 @@ use tokio::time::sleep;
 
 use super::{CLIENT_COMMAND, Context, GROUP_CHURN, SubVia, VERIFIABLE_CONSUMER};
 use crate::clients::Features;
-use crate::clients::library_client::{LibraryClient, StartupTimer};
+use crate::clients::library_client::{LibraryClient, StartNotice};
 use crate::traffic::{Clients, committed};
 
 const AGAIN: Duration = Duration::from_millis(100);
-/// On a cluster that works, a client that has started succeeds within this time.
-const SUCCEEDS_WITHIN: Duration = Duration::from_secs(12);
-/// With so many errors in that time, a client is not merely slow.
+/// A client that does not start is described by its silence, if that has lasted this long.
+const NOTICEABLE_SILENCE: Duration = Duration::from_secs(6);
+/// With so many errors in a row, a client is not merely slow to start.
 const ERRORS_AT_START: u32 = 5;
 /// In the consumer protocol the brokers decide how long a killed member keeps its partitions. This
 /// is the default of `group.consumer.max.session.timeout.ms`.
@@ -40,6 +43,7 @@ impl Context {
             name,
             Program::new(command, &self.file(&format!("{name}.log"))?)?,
             self.spec.library_features().unwrap_or_else(Features::all),
+            self.limits().clone(),
             clients.recorder.clone(),
             self.interrupted.clone(),
         ));
@@ -75,26 +79,37 @@ impl Context {
         // The brokers may delay a group's first rebalance.
         let all_have_partitions = false;
         for client in self.watched_clients(all_have_partitions) {
-            let mut timer = StartupTimer::new(SUCCEEDS_WITHIN);
+            let mut start = self.wait(self.limits().start());
+            let mut response = self.wait(self.limits().response());
+            let mut notice = StartNotice::default();
             while !client.health().has_worked() {
                 if self.has_library_failed() || self.is_interrupted() {
                     return false;
                 }
                 sleep(AGAIN).await;
                 // The wait for an announcement has its own limit.
-                let Some(process) = client.process() else {
-                    timer = StartupTimer::new(SUCCEEDS_WITHIN);
+                if !client.has_started() {
+                    start.restart();
+                    response.restart();
                     continue;
+                }
+                notice.print_if_due(&start, &format!("the first success of {}", client.name));
+                let errors = client.health().errors_in_a_row();
+                if errors == 0 {
+                    response.restart();
+                }
+                let wait = if errors < ERRORS_AT_START {
+                    &start
+                } else {
+                    &response
                 };
-                let keeps_failing = timer.elapsed() >= SUCCEEDS_WITHIN
-                    && client.health().errors_in_a_row() >= ERRORS_AT_START;
-                if keeps_failing || timer.has_expired(&process) {
-                    let symptom = client.health().symptom(SUCCEEDS_WITHIN / 2);
-                    let advice = match client.health().errors_in_a_row() {
-                        0 => " (each line must be ended and flushed)",
-                        _ => "",
-                    };
-                    client.report_mistake(&format!("{symptom}, before any fault{advice}"));
+                let symptom = client.health().symptom(NOTICEABLE_SILENCE);
+                let advice = match errors {
+                    0 => " (each line must be ended and flushed)",
+                    _ => "",
+                };
+                if let Err(unmet) = wait.check(format!("{symptom}, before any fault{advice}")) {
+                    client.report_mistake(&unmet.to_string());
                 }
             }
         }
@@ -104,8 +119,11 @@ impl Context {
     /// Waits until each client of the library has succeeded after the faults, and reports those
     /// that do not. The producers must still be running.
     pub async fn await_library_recovery(&self) {
-        let limit = self.spec.recovery_limit;
-        let mut cluster = ClusterProgress::from_now(self);
+        let limit = self.limits().recovery();
+        let usual_wait = self.wait(limit);
+        let wait_with_session = self.wait(limit.after(LONGEST_SESSION));
+        let starved_before = starvation::total();
+        let mut cluster = ClusterProgress::from_now(self, limit);
         let mut waiting = self.watched_clients(self.assigns_to_every_member());
         for client in &waiting {
             let mut health = client.health();
@@ -116,17 +134,25 @@ impl Context {
         while !waiting.is_empty() && !self.has_library_failed() && !self.is_interrupted() {
             sleep(AGAIN).await;
             for client in waiting.extract_if(.., |client| !client.health().owes_success()) {
-                client.limit_silence(limit + self.spec.delivery_timeout);
+                client.limit_silence(limit.after(self.clients.settings.delivery_timeout));
             }
-            let has_had_time = cluster.has_left_time(&self.clients, limit);
+            let has_had_time = cluster.has_left_time(&self.clients, limit.time());
+            let starved = starvation::total().saturating_sub(starved_before);
             for client in &waiting {
-                let mut own_limit = limit;
-                if client.health().needs_assignment && self.spec.uses_consumer_protocol() {
-                    own_limit += LONGEST_SESSION;
-                }
-                if has_had_time && client.health().time_without_progress() >= own_limit {
-                    let symptom = client.health().symptom(limit / 2);
-                    client.report_stall(&symptom, cluster.is_working(limit));
+                let needs_assignment = client.health().needs_assignment;
+                let wait = match needs_assignment && self.spec.uses_consumer_protocol() {
+                    true => &wait_with_session,
+                    false => &usual_wait,
+                };
+                let symptom = client.health().symptom(limit.time() / 2);
+                let Err(Unmet::Expired(expired)) = wait.check(symptom) else {
+                    continue;
+                };
+                // Its progress and its starts postpone the limit.
+                let in_vain = client.health().time_without_progress();
+                let is_overdue = has_had_time && in_vain >= wait.limit().time() + starved;
+                if is_overdue || expired.was_starved() {
+                    client.report_stall(expired, cluster.is_working(limit.time()));
                 }
             }
             if self.clients.recorder.failure().is_some() {
@@ -149,15 +175,15 @@ impl Context {
     }
 
     /// Reports a group that makes no progress as a stall of the library, if its members are the
-    /// library's and its coordinator responds. Otherwise it returns `what`, for the cluster.
-    pub(super) async fn attribute_stall(&self, group: &Clients, what: String) -> Option<String> {
+    /// library's and its coordinator responds. Otherwise it returns the proof, for the cluster.
+    pub(super) async fn attribute_stall(&self, group: &Clients, expired: Expired) -> Option<Proof> {
         let mut programs = [&CLIENT_COMMAND, &VERIFIABLE_CONSUMER].into_iter();
         let is_of_library = programs.any(|flag| self.spec.flags.text(flag).is_some());
         if !is_of_library || committed::peek(group).await.is_err() {
-            return Some(what);
+            return Some(expired.into());
         }
         let details = json!({CLUSTER_WORKED: true, USES_COORDINATOR: true});
-        group.recorder.observe_with(CLIENT_STALLED, what, details);
+        group.recorder.stall(Stall::Client, expired, details);
         None
     }
 
@@ -170,26 +196,27 @@ impl Context {
 }
 
 /// Watches for a new record to be written to and read from every partition.
-struct ClusterProgress {
+struct ClusterProgress<'a> {
     ends: Vec<i64>,
     /// By partition, when a new record was last read.
     advanced_at: Vec<Option<Instant>>,
-    deadline: Instant,
+    /// One recovery limit for the cluster, and then one for the library.
+    wait: Wait<'a>,
     works_since: Option<Instant>,
 }
 
-impl ClusterProgress {
-    fn from_now(context: &Context) -> Self {
+impl<'a> ClusterProgress<'a> {
+    fn from_now(context: &'a Context, recovery: Limit) -> Self {
         let spec = &context.spec;
-        let mut deadline = Instant::now() + spec.recovery_limit * 2;
+        let mut limit = recovery.after(recovery.time());
         if spec.transactions {
             // An open transaction holds back every consumer.
-            deadline += spec.transaction_timeout();
+            limit = limit.after(spec.transaction_timeout());
         }
         Self {
             ends: context.clients.seen_to(),
             advanced_at: vec![None; context.clients.partitions as usize],
-            deadline,
+            wait: context.wait(limit),
             works_since: None,
         }
     }
@@ -210,7 +237,7 @@ impl ClusterProgress {
         }
         if !self.is_working(limit) {
             self.works_since = None;
-            return now >= self.deadline;
+            return self.wait.is_over();
         }
         now >= *self.works_since.get_or_insert(now) + limit
     }

@@ -54,12 +54,27 @@ fn select(librdkafka: &ClientConfig, names: &[&str]) -> Config {
     COMMON.iter().chain(names).filter_map(entry).collect()
 }
 
+fn set_request_timeout(config: &mut Config, settings: &ClientSettings, usual_ms: u128) {
+    let timeout = usual_ms.max(settings.least_timeout().as_millis());
+    config.insert(REQUEST_TIMEOUT.to_owned(), timeout.to_string());
+}
+
 pub fn of_producer(settings: &ClientSettings, transactional_id: Option<&str>) -> Config {
     let librdkafka = match transactional_id {
         Some(id) => settings.transactional(id),
         None => settings.producer(),
     };
     let mut config = select(&librdkafka, &OF_PRODUCERS);
+    let is_tuned = settings
+        .tuning
+        .iter()
+        .any(|(name, _)| name == REQUEST_TIMEOUT);
+    let usual = config
+        .get(REQUEST_TIMEOUT)
+        .and_then(|millis| millis.parse::<u128>().ok());
+    if let Some(usual) = usual.filter(|_| !is_tuned) {
+        set_request_timeout(&mut config, settings, usual);
+    }
     // Java's client, and those that follow it, refuse a delivery timeout below one attempt.
     let millis = |name: &str| config.get(name)?.parse::<u128>().ok();
     let attempt: u128 = [REQUEST_TIMEOUT, "linger.ms"]
@@ -79,8 +94,8 @@ pub fn of_consumer(settings: &ClientSettings, group: Option<&str>) -> Config {
     let mut config = select(&librdkafka, &OF_CONSUMERS);
     config.insert("auto.offset.reset".to_owned(), "none".to_owned());
     // Several libraries demand that this exceeds a member's session timeout.
-    let timeout = if group.is_some() { "7000" } else { "4000" };
-    config.insert(REQUEST_TIMEOUT.to_owned(), timeout.to_owned());
+    let usual_ms = if group.is_some() { 7_000 } else { 4_000 };
+    set_request_timeout(&mut config, settings, usual_ms);
     config
 }
 
@@ -105,5 +120,25 @@ pub fn for_librdkafka(config: &Config) -> ClientSettings {
         library: Library::Librdkafka,
         manners: ClientOptions::default(),
         who: ClientIdentity::default(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_adapter_waits_for_a_slow_cluster_and_gets_no_setting_of_the_harness() {
+        let mut settings = for_librdkafka(&Config::new());
+        assert_eq!(of_consumer(&settings, None)[REQUEST_TIMEOUT], "4000");
+        settings.wait_for_responses(Duration::from_secs(20));
+        for config in [
+            of_producer(&settings, None),
+            of_consumer(&settings, None),
+            of_consumer(&settings, Some("group")),
+        ] {
+            assert!(config[REQUEST_TIMEOUT].parse::<u32>().unwrap() >= 20_000);
+            assert!(!config.keys().any(|name| name.starts_with("harness.")));
+        }
     }
 }

@@ -10,18 +10,19 @@ use std::thread::Builder;
 use std::time::{Duration, Instant};
 
 use checker_base::text::{clip, visible};
+use harness_base::limits::{Limit, Limits, Wait};
 use harness_base::process::Process;
 use harness_base::program::{Instance, Program};
+use harness_base::starvation::{self, Watched};
 use harness_base::threads::lock;
 
 use super::protocol::{Announcement, Command, Response, VERSION, parse_object};
 use super::work::Work;
 use crate::clients::Features;
-use crate::clients::library_client::{LibraryClient, StartupTimer, last_output, startup_limit};
+use crate::clients::library_client::{LibraryClient, StartNotice, last_output};
 
 /// How often a waiting call checks whether to give up.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-const ANNOUNCES_WITHIN: Duration = Duration::from_secs(8);
 /// Closing may wait for a broker that is down. The process is then replaced, which is no failure.
 const CLOSES_WITHIN: Duration = Duration::from_secs(5);
 /// A process whose output has ended exits within this time.
@@ -43,15 +44,24 @@ pub(super) struct Connection {
     is_gone: AtomicBool,
     /// `None` for the harness's own subprocess.
     instance: Mutex<Option<Instance>>,
+    own: Option<OwnProcess>,
+}
+
+/// Keeps the failures and the starvation of the harness's own subprocess from counting against the
+/// cluster.
+struct OwnProcess {
+    limits: Limits,
+    _watched: Watched,
 }
 
 /// Starts an adapter only to learn its features. The error says what the adapter did instead.
-pub fn announced_features(command: &str) -> Result<Features, String> {
+pub fn announced_features(command: &str, start: Limit) -> Result<Features, String> {
     let unstarted = |error| format!("cannot be started: {error}");
     let log = tempfile::NamedTempFile::new().map_err(unstarted)?;
     let program = Program::new(command, log.path()).map_err(unstarted)?;
     let connection = Connection::to_adapter(&program).map_err(unstarted)?;
-    let announced = connection.await_announcement(&harness_base::interrupt::is_interrupted);
+    let wait = start.wait(&harness_base::interrupt::is_interrupted);
+    let announced = connection.await_announcement(&wait);
     connection.end();
     match announced {
         Ok(announced) => Ok(announced.features),
@@ -79,7 +89,7 @@ impl Announced {
 }
 
 impl Connection {
-    pub fn new(process: Process, mut input: ChildStdin, output: ChildStdout) -> io::Result<Self> {
+    fn new(process: Process, mut input: ChildStdin, output: ChildStdout) -> io::Result<Self> {
         let work = Arc::new(Work::of(process));
         // A process that does not read would block a write for ever.
         let (commands, to_write) = mpsc::channel::<Vec<u8>>();
@@ -99,6 +109,7 @@ impl Connection {
             lines: Mutex::new(lines),
             is_gone: AtomicBool::new(false),
             instance: Mutex::new(None),
+            own: None,
         })
     }
 
@@ -109,22 +120,35 @@ impl Connection {
         Ok(connection)
     }
 
+    pub fn to_own_client(
+        process: Process,
+        input: ChildStdin,
+        output: ChildStdout,
+        limits: &Limits,
+    ) -> io::Result<Self> {
+        let own = OwnProcess {
+            limits: limits.clone(),
+            _watched: starvation::watch(process.pid()),
+        };
+        let mut connection = Self::new(process, input, output)?;
+        connection.own = Some(own);
+        Ok(connection)
+    }
+
     pub fn is_gone(&self) -> bool {
         self.is_gone.load(Ordering::Acquire)
     }
 
-    /// For the harness's own subprocess. If that has exited, the first command shows it.
-    pub fn skip_announcement(&self) {
-        let deadline = Instant::now() + startup_limit();
-        if self.next_line(|| Instant::now() >= deadline).is_err() {
-            self.end();
-        }
-    }
-
     /// Reads the first line. The error says what the process did instead.
-    pub fn await_announcement(&self, give_up: &dyn Fn() -> bool) -> Result<Announced, String> {
-        let mut timer = StartupTimer::new(ANNOUNCES_WITHIN);
-        let line = self.next_line(|| give_up() || timer.has_expired(&self.work.process));
+    pub fn await_announcement(&self, wait: &Wait<'_>) -> Result<Announced, String> {
+        let mut notice = StartNotice::default();
+        let line = self.next_line(|| {
+            notice.print_if_due(
+                wait,
+                "a client's announcement (each line must be ended and flushed)",
+            );
+            wait.is_over()
+        });
         let why = match line {
             Ok(line) => match Announced::parse(&line) {
                 Ok(announced) => return Ok(announced),
@@ -132,8 +156,8 @@ impl Connection {
             },
             Err(NoLine::OutputEnded) => format!("{} before its announcement", self.await_exit()),
             Err(NoLine::GaveUp) => format!(
-                "printed no announcement within {} s (each line must be ended and flushed)",
-                timer.elapsed().as_secs()
+                "printed no announcement within {} (each line must be ended and flushed)",
+                wait.limit()
             ),
         };
         self.end();
@@ -158,12 +182,16 @@ impl Connection {
         // If the process has exited, its output ends as well.
         let _ = self.commands.send(line);
         let began = Instant::now();
+        let name = command.name();
+        let close_time = library.map_or(CLOSES_WITHIN, |it| it.limits.probe_timeout(CLOSES_WITHIN));
+        let mut silence_check = library.map(|library| library.silence_check(name));
         let line = self.next_line(|| {
-            let is_slow_to_close = command.closes() && began.elapsed() >= CLOSES_WITHIN;
-            library.inspect(|library| library.check_silence(began, Some(command.name())));
+            let is_slow_to_close = command.closes() && began.elapsed() >= close_time;
+            if let Some(check) = &mut silence_check {
+                check();
+            }
             give_up() || is_slow_to_close || library.is_some_and(LibraryClient::must_end)
         });
-        let name = command.name();
         match (line, library) {
             (Ok(line), _) => match Response::parse(&line, command) {
                 Ok(response) => return Some(response),
@@ -172,22 +200,32 @@ impl Connection {
                     let what = format!("responded to `{name}` with `{}`: {why}", quoted(&line));
                     match library {
                         Some(library) => library.report_mistake(&what),
-                        None => notice!("warning: a client's process {what}"),
+                        None => self.report_own_failure(&what),
                     }
                 }
             },
-            (Err(NoLine::OutputEnded), Some(library)) if !self.work.was_killed() => {
-                library.report_exit(&format!("{} during `{name}`", self.await_exit()));
+            (Err(NoLine::OutputEnded), _) if !self.work.was_killed() => {
+                let how = format!("{} during `{name}`", self.await_exit());
+                match library {
+                    Some(library) => library.report_exit(&how),
+                    None => self.report_own_failure(&how),
+                }
             }
             (Err(NoLine::GaveUp), Some(library)) if command.closes() && !library.must_end() => {
                 library.note(&format!(
-                    "was killed, since `{name}` took over {CLOSES_WITHIN:?}"
+                    "was killed, since `{name}` took over {close_time:.0?}"
                 ));
             }
             (Err(_), _) => {}
         }
         self.end();
         None
+    }
+
+    fn report_own_failure(&self, what: &str) {
+        if let Some(own) = &self.own {
+            note_own_failure(&own.limits, what);
+        }
     }
 
     fn next_line(&self, mut give_up: impl FnMut() -> bool) -> Result<Vec<u8>, NoLine> {
@@ -226,6 +264,11 @@ impl Connection {
     }
 }
 
+/// Notes what a subprocess of the harness did, although no fault had struck it.
+pub(super) fn note_own_failure(limits: &Limits, what: &str) {
+    limits.note_own_failure(format!("one of the harness's own client processes {what}"));
+}
+
 fn quoted(line: &[u8]) -> String {
     let beginning = &line[..line.len().min(1_000)];
     visible(&clip(&String::from_utf8_lossy(beginning), 160))
@@ -253,5 +296,34 @@ fn listen(output: ChildStdout, sender: &SyncSender<Vec<u8>>, work: &Work) {
             limit = RESPONSE_BYTES_MAX;
         }
         line.clear();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use harness_base::process::Spawner;
+
+    use super::*;
+
+    /// The failure that is noted for a subprocess that exits at its first command.
+    fn own_failure(is_killed: bool) -> Option<String> {
+        let spawner = Spawner::start();
+        let mut shell = std::process::Command::new("sh");
+        shell.args(["-c", "read command; exit 3"]);
+        let (process, input, output) = spawner.spawn_piped(shell).unwrap();
+        let limits = Limits::default();
+        let connection = Connection::to_own_client(process, input, output, &limits).unwrap();
+        if is_killed {
+            connection.work.kill().unwrap();
+        }
+        let response = connection.call(&Command::ProducerId, None, &|| false);
+        assert!(response.is_none());
+        limits.own_failure()
+    }
+
+    #[test]
+    fn an_exit_of_our_own_client_is_our_failure_unless_a_fault_killed_it() {
+        assert!(own_failure(false).is_some());
+        assert_eq!(own_failure(true), None);
     }
 }

@@ -106,7 +106,7 @@ impl SubprocessClient {
         settings: &ClientSettings,
         run: u64,
     ) -> Result<Self, String> {
-        let connection = slot.connect();
+        let connection = slot.connect(&settings.manners.limits);
         Ok(Self {
             slot: slot.clone(),
             connection: connection.map_err(|why| format!("a client's process {why}"))?,

@@ -16,9 +16,11 @@ use nemesis_core::{ApplicationControl, Blow, Client, Clientele, Struck};
 use nix::sys::signal::Signal;
 use tokio::time::{Instant, sleep};
 
-use super::connection::Connection;
+use super::connection::{Connection, note_own_failure};
 use super::work::Work;
-use crate::clients::library_client::{LibraryClient, startup_limit};
+use crate::clients::library_client::LibraryClient;
+use harness_base::interrupt;
+use harness_base::limits::Limits;
 use harness_base::process::{Process, Spawner};
 use harness_base::signals;
 use harness_base::threads::lock;
@@ -150,8 +152,9 @@ impl ClientSlot {
 
     /// Gives the slot to a client of the library under test.
     pub(crate) fn reserve_for(&self, client: Arc<LibraryClient>) {
+        let start = client.limits.start();
         self.library.get_or_init(|| client);
-        self.host.startup_time.get_or_init(startup_limit);
+        self.host.startup_time.get_or_init(|| start.time());
     }
 
     pub(super) fn library(&self) -> Option<&LibraryClient> {
@@ -159,14 +162,18 @@ impl ClientSlot {
     }
 
     /// A process for a new client of the occupant. The error says what the process did instead.
-    pub(super) fn connect(&self) -> Result<Arc<Connection>, String> {
+    pub(super) fn connect(&self, limits: &Limits) -> Result<Arc<Connection>, String> {
         let running = self.state().adapter.clone();
         if let Some(adapter) = running.filter(|adapter| !adapter.is_gone()) {
             return Ok(adapter);
         }
         let connection = Arc::new(match self.library() {
             Some(client) => start_adapter(client).inspect_err(|why| client.report_mistake(why))?,
-            None => self.start_librdkafka()?,
+            None => self.start_librdkafka(limits).inspect_err(|why| {
+                if !interrupt::is_interrupted() {
+                    note_own_failure(limits, why);
+                }
+            })?,
         });
         let mut state = self.state();
         state.work = Some(connection.work.clone());
@@ -174,12 +181,13 @@ impl ClientSlot {
         Ok(connection)
     }
 
-    fn start_librdkafka(&self) -> Result<Connection, String> {
+    fn start_librdkafka(&self, limits: &Limits) -> Result<Connection, String> {
         let mut command = Command::new(&self.host.program);
         command.arg("client");
         let (process, input, output) = self.host.spawner.spawn_piped(command).map_err(unstarted)?;
-        let connection = Connection::new(process, input, output).map_err(unstarted)?;
-        connection.skip_announcement();
+        let connection =
+            Connection::to_own_client(process, input, output, limits).map_err(unstarted)?;
+        connection.await_announcement(&limits.start().wait(&interrupt::is_interrupted))?;
         Ok(connection)
     }
 
@@ -223,8 +231,11 @@ fn start_adapter(client: &LibraryClient) -> Result<Connection, String> {
         return Err("is not started again".to_owned());
     }
     let connection = Connection::to_adapter(&client.program).map_err(unstarted)?;
-    let announced = connection.await_announcement(&|| client.must_end())?;
-    client.started(&connection.work.process, Some(&announced.library));
+    let limit = client.limits.start();
+    client.health().launched(limit);
+    let announced = connection.await_announcement(&limit.wait(&|| client.must_end()))?;
+    client.health().reported();
+    client.started(Some(&announced.library));
     Ok(connection)
 }
 

@@ -5,6 +5,8 @@
 //! Kafka's side are in Base64.
 
 use std::io::{self, BufRead as _, BufReader, Read, Write};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -16,7 +18,7 @@ use harness_base::record::Record;
 use serde_json::{Value as Json, json};
 
 use super::commands::Command;
-use crate::clients::library_client::StartupTimer;
+use crate::clients::library_client::StartNotice;
 use crate::workloads::application_file::ids::quoted;
 
 /// A longer line is cut, and is then no JSON.
@@ -77,6 +79,8 @@ pub(super) struct Codec {
     requests: Sender<String>,
     responses: Receiver<String>,
     has_responded: bool,
+    /// It has been given its first record, and has not responded.
+    pub is_starting: Arc<AtomicBool>,
 }
 
 impl Codec {
@@ -89,6 +93,7 @@ impl Codec {
             requests: write_lines(input),
             responses: read_lines(output),
             has_responded: false,
+            is_starting: Arc::default(),
         })
     }
 
@@ -129,34 +134,38 @@ impl Codec {
 
     fn next_line(&mut self) -> Result<String, String> {
         let key = self.command.key;
-        let limit = self.command.recovery_limit / 3;
-        let began = Instant::now();
-        let mut startup = StartupTimer::new(limit);
-        while let Some(instance) = &self.instance {
-            let is_overdue = match self.has_responded {
-                true => began.elapsed() >= limit,
-                false => startup.has_expired(&instance.process),
-            };
-            if is_overdue {
-                break;
-            }
+        let limit = match self.has_responded {
+            true => self.command.limits.response(),
+            false => self.command.limits.start(),
+        };
+        self.is_starting
+            .store(!self.has_responded, Ordering::Release);
+        let is_interrupted = self.command.is_interrupted.clone();
+        let wait = limit.wait(&*is_interrupted);
+        let mut notice = StartNotice::default();
+        loop {
             match self.responses.recv_timeout(POLL) {
                 Ok(line) => {
                     self.has_responded = true;
+                    self.is_starting.store(false, Ordering::Release);
                     return Ok(line);
                 }
                 Err(RecvTimeoutError::Disconnected) => return Err(self.describe_exit()),
-                Err(RecvTimeoutError::Timeout) if (self.command.is_interrupted)() => {
+                Err(RecvTimeoutError::Timeout) if is_interrupted() => {
                     return Err(format!("the `{key}` command was interrupted"));
                 }
-                Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Timeout) if wait.is_over() => break,
+                Err(RecvTimeoutError::Timeout) => {
+                    let awaited = format!("the `{key}` command to print and flush a line");
+                    notice.print_if_due(&wait, &awaited);
+                }
             }
         }
         let said = self.command.program.log().last_line();
         let said = said.map(|line| format!("; its last message was {}", quoted(&line)));
         Err(format!(
-            "the `{key}` command printed no line within {limit:.0?} (a third of \
-             --recovery-limit), and must flush its output after each{}",
+            "the `{key}` command printed no line within {limit}, and must flush its output after \
+             each{}",
             said.unwrap_or_default()
         ))
     }

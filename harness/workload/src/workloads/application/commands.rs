@@ -4,10 +4,11 @@ use std::io::{self, Read as _};
 use std::sync::Arc;
 use std::time::Duration;
 
+use harness_base::limits::{Limit, Limits};
 use harness_base::program::{Program, quoted};
 use harness_base::template::{Template, Value};
 use harness_base::threads::on_thread;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use crate::workloads::Context;
 use crate::workloads::application_file::ids;
@@ -56,7 +57,7 @@ impl Environment {
             key,
             program: Arc::new(Program::new(&format!("sh -c {}", quoted(&script)), &log)?),
             variables: self.variables.clone(),
-            recovery_limit: context.spec.recovery_limit,
+            limits: context.limits().clone(),
             is_interrupted: context.interrupted.clone(),
         })
     }
@@ -67,7 +68,7 @@ pub(super) struct Command {
     pub key: &'static str,
     pub program: Arc<Program>,
     pub variables: Vec<(String, String)>,
-    pub recovery_limit: Duration,
+    pub limits: Limits,
     pub is_interrupted: InterruptCheck,
 }
 
@@ -88,7 +89,8 @@ impl Command {
 
     /// Runs it for up to the recovery limit, and returns its standard output.
     pub async fn run(&self) -> Result<String, Failure> {
-        let (key, limit, began) = (self.key, self.recovery_limit, Instant::now());
+        let key = self.key;
+        let wait = self.limits.recovery().wait(&*self.is_interrupted);
         let hopeless = |what: String| Failure::Hopeless(format!("the `{key}` command {what}"));
         let (program, variables) = (self.program.clone(), self.variables.clone());
         let started = on_thread(key, move || program.start_piped(&[], &variables)).await;
@@ -102,7 +104,7 @@ impl Command {
                 .map(|_| bytes)
         }));
         let process = instance.process.clone();
-        while process.ended().is_none() && began.elapsed() < limit && !(self.is_interrupted)() {
+        while process.ended().is_none() && !wait.is_over() {
             sleep(POLL).await;
         }
         let ended = process.ended();
@@ -110,7 +112,7 @@ impl Command {
         if ended.is_none() {
             return Err(hopeless(match (self.is_interrupted)() {
                 true => "was interrupted".to_owned(),
-                false => format!("did not end within {limit:?} (--recovery-limit)"),
+                false => format!("did not end within {}", wait.limit()),
             }));
         }
         let bytes = reading.await.map_err(io::Error::other).flatten();
@@ -132,13 +134,18 @@ impl Command {
         }
     }
 
-    /// Repeats it until it succeeds, for the recovery limit or until `is_pointless`. A store may
+    /// Repeats it until it succeeds, within `limit` and until `is_pointless`. A store may
     /// be locked for a moment, or may not have been created yet.
-    pub async fn run_patiently(&self, is_pointless: impl Fn() -> bool) -> Result<String, String> {
-        let deadline = Instant::now() + self.recovery_limit;
+    pub async fn run_patiently(
+        &self,
+        limit: Limit,
+        is_pointless: impl Fn() -> bool,
+    ) -> Result<String, String> {
+        let wait = limit.wait(&*self.is_interrupted);
         loop {
             match self.run().await {
-                Err(Failure::Exited(_)) if Instant::now() < deadline && !is_pointless() => {
+                Err(Failure::Exited(why)) if !is_pointless() => {
+                    wait.check(why).map_err(|unmet| unmet.to_string())?;
                     sleep(RETRY).await
                 }
                 result => return result.map_err(|it| it.to_string()),

@@ -8,11 +8,11 @@ use std::time::Duration;
 use checker_base::text::plural;
 use checker_history::application::{OUTPUT, TOTALS};
 use harness_base::history::Recorder;
+use harness_base::limits::{Unmet, Wait};
 use harness_base::payload::NUMBERED;
 use harness_base::record::Record;
 use harness_base::threads::lock;
 use serde_json::{Value as Json, json};
-use tokio::time::Instant;
 
 use super::codec::Codec;
 use super::progress::Progress;
@@ -95,13 +95,17 @@ impl Follower {
 
     /// Reads what is left with a new consumer, since the old one may have seen the end of a
     /// partition before the application's last write. Returns whether it came to the end.
-    pub fn read_to_the_end(&mut self, limit: Duration) -> Result<bool, String> {
-        let (deadline, all) = (Instant::now() + limit, self.positions.len());
-        while Instant::now() < deadline && !self.is_flooded() {
-            if self.read(|ended| ended == all || Instant::now() >= deadline)? == all {
+    pub fn read_to_the_end(&mut self, wait: &Wait<'_>) -> Result<bool, String> {
+        let all = self.positions.len();
+        while !wait.is_over() && !self.is_flooded() {
+            if self.read(|ended| ended == all || wait.is_over())? == all {
                 return Ok(true);
             }
             expect_ready(self.clients.group().wait(BACKOFF));
+        }
+        let what = format!("topic {} was not read to its end", self.clients.topic);
+        if let Err(Unmet::Expired(expired)) = wait.check(what) {
+            self.clients.recorder.limit_expired(&expired);
         }
         Ok(false)
     }

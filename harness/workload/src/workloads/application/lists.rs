@@ -219,7 +219,8 @@ impl Lists {
         let Some(command) = &self.source else {
             return Ok(());
         };
-        let text = command.run_patiently(is_pointless).await?;
+        let limit = command.limits.recovery();
+        let text = command.run_patiently(limit, is_pointless).await?;
         let place = self
             .file
             .input
@@ -246,11 +247,17 @@ impl Lists {
         }
     }
 
-    /// Takes what the sinks list as their outputs, with the same patience.
+    /// Takes what the sinks list as their outputs, with the same patience. Before the first output
+    /// they have the start limit, since the application may have yet to create its store.
     pub async fn update_sinks(&self, is_pointless: impl Fn() -> bool + Sync) -> Result<(), String> {
         let sent = lock(&self.progress).sent;
+        let has_begun = lock(&self.progress).has_begun();
         for sink in &self.sinks {
-            let text = sink.command.run_patiently(&is_pointless).await?;
+            let limit = match has_begun {
+                true => sink.command.limits.recovery(),
+                false => sink.command.limits.start(),
+            };
+            let text = sink.command.run_patiently(limit, &is_pointless).await?;
             let mut progress = lock(&self.progress);
             let listing = sink.parse(&text, &mut progress)?;
             let before = lock(&sink.latest).outputs.len();
@@ -269,10 +276,12 @@ impl Lists {
     pub async fn record_final_lists(&self, recorder: &Recorder) -> Result<(), String> {
         for sink in &self.sinks {
             let began = Instant::now();
-            let patience = sink.command.recovery_limit / 10;
+            let limit = sink.command.limits.recovery();
+            // A healthy sink may fail here in every run, and is not blamed for it.
+            let patience = limit.time() / 10;
             let text = sink
                 .command
-                .run_patiently(|| began.elapsed() >= patience)
+                .run_patiently(limit, || began.elapsed() >= patience)
                 .await;
             let mut progress = lock(&self.progress);
             match text {

@@ -4,13 +4,16 @@
 //! the records of topics, or the ids that a sink lists.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use checker_history::application::{
-    APPLICATION_FAILED, APPLICATION_STALLED, APPLICATION_UNCHECKED, END_OF_OUTPUT, SENT,
+    APPLICATION_FAILED, APPLICATION_UNCHECKED, END_OF_OUTPUT, SENT,
 };
 use checker_history::observation::{NOTE, TESTBED_FAILURE};
+use harness_base::history::Stall;
+use harness_base::limits::{Limit, Unmet, Wait};
 use harness_base::payload::NUMBERED;
 use harness_base::template::Template;
 use harness_base::threads::{lock, on_thread};
@@ -43,7 +46,6 @@ const CLIENT_TIMEOUTS: Duration = Duration::from_secs(60);
 /// An aggregation has this many times the longest silence to come to rest.
 const SILENCES_MAX: u32 = 3;
 const RESPONSE_WITHIN: Duration = Duration::from_secs(2);
-const READ_WITHIN: Duration = Duration::from_secs(15);
 const NOTICE_EVERY: Duration = Duration::from_secs(5);
 /// In an existing topic, ids begin this many times above its end, and so above all earlier runs'
 /// unless nine of ten sends failed.
@@ -59,6 +61,8 @@ pub(super) struct Pipeline {
     outputs: Vec<Clients>,
     readers: Clients,
     lists: Arc<Lists>,
+    /// For each codec, whether it is starting.
+    codec_starts: Vec<Arc<AtomicBool>>,
     /// What [`Pipeline::start`] sets to work.
     idle: Mutex<Idle>,
     feeder: Option<JoinHandle<()>>,
@@ -178,6 +182,7 @@ impl Pipeline {
         let progress = Arc::new(Mutex::new(Progress::new(file.clone(), inputs.clone())));
 
         let mut idle = Idle::default();
+        let mut codec_starts = Vec::new();
         if let Some((clients, inputs)) = input.as_mut().zip(inputs) {
             clients.settings.manners.records = Some(inputs.clone());
             let mut clients = clients.clone();
@@ -185,10 +190,12 @@ impl Pipeline {
             let spared = ("client.id".to_owned(), SPARED_CLIENT.to_owned());
             clients.settings.tuning.insert(0, spared);
             let script = file.input.encode.as_ref();
+            let encoder = start_codec(context, environment, Direction::Encode, 0, script).await?;
+            codec_starts.extend(encoder.as_ref().map(|it| it.is_starting.clone()));
             idle.feeder = Some(Feeder {
                 clients,
                 inputs,
-                encoder: start_codec(context, environment, Direction::Encode, 0, script).await?,
+                encoder,
                 rate: context.spec.flags.get(&INPUT_RATE),
                 progress: progress.clone(),
             });
@@ -208,6 +215,7 @@ impl Pipeline {
                     script,
                 )
                 .await?;
+                codec_starts.extend(decoder.as_ref().map(|it| it.is_starting.clone()));
                 let clients = clients_of(context, &topic).stopping_with(&readers);
                 outputs.push(clients.clone());
                 let follower =
@@ -226,6 +234,7 @@ impl Pipeline {
                 sinks,
                 progress,
             }),
+            codec_starts,
             idle: Mutex::new(idle),
             feeder: None,
             consumer: None,
@@ -237,12 +246,26 @@ impl Pipeline {
         lock(&self.lists.progress)
     }
 
+    /// How long a healthy application may hold its outputs back.
+    fn output_delay(&self) -> Duration {
+        STREAMS_COMMIT * u32::from(self.lists.file.aggregates())
+    }
+
     /// How long a healthy application may write nothing.
-    fn silence_limit(&self, context: &Context) -> Duration {
-        match self.lists.file.aggregates() {
-            true => context.spec.recovery_limit + STREAMS_COMMIT,
-            false => context.spec.recovery_limit,
-        }
+    fn silence_limit(&self, context: &Context) -> Limit {
+        context.limits().recovery().after(self.output_delay())
+    }
+
+    fn start_limit(&self, context: &Context) -> Limit {
+        context.limits().start().after(self.output_delay())
+    }
+
+    /// Whether it has written nothing since a start that is still within its limit. `start` ends
+    /// that excuse for an application that is started again and again.
+    fn is_starting(&self, application: &Application, start: &Wait<'_>) -> bool {
+        let started_at = application.last_start();
+        let is_silent = self.progress().advanced_at < started_at;
+        is_silent && started_at.elapsed() < start.limit().time() && !start.is_over()
     }
 
     pub fn start(&mut self, application: &Arc<Application>) {
@@ -286,18 +309,21 @@ impl Pipeline {
             application,
             topics: &self.topics,
             lists: &self.lists,
-            limit: self.silence_limit(context),
+            codec_starts: &self.codec_starts,
+            output_delay: self.output_delay(),
         }
     }
 
     pub fn resumption(&self, context: &Context) -> Resumption {
-        let mut limit = self.silence_limit(context);
+        let mut takeover = self.silence_limit(context);
         if self.input.is_some() {
-            limit += CLIENT_TIMEOUTS;
+            takeover = takeover.after(CLIENT_TIMEOUTS);
         }
         Resumption {
             lists: self.lists.clone(),
-            limit,
+            takeover,
+            // The old process's session expires while the new one starts.
+            restart: std::cmp::max_by_key(takeover, self.start_limit(context), |it| it.time()),
         }
     }
 
@@ -317,25 +343,43 @@ impl Pipeline {
         let began = Instant::now();
         let mut noticed_at = began;
         let mut noticed = String::new();
+        let start = context.wait(self.start_limit(context));
+        let mut short_wait = context.wait(self.silence_limit(context));
+        let mut long_wait = context.wait(short_wait.limit().after(CLIENT_TIMEOUTS));
+        let mut advanced_at = self.progress().advanced_at;
         while !self.progress().has_caught_up()
             && !application.has_ended()
             && !context.is_interrupted()
         {
-            // Once the last inputs are through, it waits for no rebalance or transaction.
-            let extra = CLIENT_TIMEOUTS * u32::from(!self.progress().has_reached_the_end());
-            let limit = self.silence_limit(context) + extra;
-            if self.progress().silence().min(began.elapsed()) >= limit {
+            let latest = self.progress().advanced_at;
+            if latest != advanced_at {
+                advanced_at = latest;
+                short_wait.restart();
+                long_wait.restart();
+            }
+            // Once the last inputs are through, it waits for no start, rebalance or transaction.
+            let is_through = self.progress().has_reached_the_end();
+            let wait = if is_through { &short_wait } else { &long_wait };
+            let state = self.progress().describe();
+            if let Err(Unmet::Expired(expired)) = wait.check(&state)
+                && (is_through || !self.is_starting(application, &start))
+            {
+                // The checker decides whether that is a stall, which needs missing last inputs.
+                if !is_through || expired.was_starved() {
+                    self.readers.recorder.limit_expired(&expired);
+                }
                 break;
             }
+            let limit = wait.limit().time();
             // Totals, unlike inputs, can go on changing for ever.
             let changed_for = began.elapsed().saturating_sub(self.progress().silence());
             if self.progress().awaits_only_totals() && changed_for >= limit * SILENCES_MAX {
                 let waited = changed_for.as_secs();
                 return Err(format!(
-                    "its totals still changed {waited} s after the last input"
+                    "its totals still changed {waited} s after the last input, far beyond {}",
+                    wait.limit()
                 ));
             }
-            let state = self.progress().describe();
             if noticed_at.elapsed() >= NOTICE_EVERY && noticed != state {
                 notice!("waiting for the application, until it is silent for {limit:?}: {state}");
                 noticed_at = Instant::now();
@@ -375,8 +419,8 @@ impl Pipeline {
     /// An open transaction hides the committed outputs behind it. So if any seem to be missing,
     /// this waits until there is none, and returns whether that came about.
     async fn await_transactions(&self, output: &Clients, context: &Context) -> bool {
-        let limit = context.spec.recovery_limit + CLIENT_TIMEOUTS;
-        let (deadline, brokers) = (Instant::now() + limit, &context.brokers);
+        let wait = context.wait(context.limits().recovery().after(CLIENT_TIMEOUTS));
+        let brokers = &context.brokers;
         let mut open = BTreeSet::from_iter(0..output.partitions);
         while !self.progress().has_caught_up() {
             for id in brokers.ids() {
@@ -394,12 +438,15 @@ impl Pipeline {
             let Some(&first) = open.first().filter(|_| !context.is_interrupted()) else {
                 return open.is_empty();
             };
-            if Instant::now() >= deadline {
-                let key = output.key(first);
-                let what = format!(
-                    "a transaction on {key} was still open {limit:?} after the application's end"
-                );
-                output.recorder.observe(APPLICATION_STALLED, what);
+            let what = format!(
+                "a transaction on {} was still open {:?} after the application's end",
+                output.key(first),
+                wait.limit().time()
+            );
+            if let Err(Unmet::Expired(expired)) = wait.check(what) {
+                output
+                    .recorder
+                    .stall(Stall::Application, expired, json!({}));
                 return false;
             }
             sleep(BACKOFF).await;
@@ -417,10 +464,9 @@ impl Pipeline {
         self.input.iter().for_each(Clients::abandon);
         self.stop_input().await;
         self.readers.stop();
-        let limit = context.spec.recovery_limit;
         for follower in std::mem::take(&mut self.followers) {
             let read = match self.join_reader(follower).await {
-                Some(Ok(follower)) if is_complete => self.read_to_the_end(follower, limit).await,
+                Some(Ok(follower)) if is_complete => self.read_to_the_end(follower, context).await,
                 Some(Err(why)) if had_its_time => Err(why),
                 // After a panic the history lacks the end of the output, so the run is not valid.
                 _ => Ok(false),
@@ -454,11 +500,13 @@ impl Pipeline {
     async fn read_to_the_end(
         &self,
         mut follower: Follower,
-        limit: Duration,
+        context: &Context,
     ) -> Result<bool, String> {
-        let read = move || follower.read_to_the_end(limit);
+        let limit = context.limits().recovery();
+        let is_interrupted = context.interrupted.clone();
+        let read = move || follower.read_to_the_end(&limit.wait(&*is_interrupted));
         let mut task = tokio::spawn(on_thread("pipeline", read));
-        let result = match tokio::time::timeout(limit, &mut task).await {
+        let result = match tokio::time::timeout(limit.time(), &mut task).await {
             Ok(ended) => ended.ok(),
             Err(_) => self.join_reader(task).await,
         };
@@ -484,19 +532,20 @@ impl Pipeline {
             return;
         };
         let sampler = context.sampler(&input);
+        let silence = context.limits().silence().time();
         let waits = Waits {
-            named: READ_WITHIN,
-            acknowledged: READ_WITHIN,
+            named: silence,
+            acknowledged: silence,
         };
         drain_sampled(
             &input,
-            &sampler.ranges(READ_WITHIN).await,
+            &sampler.ranges(silence).await,
             1,
             waits,
             Some(&sampler),
         )
         .await;
-        sampler.ranges(READ_WITHIN).await;
+        sampler.ranges(silence).await;
     }
 }
 

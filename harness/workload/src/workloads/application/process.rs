@@ -10,7 +10,8 @@ use checker_base::text::capitalised;
 use checker_history::application::{APPLICATION_FAILED, APPLICATION_FINISHED};
 use checker_history::observation::{NOTE, TESTBED_FAILURE};
 use futures_util::future::{BoxFuture, join_all};
-use harness_base::history::Recorder;
+use harness_base::history::{Recorder, Stall};
+use harness_base::limits::Expired;
 use harness_base::process::Process;
 use harness_base::program::{Instance, Program};
 use harness_base::signals;
@@ -32,6 +33,8 @@ const LINES_SHOWN: usize = 10;
 
 /// Before it is started again, with `restart`.
 const RESTART_DELAY: Duration = Duration::from_millis(500);
+/// After so many restarts it is not merely slow to start.
+const RESTARTS_AT_START: u32 = 5;
 /// A zombie may exit for this long after its pause. Kafka's clients treat being fenced as fatal
 /// (`ProducerFencedException`, `FencedInstanceIdException`), so a correct application may give up.
 const FENCED_WITHIN: Duration = Duration::from_secs(30);
@@ -57,6 +60,9 @@ pub(super) struct Application {
     ends: Ends,
     /// It is started again after it has failed.
     restarts: bool,
+    restart_count: AtomicU32,
+    /// When an instance was last started.
+    last_start: Mutex<Instant>,
     /// While it is on trial, a failure is a wrong set-up, and is kept here instead of recorded.
     trial: Mutex<Option<Option<String>>>,
     /// Every instance has exited with code 0, as it may.
@@ -141,6 +147,8 @@ impl Application {
                 recorder: context.clients.recorder.clone(),
                 ends,
                 restarts: context.spec.application.restarts,
+                restart_count: AtomicU32::new(0),
+                last_start: Mutex::new(Instant::now()),
                 trial: Mutex::new(resumption.is_some().then_some(None)),
                 has_finished: AtomicBool::new(false),
                 began: Instant::now(),
@@ -168,6 +176,7 @@ impl Application {
         let instance = on_thread("application", move || program.start(&variables)).await?;
         let process = instance.process.clone();
         *lock(&slot.zombie_since) = None;
+        *lock(&self.last_start) = Instant::now();
         *slot.current() = Some(instance);
         let (this, position) = (slot.application.clone(), slot.position);
         tokio::spawn(async move {
@@ -240,12 +249,21 @@ impl Application {
             return;
         }
         self.recorder.observe(NOTE, what);
+        self.restart_count.fetch_add(1, Ordering::AcqRel);
         if let Err(error) = self.spawn(slot).await {
             self.recorder.observe(
                 TESTBED_FAILURE,
                 format!("the application cannot be started again: {error}"),
             );
         }
+    }
+
+    pub fn keeps_exiting(&self) -> bool {
+        self.restart_count.load(Ordering::Acquire) >= RESTARTS_AT_START
+    }
+
+    pub fn last_start(&self) -> Instant {
+        *lock(&self.last_start)
     }
 
     /// How it has failed during its trial, if it has.
@@ -273,6 +291,14 @@ impl Application {
         if !self.has_ended.swap(true, Ordering::AcqRel) {
             self.recorder.observe(kind, what);
             notice!("{what} ({hint}); {}", self.program.log().quote(LINES_SHOWN));
+        }
+    }
+
+    /// Records a stall as its result, unless it has one.
+    pub fn report_stall(&self, expired: Expired, hint: &str) {
+        if !self.has_ended.swap(true, Ordering::AcqRel) {
+            notice!("{} ({hint}); {}", expired.last(), self.quote_log());
+            self.recorder.stall(Stall::Application, expired, json!({}));
         }
     }
 
@@ -331,7 +357,12 @@ impl Application {
         if self.is_stuck.load(Ordering::Acquire) {
             return None;
         }
-        let has_resumed = resumption.wait(|| self.has_ended()).await;
+        let limit = match is_one_paused {
+            true => resumption.takeover,
+            false => resumption.restart,
+        };
+        let has_ended = || self.has_ended();
+        let has_resumed = resumption.wait(limit, &has_ended).await;
         if has_resumed {
             self.mark_zombies();
         } else if !self.has_ended() {
@@ -339,7 +370,10 @@ impl Application {
                 true => "No instance took over all the work of the paused one",
                 false => "The application's output did not resume after a fault",
             };
-            let note = format!("{what} within {:?}.", resumption.limit);
+            let note = format!(
+                "{what} within {:?}, which follows from {limit}.",
+                limit.time()
+            );
             notice!("{note}");
             self.recorder.observe(NOTE, note);
             self.is_stuck.store(!is_one_paused, Ordering::Release);

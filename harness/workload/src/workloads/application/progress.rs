@@ -46,7 +46,7 @@ pub(super) struct Progress {
     records: usize,
     pub first_output_at: Option<Instant>,
     /// When an input that was waited for last arrived.
-    advanced_at: Instant,
+    pub advanced_at: Instant,
     /// By input partition, when an output last was news.
     worked_at: BTreeMap<i32, Instant>,
     /// When the sinks were last listed.

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use harness_base::limits::{InterruptCheck, Limit};
 use harness_base::threads::lock;
 use tokio::time::{Instant, sleep};
 
@@ -20,14 +21,18 @@ const NOTICE_AFTER: Duration = Duration::from_secs(5);
 
 pub(super) struct Resumption {
     pub lists: Arc<Lists>,
-    pub limit: Duration,
+    /// The limit for the other instances, while one is paused.
+    pub takeover: Limit,
+    /// The limit for an instance that was started again.
+    pub restart: Limit,
 }
 
 impl Resumption {
     /// Returns whether each input partition has had a new output before the limit or `has_ended`.
-    pub async fn wait(&self, has_ended: impl Fn() -> bool) -> bool {
+    pub async fn wait(&self, limit: Limit, has_ended: InterruptCheck<'_>) -> bool {
         sleep(SETTLED_AFTER).await;
         let began = Instant::now();
+        let wait = limit.wait(has_ended);
         let at_least = self.shortest_wait();
         let pause = if self.lists.sinks.is_empty() {
             POLL
@@ -36,7 +41,7 @@ impl Resumption {
         };
         let mut first_look = None;
         let mut has_noticed = false;
-        while began.elapsed() < self.limit && !has_ended() {
+        while !wait.is_over() {
             // A list may fail while the application is down. The one after the faults must not.
             if self.lists.update_sinks(|| true).await.is_ok() {
                 let since = *first_look.get_or_insert_with(Instant::now);
@@ -49,7 +54,7 @@ impl Resumption {
                 has_noticed = true;
                 notice!(
                     "waiting up to {:?} for the application's output to resume",
-                    self.limit
+                    limit.time()
                 );
             }
             sleep(pause).await;

@@ -2,13 +2,15 @@
 //! description. A fault proves nothing while it is still starting, and neither does a finding under
 //! a wrong description.
 
-use std::sync::MutexGuard;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use checker_history::application::NOT_DUE;
+use harness_base::limits::Limit;
 use harness_base::threads::lock;
 use serde_json::json;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::commands::RETRY;
 use super::deliveries::Deliveries;
@@ -16,6 +18,7 @@ use super::lists::Lists;
 use super::process::Application;
 use super::progress::Progress;
 use super::{IN_ORDER, POLL, Topics};
+use crate::clients::library_client::StartNotice;
 use crate::workloads::Context;
 use crate::workloads::application_file::ids::quoted;
 
@@ -53,8 +56,10 @@ pub(super) struct Trial<'a> {
     pub application: &'a Application,
     pub topics: &'a Topics,
     pub lists: &'a Lists,
-    /// The time for the first output.
-    pub limit: Duration,
+    /// For each codec, whether it is starting.
+    pub codec_starts: &'a [Arc<AtomicBool>],
+    /// How long a healthy application may hold its outputs back.
+    pub output_delay: Duration,
 }
 
 impl Trial<'_> {
@@ -87,8 +92,9 @@ impl Trial<'_> {
         lock(&self.lists.progress)
     }
 
-    fn patience(&self) -> Duration {
-        self.context.spec.recovery_limit / 4
+    /// The faults begin this long after the first output, even if there are only a few.
+    fn longest_warm_up(&self) -> Duration {
+        self.context.limits().recovery().time() / 4
     }
 
     /// Waits a moment, runs the lists, and fails at any sign of a wrong set-up.
@@ -113,17 +119,47 @@ impl Trial<'_> {
     }
 
     async fn await_enough(&self) -> Result<(), Unchecked> {
-        let began = Instant::now();
+        let limits = self.context.limits();
+        let mut start = self.context.wait(limits.start().after(self.output_delay));
+        let mut after_start = self
+            .context
+            .wait(limits.recovery().after(self.output_delay));
+        let mut notice = StartNotice::default();
         while !self.context.is_interrupted() {
             self.look_again().await?;
             if self.has_enough() {
                 break;
             }
-            if began.elapsed() >= self.limit && !self.progress().has_begun() {
-                return Err(self.never_began());
+            if self.progress().has_begun() {
+                continue;
+            }
+            // A codec has its own limit, and no output can be seen before it works.
+            if self
+                .codec_starts
+                .iter()
+                .any(|it| it.load(Ordering::Acquire))
+            {
+                start.restart();
+            }
+            let wait = if self.may_be_starting() {
+                after_start.restart();
+                &start
+            } else {
+                &after_start
+            };
+            notice.print_if_due(wait, "the application's first output; see application.log");
+            if wait.is_over() && !self.context.is_interrupted() {
+                return Err(self.never_began(wait.limit()));
             }
         }
         Ok(())
+    }
+
+    /// Whether a slow start can explain that no input has an output.
+    fn may_be_starting(&self) -> bool {
+        // Others may write to an existing topic.
+        let has_written = self.progress().example.is_some() && !self.lists.file.allows_existing;
+        !has_written && !self.application.has_ended() && !self.application.keeps_exiting()
     }
 
     /// An output that stays empty while another is written is left to the checker.
@@ -133,7 +169,7 @@ impl Trial<'_> {
         let are_all_ready = progress.deliveries.values().all(is_ready)
             && progress.totals.values().all(|totals| totals.has_begun);
         let waited = progress.first_output_at.map(|first| first.elapsed());
-        progress.has_begun() && (are_all_ready || waited >= Some(self.patience()))
+        progress.has_begun() && (are_all_ready || waited >= Some(self.longest_warm_up()))
     }
 
     fn gaps(&self) -> Vec<Gap> {
@@ -157,19 +193,19 @@ impl Trial<'_> {
     }
 
     async fn await_closing(&self, gap: Gap) -> Result<(), Unchecked> {
-        let began = Instant::now();
+        let wait = self.context.wait(self.context.limits().response());
         while !self.progress().deliveries[&gap.output].has(gap.number)
             && !self.context.is_interrupted()
         {
-            if began.elapsed() >= self.patience() {
-                return Err(WrongSetUp(self.describe(gap)));
+            if wait.is_over() {
+                return Err(WrongSetUp(self.describe(gap, wait.limit())));
             }
             self.look_again().await?;
         }
         Ok(())
     }
 
-    fn describe(&self, gap: Gap) -> String {
+    fn describe(&self, gap: Gap, limit: Limit) -> String {
         let progress = self.progress();
         let listed = progress
             .listed
@@ -192,10 +228,9 @@ impl Trial<'_> {
              table of --application FILE"
         };
         format!(
-            "without any fault, the input {input} has no output{} {:.1?} after later inputs had \
-             theirs; {advice}",
-            progress.place(gap.output),
-            self.patience()
+            "without any fault, the input {input} has no output{} within {limit} after later \
+             inputs had theirs; {advice}",
+            progress.place(gap.output)
         )
     }
 
@@ -211,7 +246,7 @@ impl Trial<'_> {
         }
     }
 
-    fn never_began(&self) -> Unchecked {
+    fn never_began(&self, limit: Limit) -> Unchecked {
         let input = self.first_input();
         let topics = self.topics.outputs.join(" or ");
         let (place, advice) = match self.lists.file.is_given() {
@@ -221,7 +256,7 @@ impl Trial<'_> {
                 "describe its own topics and records with --application FILE",
             ),
         };
-        let within = format!("within {:?} (--recovery-limit)", self.limit);
+        let within = format!("within {limit}");
         match &self.progress().example {
             _ if topics.is_empty() => NoList(format!(
                 "the `list` command printed no input's id {within}{input}; see application.log"

@@ -9,6 +9,7 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use checker_history::observation::NOTE;
+use harness_base::limits::{Unmet, Wait};
 use harness_base::payload::{self, VERIFIABLE};
 use harness_base::program::{Instance, Log};
 use harness_base::signals;
@@ -17,7 +18,7 @@ use nix::sys::signal::Signal;
 use serde::Deserialize;
 use serde_json::Value as Json;
 
-use crate::clients::library_client::{LibraryClient, startup_limit};
+use crate::clients::library_client::LibraryClient;
 use crate::clients::subprocess::{ClientSlot, Work};
 use crate::traffic::Clients;
 
@@ -25,19 +26,31 @@ const LINE_BYTES_MAX: u64 = 1 << 20;
 /// A program whose reports pile up beyond this is blocked.
 const REPORTS_QUEUED: usize = 100_000;
 const POLL: Duration = Duration::from_millis(100);
-/// After SIGTERM a program has this long, beyond the delivery timeout of its last messages.
+/// After SIGTERM a program has this long, beyond the delivery timeout of its last messages. A
+/// producer that would be reported for its silence has the stop limit instead.
 const GRACE: Duration = Duration::from_secs(10);
 /// The exit code after SIGKILL.
 const KILLED: i32 = 137;
 
 /// Settings that Java's clients and librdkafka share. As for our own clients, they make a client
 /// notice a fault while it lasts.
-const COMMON: [(&str, &str); 4] = [
+const COMMON: [(&str, &str); 2] = [
     ("metadata.max.age.ms", "3000"),
     ("reconnect.backoff.max.ms", "500"),
-    ("request.timeout.ms", "3000"),
-    ("socket.connection.setup.timeout.ms", "2000"),
 ];
+/// Shared timeouts, which a slow cluster lengthens.
+const TIMEOUTS: [(&str, Duration); 2] = [
+    ("request.timeout.ms", Duration::from_secs(3)),
+    ("socket.connection.setup.timeout.ms", Duration::from_secs(2)),
+];
+/// Settings with this prefix mean something only to the harness.
+const INTERNAL_PREFIX: &str = "harness.";
+
+/// Java's producer refuses a delivery timeout that does not exceed its request timeout.
+pub(super) fn delivery_timeout(clients: &Clients) -> Duration {
+    let settings = &clients.settings;
+    settings.delivery_timeout.max(settings.least_timeout() * 2)
+}
 
 /// The fields of all kinds of reports.
 #[derive(Debug, Default, Deserialize)]
@@ -78,7 +91,9 @@ pub(super) struct Reports {
     slot: Option<(Arc<ClientSlot>, Arc<Work>)>,
     began: Instant,
     last_report: Instant,
-    kill_at: Option<Instant>,
+    start: Wait<'static>,
+    /// It begins with SIGTERM.
+    stop: Option<Wait<'static>>,
     works: Arc<AtomicBool>,
     has_reported: bool,
     pub has_shut_down: bool,
@@ -105,11 +120,16 @@ impl Launcher {
         (flag, settings): (&str, &[(&str, String)]),
     ) -> io::Result<Reports> {
         let mut text = format!("client.id={}\n", self.client.name);
+        for (name, usual) in TIMEOUTS {
+            let timeout = usual.max(clients.settings.least_timeout());
+            text += &format!("{name}={}\n", timeout.as_millis());
+        }
         let own = settings.iter().map(|(name, value)| (*name, value.as_str()));
         let tuned = clients
             .settings
             .tuning
             .iter()
+            .filter(|(name, _)| !name.starts_with(INTERNAL_PREFIX))
             .map(|(name, value)| (&**name, &**value));
         text.extend(
             (COMMON.into_iter().chain(own).chain(tuned)).map(|(k, v)| format!("{k}={v}\n")),
@@ -128,8 +148,10 @@ impl Launcher {
         let began = Instant::now();
         let (instance, output) = self.client.program.start_piped(&arguments, &[])?;
         let slot = clients.settings.who.place.clone();
-        self.client.started(&instance.process, None);
-        self.client.health().launched(startup_limit());
+        self.client.started(None);
+        let start = clients.limits().start();
+        self.client.health().launched(start);
+        self.client.health().began(None);
         Ok(Reports {
             client: self.client.clone(),
             last_report: began,
@@ -137,7 +159,8 @@ impl Launcher {
             slot: slot.map(|slot| (slot.clone(), slot.adopt(instance.process.clone()))),
             instance,
             began,
-            kill_at: None,
+            start: start.wait(&|| false),
+            stop: None,
             works: self.works.clone(),
             has_reported: false,
             has_shut_down: false,
@@ -160,14 +183,14 @@ impl Launcher {
                 let was_killed = reports.slot.iter().any(|(_, work)| work.was_killed());
                 let has_shut_down = reports.has_shut_down;
                 // Its output has ended, so it is about to exit.
-                reports.instance.stop(GRACE);
+                reports.instance.stop(clients.limits().stop().time());
                 match (defect, process.ended().flatten().unwrap_or(KILLED)) {
                     (Some(defect), _) => defect.to_owned(),
                     _ if clients.abandoned() || clients.stopping() && (works || is_spare) => {
                         return false;
                     }
                     _ if clients.stopping() => "reported no send or assignment".to_owned(),
-                    _ if was_killed => return true,
+                    _ if was_killed => return !self.client.is_dismissed(),
                     (None, code) if works && (code != 0 || !has_shut_down) => {
                         self.client.report_exit(&format!("exited with code {code}"));
                         return false;
@@ -216,27 +239,20 @@ impl Reports {
         loop {
             // A paused client that has been replaced is to go on for a moment, as a zombie.
             if clients.stopping()
-                && self.kill_at.is_none()
+                && self.stop.is_none()
                 && signals::state_of(process) != NodeState::Paused
             {
-                self.kill_at = Some(Instant::now() + clients.settings.delivery_timeout + GRACE);
+                let limit = clients.limits().stop().after(delivery_timeout(clients));
+                self.stop = Some(limit.wait(&|| false));
                 let _ = signals::send(process, Signal::SIGTERM);
             }
             // A later start may have to wait for a fault to end.
-            if !self.works.load(Ordering::Acquire) && self.began.elapsed() >= startup_limit() {
-                self.defect = Some("reported no send or assignment in time");
-            }
-            let is_late = self.kill_at.is_some_and(|at| Instant::now() >= at);
-            // One that goes on reporting merely ignores the signal.
-            if is_late
-                && self.last_report.elapsed() >= GRACE
-                && matches!(self.client.name, Client::Producer { .. })
-                && !self.has_shut_down
+            if !self.works.load(Ordering::Acquire)
+                && let Err(unmet) = self.start.check("reported no send or assignment in time")
             {
-                let seconds = self.last_report.elapsed().as_secs();
-                let symptom = format!("reported nothing for {seconds} s, and ignored SIGTERM");
-                self.client.report_stall(&symptom, true);
+                self.client.report_mistake(&unmet.to_string());
             }
+            let is_late = self.check_shutdown(clients);
             if is_late || self.client.is_dismissed() || clients.abandoned() || self.defect.is_some()
             {
                 let _ = signals::send(process, Signal::SIGKILL);
@@ -258,6 +274,29 @@ impl Reports {
                 Err(_) => return None,
             }
         }
+    }
+
+    /// Returns whether its time after SIGTERM is over, and reports a producer that hangs.
+    fn check_shutdown(&self, clients: &Clients) -> bool {
+        let Some(wait) = &self.stop else {
+            return false;
+        };
+        if wait.elapsed() < delivery_timeout(clients) + GRACE && !wait.is_over() {
+            return false;
+        }
+        let silence = self.last_report.elapsed();
+        let is_producer = matches!(self.client.name, Client::Producer { .. });
+        // One that goes on reporting merely ignores the signal.
+        if silence < GRACE || !is_producer || self.has_shut_down {
+            return true;
+        }
+        let seconds = silence.as_secs();
+        let symptom = format!("reported nothing for {seconds} s, and ignored SIGTERM");
+        let Err(Unmet::Expired(expired)) = wait.check(symptom) else {
+            return false;
+        };
+        self.client.report_stall(expired, true);
+        true
     }
 
     fn update_health(&self, report: &Report) {

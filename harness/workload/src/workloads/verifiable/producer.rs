@@ -13,7 +13,7 @@ use harness_base::history::{Event, Kind, Process, Sent, Value};
 use harness_base::payload::PER_PREFIX;
 use serde_json::{Value as Json, json};
 
-use super::client::{Launcher, Report, Reports};
+use super::client::{Launcher, Report, Reports, delivery_timeout};
 use crate::clients::Acks;
 use crate::traffic::Clients;
 
@@ -116,7 +116,7 @@ impl Producer {
             ("retries", i32::MAX.to_string()),
             (
                 "delivery.timeout.ms",
-                settings.delivery_timeout.as_millis().to_string(),
+                delivery_timeout(clients).as_millis().to_string(),
             ),
         ];
         let (rate, prefix) = (self.rate.to_string(), prefix.to_string());
