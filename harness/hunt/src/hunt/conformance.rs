@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use checker_history::conformance::{CaseResult, Defect, Status};
 use checker_verdict::Conclusion;
 use harness_base::flag::{AnyFlag, Definition, Setting};
+use harness_kafka::kafka::Requirement;
 use harness_options::flags::*;
 
 use super::Hunt;
@@ -133,8 +134,42 @@ impl Hunt {
             let setting = MAX_VERSIONS.setting(&Vec::from_iter(limits).join(","));
             let why = "conformance cases fail in newer versions";
             self.impose(setting.map_err(anyhow::Error::msg)?, why);
+            self.avoid_newer_workloads(&newest_versions, why);
         }
         Ok(())
+    }
+
+    /// Excludes the settings that need versions above these limits.
+    fn avoid_newer_workloads(&mut self, limits: &BTreeMap<&str, i16>, why: &str) {
+        for (requirement, exclusion) in [
+            (Requirement::FencedOffsets, Exclusion::of_flag(&PROCESSORS)),
+            (
+                Requirement::StaticMembers,
+                Exclusion::of_flag(&STATIC_MEMBERS),
+            ),
+            (
+                Requirement::TopicSettings,
+                Exclusion::of_flag(&CHANGE_TOPICS),
+            ),
+            (
+                Requirement::TransactionVersion2,
+                Exclusion::of_flag(&TRANSACTION_VERSION),
+            ),
+            (
+                Requirement::Zstd,
+                Exclusion::of_values(&COMPRESSION, "zstd"),
+            ),
+        ] {
+            let is_forbidden = requirement.oldest_versions().iter().any(|(api, oldest)| {
+                let name = format!("{api:?}");
+                limits
+                    .get(name.as_str())
+                    .is_some_and(|limit| limit < oldest)
+            });
+            if is_forbidden {
+                self.exclude(exclusion, why);
+            }
+        }
     }
 
     /// A limit keeps clients below a broken version, but not above one.

@@ -12,8 +12,8 @@ use nemesis_core::{
 };
 
 use super::client_library;
-use crate::draw::Capabilities;
 use crate::draw::application::Application;
+use crate::draw::{Capabilities, Exclusion};
 use crate::ledger::Ledger;
 use crate::{Plan, Ran, Refusal, Service, Step, Subject, Trial};
 
@@ -152,6 +152,10 @@ impl Choices {
             application: self.application.clone(),
             ledger: self.ledger.clone(),
         };
+        if features.is_some_and(|features| !features.zstd) {
+            let zstd = Exclusion::of_values(&flags::COMPRESSION, "zstd");
+            capabilities.excluded.push(zstd);
+        }
         for (name, value) in args.get(&flags::BROKER_CONFIG) {
             keep_given_timer(&mut capabilities, &name, &value);
         }
@@ -201,6 +205,12 @@ fn fixed_flags(
     if has_standbys || args.has_shared_storage() {
         fixed.push(flags::REPLICATION_FACTOR.name);
         fixed.push(flags::MIN_INSYNC_REPLICAS.name);
+    }
+    if features.is_some_and(|features| !features.fenced_offsets) {
+        fixed.push(flags::PROCESSORS.name);
+    }
+    if features.is_some_and(|features| !features.static_members) {
+        fixed.push(flags::STATIC_MEMBERS.name);
     }
     if !kinds.contains(&FaultKind::DiskFull) {
         // The only ambush that is drawn fills a disk.

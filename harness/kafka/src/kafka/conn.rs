@@ -225,15 +225,20 @@ impl Conn {
             .map(|theirs| ours.intersect(theirs))
             .filter(|both| !both.is_empty())
             .map(|both| both.max)
-            .ok_or_else(|| RequestError::Unsupported {
-                address: self.address.clone(),
-                key: R::KEY,
-                wanted: up_to,
-            })
+            .ok_or_else(|| self.unsupported::<R>(up_to))
+    }
+
+    pub(super) fn unsupported<R: Request>(&self, wanted: i16) -> RequestError {
+        RequestError::Unsupported {
+            address: self.address.clone(),
+            key: R::KEY,
+            wanted,
+        }
     }
 
     /// Like [`Conn::version_of`] the `usual` one, but with random versions, any of `possible` that
-    /// the broker advertises. It stays the same for this connection.
+    /// the broker advertises. It stays the same for this connection. A broker that has only
+    /// older versions gets its newest, so the caller must check which fields that one has.
     pub fn version_within<R: Request>(
         &self,
         possible: RangeInclusive<i16>,

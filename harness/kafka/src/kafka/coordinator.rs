@@ -36,12 +36,15 @@ pub(super) async fn locate(
     within: Duration,
 ) -> Result<Option<BrokerView>, RequestError> {
     let (key, key_type) = match coordinator_key {
-        CoordinatorKey::Group(name) => (name, 0),
+        CoordinatorKey::Group(name) => (name, 0_i8),
         CoordinatorKey::Transactions(id) => (id, 1),
     };
     // Version 0 has no key type.
-    let version =
-        conn.version_within::<FindCoordinatorRequest>(key_type.into()..=6, VERSION_MAX)?;
+    let oldest = i16::from(key_type);
+    let version = conn.version_within::<FindCoordinatorRequest>(oldest..=6, VERSION_MAX)?;
+    if version < oldest {
+        return Err(conn.unsupported::<FindCoordinatorRequest>(VERSION_MAX));
+    }
     let key = StrBytes::from_string(key.to_owned());
     let request = FindCoordinatorRequest::default().with_key_type(key_type);
     let request = match version {

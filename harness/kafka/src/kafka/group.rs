@@ -10,10 +10,10 @@ use kafka_protocol::messages::{EndTxnRequest, GroupId, OffsetFetchRequest, Topic
 use kafka_protocol::protocol::{Request, StrBytes};
 
 use super::arguments::Arguments;
-use super::{Conn, RequestError};
 use super::coordinator::{CoordinatorKey, locate};
 use super::errors::name_of;
 use super::versions::RandomVersions;
+use super::{Conn, Culprit, RequestError};
 
 /// Later versions of OffsetFetch are batched.
 pub(super) const FETCH_VERSION_MAX: i16 = 7;
@@ -39,6 +39,13 @@ impl GroupError {
     #[must_use]
     pub fn is_unsupported(&self) -> bool {
         matches!(self, Self::Request(RequestError::Unsupported { .. }))
+    }
+
+    /// Whether nothing was sent, and a retry would not be sent either.
+    #[must_use]
+    pub fn is_unsendable(&self) -> bool {
+        self.is_unsupported()
+            || matches!(self, Self::Request(error) if error.culprit() == Culprit::Harness)
     }
 }
 
@@ -115,7 +122,8 @@ impl Coordinator {
     }
 
     /// Makes [`Self::committed`] fail with UNSTABLE_OFFSET_COMMIT while a transaction's offsets are
-    /// pending (KIP-447).
+    /// pending (KIP-447). An older broker returns the previous offsets instead, so a workload that
+    /// fetches offsets during transactions needs [`super::Requirement::FencedOffsets`].
     #[must_use]
     pub fn requiring_stable(mut self, requires_stable: bool) -> Self {
         self.requires_stable = requires_stable;
@@ -206,6 +214,16 @@ impl Coordinator {
             .conn
             .insert(conn)
             .version_within::<R>(possible, usual)?)
+    }
+
+    /// Fails unless the coordinator has version `oldest` of `R`, or a newer one.
+    pub(super) async fn require<R: Request>(&mut self, oldest: i16) -> Result<(), GroupError> {
+        let conn = self.take_connection().await?;
+        let conn = self.conn.insert(conn);
+        if conn.version_of::<R>(i16::MAX)? < oldest {
+            return Err(conn.unsupported::<R>(oldest).into());
+        }
+        Ok(())
     }
 
     async fn find(&mut self) -> Result<Conn, GroupError> {

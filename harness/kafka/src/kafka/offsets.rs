@@ -168,6 +168,9 @@ impl Conn {
         version: i16,
         within: Duration,
     ) -> Result<Option<(i64, i64)>, RequestError> {
+        if is_read_committed && version < WITH_ISOLATION {
+            return Err(self.unsupported::<ListOffsetsRequest>(version));
+        }
         let request = request(
             topic,
             partition..partition + 1,

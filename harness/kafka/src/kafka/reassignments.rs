@@ -8,7 +8,7 @@ use kafka_protocol::messages::list_partition_reassignments_request::ListPartitio
 use kafka_protocol::messages::list_partition_reassignments_response::OngoingPartitionReassignment;
 
 use super::partitions::{name, timeout_ms};
-use super::{Brokers, Conn, RequestError};
+use super::{Brokers, Conn, Culprit, RequestError};
 
 /// Errors that a retry would get again, from any broker.
 const PERMANENT: [&str; 8] = [
@@ -22,10 +22,10 @@ const PERMANENT: [&str; 8] = [
     "NO_REASSIGNMENT_IN_PROGRESS",
 ];
 
-/// Whether the cluster has refused a reassignment or an election for good.
+/// Whether a reassignment or an election has failed for good.
 #[must_use]
 pub fn is_permanent(error: &RequestError) -> bool {
-    PERMANENT.contains(&error.code())
+    error.culprit() == Culprit::Harness || PERMANENT.contains(&error.code())
 }
 
 /// A reassignment that the controller lists.

@@ -46,8 +46,11 @@ pub enum RequestError {
     /// The response cannot be decoded, for example because it is truncated.
     #[error("broker {address} sent a response that cannot be decoded: {why}")]
     Malformed { address: String, why: String },
-    /// The broker and this client share no version of the API.
-    #[error("broker {address} does not support API {key} in any version up to {wanted}")]
+    /// The broker and this client share no version of the API that has the request's fields.
+    #[error(
+        "broker {address} does not support API {key} in any version up to {wanted} that can carry \
+         the request"
+    )]
     Unsupported {
         address: String,
         key: i16,

@@ -15,7 +15,7 @@ use kafka_protocol::messages::{
 };
 
 use super::admin::millis;
-use super::{Conn, Coordinator, GroupError, Membership, RandomVersions, RequestError};
+use super::{Conn, Coordinator, GroupError, Membership, RandomVersions, RequestError, Requirement};
 
 /// Later versions are those of brokers.
 const ADD_PARTITIONS_VERSION_MAX: i16 = 3;
@@ -66,13 +66,14 @@ impl TransactionVersion {
 }
 
 impl Conn {
-    /// The newest protocol that the broker's finalized features allow.
+    /// The newest protocol that the broker's finalized features and API versions allow.
     pub async fn transaction_version(
         &mut self,
         within: Duration,
     ) -> Result<TransactionVersion, RequestError> {
         let version = self.version_of::<ApiVersionsRequest>(FEATURES_VERSION);
-        if !matches!(version, Ok(FEATURES_VERSION)) {
+        if !matches!(version, Ok(FEATURES_VERSION)) || !self.meets(Requirement::TransactionVersion2)
+        {
             return Ok(TransactionVersion::V1);
         }
         let response = self.api_versions(FEATURES_VERSION, within).await?;
@@ -137,6 +138,12 @@ impl TransactionCoordinator {
         current: Option<Producer>,
         timeout: Duration,
     ) -> Result<Producer, GroupError> {
+        if current.is_some() {
+            // Without them, a fenced producer would take the id back from its successor.
+            self.inner
+                .require::<InitProducerIdRequest>(WITH_FENCING)
+                .await?;
+        }
         let (id, epoch) = current.unwrap_or((-1, -1));
         let request = InitProducerIdRequest::default()
             .with_transactional_id(Some(self.id.clone()))
@@ -201,6 +208,12 @@ impl TransactionCoordinator {
         (group, membership): (&mut Coordinator, &Membership),
         next: &[(i32, i64)],
     ) -> Result<(), GroupError> {
+        if *membership != Membership::none() || group.instance.is_some() {
+            // Otherwise the coordinator would rightly accept the offsets of a former member.
+            group
+                .require::<TxnOffsetCommitRequest>(WITH_FENCING)
+                .await?;
+        }
         let partitions = next.iter().map(|&(partition, offset)| {
             let metadata = group.arguments.metadata_of(offset);
             TxnOffsetCommitRequestPartition::default()

@@ -4,34 +4,39 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use anyhow::{bail, ensure};
+use anyhow::{anyhow, ensure};
 use harness_base::flag::Setting;
-use harness_kafka::kafka::TransactionVersion;
-use harness_workload::workloads::{TRANSACTION_VERSION, WorkloadSpec};
+use harness_base::limits::Unmet;
+use harness_kafka::kafka::{Conn, Requirement, TransactionVersion};
+use harness_workload::workloads::{
+    CHANGE_TOPICS, COMPRESSION, PROCESSORS, STATIC_MEMBERS, TRANSACTION_VERSION, WorkloadSpec,
+};
 use kafka_protocol::messages::ApiKey;
-use tokio::time::{Instant, sleep};
+use serde_json::Value as Json;
+use tokio::time::sleep;
 
 use super::{Run, TICK};
-use crate::config::Config;
+use crate::config::{Config, MAX_VERSIONS};
 use crate::event::Event;
 
 /// Brokers learn the cluster's features a moment after it has formed.
-const REQUIRED_WITHIN: Duration = Duration::from_secs(10);
-/// The same where the run can do without the feature.
-const OPTIONAL_WITHIN: Duration = Duration::from_secs(3);
+/// A run that can do without a feature waits only this long for it.
+const FEATURES_WITHIN: Duration = Duration::from_secs(3);
 const RESPONSE_WITHIN: Duration = Duration::from_secs(2);
 /// A transaction is watched for this much longer than the checker needs to call it hanging.
 const MARGIN: Duration = Duration::from_secs(3);
 
 impl Run<'_> {
-    /// Adapts the defaults to another broker than ours, and returns notes for the verdict. Fails if
-    /// that broker lacks what a flag asks for.
+    /// Adapts the workload to the versions of the broker's APIs, and returns notes for the verdict.
+    /// Fails if the broker has no transactions or no groups at all, and a flag asks for them.
     pub(super) async fn leave_out_what_is_lacking(
         &self,
         config: &mut Config,
     ) -> anyhow::Result<Vec<String>> {
         let (brokers, mut notes) = (&self.testbed.brokers, Vec::new());
-        if config.is_reference_broker() {
+        let has_all_versions =
+            config.is_reference_broker() && config.workload.flags.get(&MAX_VERSIONS).is_none();
+        if has_all_versions || config.is_simulated() {
             return Ok(notes);
         }
         let renumbered = brokers
@@ -78,7 +83,22 @@ impl Run<'_> {
             spec.idempotence = false;
             notes.push("The broker does not advertise InitProducerId, so the producers are not idempotent.".to_owned());
         }
+        notes.extend(leave_out_newer_workloads(spec, &conn));
         Ok(notes)
+    }
+
+    /// Corrects the history's planned `settings` for the flags that were left out of `spec`.
+    pub(super) fn correct_flags(&self, settings: &mut Json, spec: &WorkloadSpec) {
+        let Some(settings) = settings.as_object_mut() else {
+            return;
+        };
+        for (name, planned) in self.config.workload.flags.recorded() {
+            match spec.flags.recorded().get(name) {
+                Some(value) if value == planned => continue,
+                Some(value) => settings.insert(name.clone(), value.clone()),
+                None => settings.remove(name),
+            };
+        }
     }
 
     /// Returns the workload with the transaction version in force. Fails if the cluster lacks a
@@ -100,12 +120,11 @@ impl Run<'_> {
         }
         let version = match self.config.transaction_version() {
             Some(TransactionVersion::V1) => TransactionVersion::V1,
-            Some(two) if brokers.await_transaction_version_2(REQUIRED_WITHIN).await => two,
-            Some(_) => bail!(
-                "transaction version 2 needs the finalized feature transaction.version=2 (Apache \
-                 Kafka 4.0 and later), which not every broker reports; use --transaction-version 1"
-            ),
-            None if brokers.await_transaction_version_2(OPTIONAL_WITHIN).await => {
+            Some(two) => {
+                self.require_transaction_version_2().await?;
+                two
+            }
+            None if brokers.await_transaction_version_2(FEATURES_WITHIN).await => {
                 TransactionVersion::V2
             }
             None => TransactionVersion::V1,
@@ -115,6 +134,20 @@ impl Run<'_> {
         Ok(spec)
     }
 
+    async fn require_transaction_version_2(&self) -> anyhow::Result<()> {
+        let brokers = &self.testbed.brokers;
+        let is_reported = || async {
+            let is_on = brokers.await_transaction_version_2(FEATURES_WITHIN).await;
+            is_on.then_some(()).ok_or(
+                "transaction version 2 needs the finalized feature transaction.version=2 (Apache \
+                 Kafka 4.0 and later) and its API versions, which not every broker reports",
+            )
+        };
+        let wait = self.wait(self.testbed.limits().response());
+        let reported = wait.until(TICK, is_reported).await;
+        reported.map_err(|unmet| anyhow!("{unmet}; use --transaction-version 1"))
+    }
+
     /// Waits until the last stable offset of each partition has reached the high watermark that it
     /// has now, and returns whether it has. The samples are the evidence of a hanging transaction.
     pub(super) async fn await_end_of_transactions(&self, topic: usize) -> bool {
@@ -122,11 +155,11 @@ impl Run<'_> {
         if !spec.transactions || spec.existing_topic().is_some() {
             return true;
         }
-        let limit = spec.transaction_timeout() + spec.recovery_limit + MARGIN;
+        let recovery = self.testbed.limits().recovery();
         let sampler = self.sampler(topic);
         // By partition, the last stable offset and the high watermark that it must reach.
         let mut offsets: BTreeMap<i32, (i64, i64)> = BTreeMap::new();
-        let mut moved_at = Instant::now();
+        let mut wait = self.wait(recovery.after(spec.transaction_timeout() + MARGIN));
         while !self.is_interrupted() {
             for id in sampler.brokers.ids() {
                 let sample = sampler.sample(id, RESPONSE_WITHIN).await;
@@ -136,16 +169,18 @@ impl Run<'_> {
                     };
                     let known = offsets.entry(partition).or_insert((stable, end));
                     if known.0 < stable.min(known.1) {
-                        (known.0, moved_at) = (stable, Instant::now());
+                        known.0 = stable;
+                        wait.restart();
                     }
                 }
             }
             let Some((partition, (stable, _))) = offsets.iter().find(|(_, it)| it.0 < it.1) else {
                 return true;
             };
-            if moved_at.elapsed() >= limit {
-                let key = self.topics[topic].key(*partition);
-                let what = format!("the last stable offset of {key} stays at {stable}");
+            let key = self.topics[topic].key(*partition);
+            let what = format!("the last stable offset of {key} stays at {stable}");
+            if let Err(Unmet::Expired(expired)) = wait.check(&what) {
+                self.session.recorder.limit_expired(&expired);
                 self.emit(Event::Irregular(&what));
                 break;
             }
@@ -153,4 +188,38 @@ impl Run<'_> {
         }
         false
     }
+}
+
+/// Turns off what the versions of this broker cannot carry, and returns a note for each.
+fn leave_out_newer_workloads(spec: &mut WorkloadSpec, conn: &Conn) -> Vec<String> {
+    let mut notes = Vec::new();
+    let mut is_left_out = |what: &str, requirement: Requirement| {
+        let missing = conn.missing_versions(requirement).join(" and ");
+        if !missing.is_empty() {
+            notes.push(format!(
+                "The run leaves out {what}. That needs {missing}, which the broker lacks or \
+                 --max-versions forbids."
+            ));
+        }
+        !missing.is_empty()
+    };
+    if spec.processors() > 0 && is_left_out("--processors", Requirement::FencedOffsets) {
+        spec.flags.insert(&Setting::of(&PROCESSORS, 0));
+    }
+    if spec.flags.get(&STATIC_MEMBERS)
+        && !spec.uses_consumer_protocol()
+        && is_left_out("--static-members", Requirement::StaticMembers)
+    {
+        spec.flags.insert(&Setting::of(&STATIC_MEMBERS, false));
+    }
+    if spec.flags.get(&CHANGE_TOPICS) && is_left_out("--change-topics", Requirement::TopicSettings)
+    {
+        spec.flags.insert(&Setting::of(&CHANGE_TOPICS, false));
+    }
+    let codecs = spec.flags.get(&COMPRESSION).unwrap_or_default();
+    if codecs.contains("zstd") && is_left_out("--compression zstd", Requirement::Zstd) {
+        let others = codecs.replace("zstd", "none");
+        spec.flags.insert(&Setting::of(&COMPRESSION, others));
+    }
+    notes
 }

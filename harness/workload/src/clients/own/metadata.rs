@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use harness_base::limits::Limits;
 use harness_kafka::kafka::{Conn, RandomVersions, describe_cluster};
 use uuid::Uuid;
 
@@ -34,6 +35,7 @@ pub struct ClusterMetadata {
     uses_any_broker: bool,
     stale: bool,
     versions: Option<RandomVersions>,
+    limits: Limits,
     /// The id by which the newest versions of Produce and Fetch name the topic.
     pub topic_id: Option<Uuid>,
 }
@@ -46,6 +48,7 @@ impl ClusterMetadata {
         Self {
             uses_any_broker,
             versions: settings.versions(),
+            limits: settings.manners.limits.clone(),
             topic_id: None,
             bootstrap: settings.bootstrap.split(',').map(str::to_owned).collect(),
             topic: topic.to_owned(),
@@ -74,7 +77,9 @@ impl ClusterMetadata {
         self.turn += 1;
         // In the newest version, since older ones have no leader epochs.
         let query = async {
-            let mut conn = Conn::open(&address, METADATA_TIMEOUT).await.ok()?;
+            let mut conn = Conn::in_run(&address, None, METADATA_TIMEOUT, &self.limits)
+                .await
+                .ok()?;
             describe_cluster(&mut conn, Some(&self.topic), METADATA_TIMEOUT)
                 .await
                 .ok()
@@ -125,6 +130,7 @@ impl ClusterMetadata {
             open,
             address,
             versions,
+            limits: self.limits.clone(),
         })
     }
 
@@ -164,6 +170,7 @@ pub struct Checkout {
     open: Option<Conn>,
     address: String,
     versions: Option<RandomVersions>,
+    limits: Limits,
 }
 
 impl Checkout {
@@ -172,7 +179,9 @@ impl Checkout {
         match self.open {
             Some(conn) => Some(conn),
             None => {
-                let conn = Conn::open(&self.address, METADATA_TIMEOUT).await.ok()?;
+                let conn = Conn::in_run(&self.address, None, METADATA_TIMEOUT, &self.limits)
+                    .await
+                    .ok()?;
                 conn.with_versions(self.versions.as_ref(), METADATA_TIMEOUT)
                     .await
                     .ok()

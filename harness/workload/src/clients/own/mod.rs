@@ -14,6 +14,8 @@ mod producer;
 mod reader;
 mod sending;
 mod transactions;
+#[cfg(test)]
+mod versions_test;
 
 pub use super::settings::SESSION;
 pub use member::OwnMember;

@@ -2,6 +2,8 @@
 //! partition as its options allow, and retries with the same sequence numbers.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,6 +22,7 @@ use super::fetching::WITH_TOPIC_IDS;
 use super::metadata::{Checkout, ClusterMetadata, METADATA_TIMEOUT};
 use super::sending::{Chunk, Completed, Layer, RefusedSequence, Sending};
 use crate::clients::{Acks, BatchOutcome, ClientOptions, ClientSettings, Outgoing};
+use harness_base::limits::Limits;
 use harness_base::payload::Identity;
 use harness_base::seed::mix;
 use harness_kafka::kafka::{
@@ -170,9 +173,17 @@ impl OwnProducer {
                 options: self.settings.manners.clone(),
                 transactional: self.transactional.clone(),
             };
-            let over = deliver(&how, &mut metadata, &mut sending, flights, give_up);
-            // Whatever is in flight at the deadline may have been stored.
-            let _ = timeout_at(deadline, over).await;
+            let has_failed = AtomicBool::new(false);
+            let delivery = pin!(deliver(
+                &how,
+                &mut metadata,
+                &mut sending,
+                flights,
+                &has_failed,
+                give_up
+            ));
+            // Whatever is in flight after this may have been stored.
+            await_delivery(delivery, deadline, &has_failed, &how.options.limits).await;
         }
         // Without idempotence there are no sequence numbers to violate.
         if self.settings.idempotence {
@@ -345,12 +356,30 @@ async fn init_producer_id(conn: &mut Conn) -> Option<(i64, i16)> {
 
 type Flights = FuturesUnordered<BoxFuture<'static, Completed>>;
 
-/// Sends and retries until every message has an outcome.
+/// Waits until the deadline. While there are no faults, the first attempt may take longer: each of
+/// its requests has the response limit, and the next send would be no faster.
+async fn await_delivery(
+    mut delivery: impl Future<Output = ()> + Unpin,
+    mut deadline: Instant,
+    has_failed: &AtomicBool,
+    limits: &Limits,
+) {
+    while timeout_at(deadline, &mut delivery).await.is_err() {
+        let has_response_limit = limits.current_timeout(Duration::ZERO) >= limits.response().time();
+        if !has_response_limit || has_failed.load(Ordering::Relaxed) {
+            return;
+        }
+        deadline = Instant::now() + BACKOFF;
+    }
+}
+
+/// Sends and retries until every message has an outcome. Sets `has_failed` before a retry.
 async fn deliver(
     how: &Requests,
     metadata: &mut ClusterMetadata,
     sending: &mut Sending,
     mut flights: Flights,
+    has_failed: &AtomicBool,
     give_up: &(dyn Fn() -> bool + Send + Sync),
 ) {
     while !sending.is_done() && !give_up() {
@@ -373,12 +402,14 @@ async fn deliver(
         match next.await {
             Ok(Some(completed)) => {
                 if sending.take(completed, metadata) {
+                    has_failed.store(true, Ordering::Relaxed);
                     metadata.mark_stale();
                     sleep(BACKOFF).await;
                 }
             }
             Ok(None) => {
                 // There is no leader to send to.
+                has_failed.store(true, Ordering::Relaxed);
                 metadata.mark_stale();
                 sleep(BACKOFF).await;
             }
@@ -487,4 +518,29 @@ fn produce_request(
         .with_acks(acks)
         .with_timeout_ms(i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX))
         .with_topic_data(vec![topic])
+}
+
+#[cfg(test)]
+mod tests {
+    use harness_base::limits::Given;
+
+    use super::*;
+
+    /// The seconds that a send lasts if it needs ten, and has a delivery timeout of one.
+    async fn seconds_of_send(has_failed: bool, limits: &Limits) -> u64 {
+        let began = Instant::now();
+        let delivery = pin!(sleep(Duration::from_secs(10)));
+        let deadline = began + Duration::from_secs(1);
+        await_delivery(delivery, deadline, &AtomicBool::new(has_failed), limits).await;
+        began.elapsed().as_secs()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_first_attempt_without_faults_outlasts_the_delivery_timeout() {
+        let limits = Limits::new(Given::default());
+        assert_eq!(seconds_of_send(false, &limits).await, 10);
+        assert_eq!(seconds_of_send(true, &limits).await, 1);
+        limits.begin_faults();
+        assert_eq!(seconds_of_send(false, &limits).await, 1);
+    }
 }

@@ -143,7 +143,7 @@ impl OwnReader {
     }
 
     pub(in crate::clients) fn await_slow_responses(&mut self) {
-        self.fetch_timeout = FINAL_READ_TIMEOUT;
+        self.fetch_timeout = FINAL_READ_TIMEOUT.max(self.options.limits.silence().time());
         self.report_ends();
         // A partition whose leader is learned late waits for that broker's fetch in flight.
         let usual = ClientOptions::default().fetch_wait;

@@ -17,8 +17,7 @@ use crate::clients::transaction_outcome::{Ended, TransactionError};
 use crate::clients::{BatchOutcome, ClientSettings, DeliveryOutcome, Outgoing, conclude};
 use harness_base::history::Kind;
 use harness_kafka::kafka::{
-    Coordinator, GroupError, Membership, RequestError, TransactionCoordinator, TransactionVersion,
-    name_of,
+    Coordinator, GroupError, Membership, TransactionCoordinator, TransactionVersion, name_of,
 };
 
 /// A coordinator may have to be elected first.
@@ -112,6 +111,7 @@ impl OwnTransactions {
         let within = settings.manners.answer_within.max(RESPONSE_WITHIN_AT_LEAST);
         let mut session = Session {
             coordinator: TransactionCoordinator::new(&settings.bootstrap, id, topic, within)
+                .in_run(&settings.manners.limits)
                 .with_versions(settings.versions()),
             identity: (-1, -1),
             transaction_timeout: settings.transaction_timeout(),
@@ -239,6 +239,7 @@ impl OwnTransactions {
         }
     }
 
+    /// If the broker cannot bump an epoch, a gap makes the producer unusable, as it does Java's.
     async fn prepare_next(&mut self) -> Result<(), TransactionError> {
         self.has_begun = false;
         self.added.clear();
@@ -261,11 +262,12 @@ impl Session {
                 _ => self.coordinator.connect().await,
             };
             if result.is_ok() {
-                attempts += 1;
                 // It stays on the list if the producer is killed meanwhile.
                 self.unanswered.push(api.to_owned());
                 result = self.send(&mut request).await;
-                if !matches!(result, Err(GroupError::Request(_))) {
+                let was_sent = !result.as_ref().is_err_and(GroupError::is_unsendable);
+                attempts += u32::from(was_sent);
+                if !was_sent || !matches!(result, Err(GroupError::Request(_))) {
                     self.unanswered.pop();
                 }
             }
@@ -306,7 +308,8 @@ fn backoff(error: &GroupError) -> Option<Duration> {
     match error {
         GroupError::Refused(ResponseError::ConcurrentTransactions) => Some(CONCURRENT_BACKOFF),
         GroupError::Refused(error) => error.is_retriable().then_some(BACKOFF),
-        GroupError::Request(RequestError::Unsupported { .. }) | GroupError::Lacks(_) => None,
+        GroupError::Request(_) if error.is_unsendable() => None,
+        GroupError::Lacks(_) => None,
         GroupError::Request(_) | GroupError::NoCoordinator => Some(BACKOFF),
     }
 }
