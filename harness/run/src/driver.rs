@@ -2,10 +2,10 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::Context as _;
 use harness_base::exit::Exit;
+use harness_base::limits::Limits;
 use harness_base::threads::block_on;
 use harness_cluster::artifacts::Executable;
 use harness_cluster::runtime::docker::ComposeDriver;
@@ -46,6 +46,7 @@ impl OpenDriver {
         compose: Option<(&Path, Option<&str>)>,
         access: &Access,
         (lock, for_disks): (bool, bool),
+        limits: &Limits,
     ) -> Result<Option<Self>, (Exit, String)> {
         let mut locks = Locks::default();
         let in_use = |why| (Exit::Usage, why);
@@ -64,11 +65,12 @@ impl OpenDriver {
                 }
                 let harness = Executable::this().map_err(|it| (Exit::Internal, it.to_string()))?;
                 let connector = access.connector.clone();
-                let found = block_on(ComposeDriver::open_project(
+                let found = block_on(ComposeDriver::open_within(
                     (path, name),
                     connector,
                     &harness,
                     for_disks,
+                    limits,
                 ));
                 let found = found.map_err(|error| (Exit::Internal, error.to_string()))?;
                 Arc::new(found.map_err(|why| (Exit::Infrastructure, why.to_string()))?)
@@ -82,7 +84,9 @@ impl OpenDriver {
         mut selection: Selection,
         access: &Access,
         lock: bool,
+        limits: &Limits,
     ) -> Result<Self, (Exit, String)> {
+        selection.limits = limits.clone();
         if !lock {
             selection.purpose = Purpose::Description;
         }
@@ -108,8 +112,8 @@ impl OpenDriver {
     }
 }
 
-pub(crate) fn count_brokers(bootstrap: &str, access: &Access) -> Option<u32> {
-    let limit = Duration::from_secs(2);
+pub(crate) fn count_brokers(bootstrap: &str, access: &Access, limits: &Limits) -> Option<u32> {
+    let limit = limits.response().time();
     let found = Brokers::discover_secured(bootstrap, access.connector.clone(), limit);
     block_on(found).ok()?.ok()?.ids().len().try_into().ok()
 }

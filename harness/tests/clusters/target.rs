@@ -104,12 +104,12 @@ async fn what_does_not_start_is_reported_with_its_log(kind: RuntimeKind) {
     } else {
         HARNESS
     };
-    target.edit("name = \"reference\"", "start-timeout-seconds = 4");
     let ready = format!("port = 7000\nready = ['{program}', '--not-ready']");
-    target.assert_edited(
-        ("port = 7000", &ready),
+    target.edit("port = 7000", &ready);
+    target.assert_run(
+        "--nemesis none --start-limit 4s",
         5,
-        "the `ready` command of the service store did not succeed",
+        "the `ready` command of the service store did not succeed; the start limit of 4s",
     );
     assert!(!target.out().join("latest/data").exists());
 }

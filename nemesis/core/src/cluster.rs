@@ -20,6 +20,7 @@ use crate::clock::{ClockReading, Skew};
 use crate::node::{Listener, NodeId, Ports};
 pub use crate::node::{NodeState, ProcessCommand};
 use crate::service::Service;
+use crate::time_limits::TimeLimits;
 use crate::wire::{WireCommand, WireStatus};
 
 /// A failed operation of a runtime.
@@ -98,6 +99,11 @@ pub trait Cluster: Send + Sync {
     /// wear off.
     fn healing_limit(&self) -> Duration {
         Duration::from_secs(15)
+    }
+
+    /// The limits that give a slow cluster more time than the nemesis would by itself.
+    fn time_limits(&self) -> TimeLimits {
+        TimeLimits::default()
     }
 
     /// How much longer than usual a command for a process or an agent may take, because it has to

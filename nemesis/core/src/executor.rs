@@ -345,6 +345,7 @@ impl Executor {
                 clients: self.clients.clone(),
                 foreign,
                 halt: halt.clone(),
+                lengthened_timeout: Duration::ZERO,
             },
             fault: fault.clone(),
             tag: format!("f{}", fault.id),

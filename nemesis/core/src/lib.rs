@@ -46,6 +46,7 @@ pub mod roles;
 pub mod schedule;
 mod service;
 pub mod shape;
+mod time_limits;
 pub mod wire;
 
 pub use admin::{Admin, AdminError, ClusterChange, TopicState};
@@ -67,6 +68,7 @@ pub use replica::{PartitionState, Replica};
 pub use roles::{Leadership, ReplicaSet, Roles};
 pub use schedule::{Schedule, ScheduleSpec};
 pub use service::Service;
+pub use time_limits::{TimeLimit, TimeLimits};
 pub use wire::{WireCommand, WireFault, WireStatus};
 
 // Former names.

@@ -47,7 +47,10 @@ pub(super) async fn change(host: &impl Host, change: ClusterChange) -> Result<()
             layout.set_upgraded(node, layout.is_upgraded(first));
             host.recreate(node).await?;
             host.start(node).await?;
-            let listening = startup::until_listening(host, node, layout.ports().client).await;
+            // A broker that is joining must be up before it can be decommissioned.
+            let wait = layout.limits.start().wait(&|| false);
+            let listening =
+                startup::until_listening(host, node, layout.ports().client, &wait).await;
             listening.map_err(|error| refused(change.name(), node, error))?;
             // The command moves replicas, and the broker may have taken long to start.
             if interrupt::is_interrupted() {
@@ -67,14 +70,11 @@ pub(super) async fn change(host: &impl Host, change: ClusterChange) -> Result<()
 }
 
 async fn run(host: &impl Host, node: NodeId, task: Task) -> Result<(), ClusterError> {
-    let (layout, limit) = (host.layout(), host.layout().start_timeout());
-    let how = match host.run_task(node, task, limit).await? {
+    let (layout, limit) = (host.layout(), host.layout().limits.start());
+    let how = match host.run_task(node, task, limit.time()).await? {
         Some(0) => return Ok(()),
         Some(code) => format!("it exited with code {code}"),
-        None => format!(
-            "it ran for more than {} s (`start-timeout-seconds`)",
-            limit.as_secs()
-        ),
+        None => format!("it ran for more than {limit}"),
     };
     let what = format!("the target file's `{}`", task.key());
     // If `decommission` then fails too, only its error reaches the verdict.

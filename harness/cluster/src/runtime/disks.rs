@@ -14,6 +14,7 @@ use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use harness_base::starvation::{self, Watched};
 use nemesis_core::agent::disk::{
     DiskReply, DiskRequest, DiskSpec, PointReport, PointRequest, SOURCE, fusermount, unmount,
 };
@@ -104,6 +105,7 @@ impl Pipes {
 pub struct Disk {
     node: NodeId,
     at: PathBuf,
+    _watched: Option<Watched>,
     process: Mutex<Child>,
     pipes: Mutex<Pipes>,
     /// The node has lost power: its traffic is dropped until it is started.
@@ -151,6 +153,7 @@ impl Disk {
         let disk = Self {
             node,
             at: spec.at,
+            _watched: process.id().map(starvation::watch),
             process: Mutex::new(process),
             pipes: Mutex::new(pipes),
             powered_off: AtomicBool::new(false),

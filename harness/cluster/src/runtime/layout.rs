@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::sync::Mutex;
 use std::time::Duration;
 
+use harness_base::limits::Limits;
 use nemesis_core::{ClusterError, NodeId, Ports, Service};
 use tokio::time::{Instant, sleep_until};
 
@@ -27,6 +28,7 @@ struct Member {
 pub struct Layout {
     pub spec: ClusterSpec,
     pub target: Option<TargetCluster>,
+    pub limits: Limits,
     /// The brokers, the one that a fault may add, and then the services.
     members: Vec<Member>,
     /// The nodes whose `init` has run on their current data directories.
@@ -79,10 +81,20 @@ impl Layout {
             spec: spec.clone(),
             members: brokers.chain(services).map(member).collect(),
             target,
+            limits: Limits::default(),
             initialized: Mutex::default(),
             upgraded: Mutex::default(),
             ended: Mutex::default(),
         })
+    }
+
+    pub fn in_run(mut self, limits: &Limits) -> Self {
+        if let Some(file) = self.file() {
+            // Once to open the ports, and once to form a cluster.
+            limits.allow_for_start(file.start_timeout() * 2);
+        }
+        self.limits = limits.clone();
+        self
     }
 
     pub fn file(&self) -> Option<&TargetFile> {
@@ -93,10 +105,11 @@ impl Layout {
         self.file().map_or(Ports::REFERENCE, |file| file.ports)
     }
 
-    /// The time allowed from a start to the first response.
-    pub fn start_timeout(&self) -> Duration {
+    /// See [`nemesis_core::Cluster::healing_limit`].
+    pub fn healing_limit(&self) -> Duration {
         let of_file = self.file().map(TargetFile::start_timeout);
-        of_file.unwrap_or(self.spec.program.comes_up_within())
+        let usual = of_file.unwrap_or(self.spec.program.comes_up_within());
+        usual.min(self.limits.start().time())
     }
 
     /// Whether brokers survive a restart with their records.
@@ -297,7 +310,7 @@ impl Layout {
     pub fn init_failed(&self, id: NodeId, code: Option<i64>) -> ClusterError {
         let how = match code {
             Some(code) => format!("it exited with code {code}"),
-            None => format!("it ran for more than {} s", self.start_timeout().as_secs()),
+            None => format!("it ran for more than {}", self.limits.start()),
         };
         let log = data::report_log(&self.log_file(id));
         refused("the target file's `init`", id, format!("{how}; {log}"))

@@ -20,6 +20,7 @@ mod driverless;
 pub mod in_image;
 mod layout;
 mod node;
+mod patience;
 mod plan;
 mod probing;
 mod processes;
@@ -35,6 +36,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use clap::ValueEnum;
 use futures_util::future::try_join_all;
+use harness_base::limits::Limits;
 use harness_base::threads::lock;
 use harness_security::Connector;
 use nemesis_core::{Cluster, ClusterError, FaultKind, NodeId, Platform, journal};
@@ -210,6 +212,17 @@ pub trait Runtime: Cluster {
     /// The run's id, as in its labels.
     fn run_id(&self) -> &str;
 
+    /// The limits of the run that the cluster was started for.
+    fn limits(&self) -> Limits {
+        Limits::default()
+    }
+
+    /// Describes each agent, disk or proxy of the harness that is dead or frozen, and so may have
+    /// caused a stall or an exit. Call it before [`Runtime::detach`] and [`Runtime::down`].
+    async fn own_failures(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// The clients' `bootstrap.servers`, which stays valid across kills and restarts.
     fn bootstrap(&self) -> String {
         let nodes = self.nodes().into_iter();
@@ -381,7 +394,18 @@ pub async fn up_target(
     target: Option<TargetCluster>,
     artifacts: &Artifacts,
 ) -> Result<Arc<dyn Runtime>, RuntimeError> {
-    (kind.definition().up)(Layout::new(spec, target)?, artifacts).await
+    up_in_run(kind, spec, target, artifacts, &Limits::default()).await
+}
+
+/// [`up_target`] within the limits of a run, whose start limit a target file may lengthen.
+pub async fn up_in_run(
+    kind: RuntimeKind,
+    spec: &ClusterSpec,
+    target: Option<TargetCluster>,
+    artifacts: &Artifacts,
+    limits: &Limits,
+) -> Result<Arc<dyn Runtime>, RuntimeError> {
+    (kind.definition().up)(Layout::new(spec, target)?.in_run(limits), artifacts).await
 }
 
 /// The result of cleaning up after dead runs.

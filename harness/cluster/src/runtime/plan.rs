@@ -209,6 +209,17 @@ impl Disks {
         }
     }
 
+    /// Describes each disk whose process does not respond.
+    pub async fn failures(&self) -> Vec<String> {
+        let mut failures = Vec::new();
+        for disk in self.0.values() {
+            if let Err(error) = disk.report().await {
+                failures.push(format!("a FUSE disk of the harness has failed: {error}"));
+            }
+        }
+        failures
+    }
+
     pub async fn unmount(&self) -> Result<(), RuntimeError> {
         for (node, disk) in &self.0 {
             let unmounting = format!("unmounting the disk of {node:#}");

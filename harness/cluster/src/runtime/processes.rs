@@ -12,11 +12,12 @@ use std::{fs, io};
 
 use async_trait::async_trait;
 use harness_base::interrupt::{self, ChildKind};
+use harness_base::limits::Limits;
 use nemesis_core::agent::disk::{PointReport, PointRequest};
 use nemesis_core::agent::{AgentCommand, AgentReply, AgentRequest};
 use nemesis_core::{
     Cluster, ClusterChange, ClusterError, DiskOrder, DiskReport, Listener, NodeId, NodeState,
-    Ports, Service, WireOrder, WireStatus,
+    Ports, Service, TimeLimits, WireOrder, WireStatus,
 };
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
@@ -27,7 +28,7 @@ use super::layout::Layout;
 use super::plan::{self, Disks, Node};
 use super::proxies::ClientProxies;
 use super::{Healed, Runtime, RuntimeError, RuntimeKind, data, lock, refused};
-use super::{commands, startup};
+use super::{commands, patience, startup};
 use crate::artifacts::Executable;
 use crate::target_file::Task;
 use harness_base::process::{Process, Spawner};
@@ -56,6 +57,9 @@ pub trait Network: Send + Sync + 'static {
     fn started(&self, _node: NodeId, _pid: u32) -> Result<(), ClusterError> {
         Ok(())
     }
+
+    /// See [`Runtime::own_failures`].
+    fn own_failures(&self) -> Vec<String>;
 
     /// See [`Cluster::agent`].
     async fn agent(&self, node: NodeId, request: &AgentRequest)
@@ -160,7 +164,7 @@ impl<N: Network> ProcessCluster<N> {
             let process = self.spawn(id, init, namespace).await?;
             // As the node's process, it is killed if the run ends meanwhile.
             lock(&self.brokers).insert(id, process.clone());
-            let _ = timeout(layout.start_timeout(), process.wait()).await;
+            let _ = timeout(layout.limits.start().time(), process.wait()).await;
             let ended = process.ended().flatten();
             if ended != Some(0) {
                 self.kill(id).await?;
@@ -236,7 +240,11 @@ impl<N: Network> Cluster for ProcessCluster<N> {
     }
 
     fn healing_limit(&self) -> Duration {
-        self.layout.start_timeout()
+        self.layout.healing_limit()
+    }
+
+    fn time_limits(&self) -> TimeLimits {
+        patience::for_nemesis(&self.layout.limits)
     }
 
     fn standbys(&self) -> usize {
@@ -389,6 +397,16 @@ impl<N: Network> Runtime for ProcessCluster<N> {
 
     fn run_id(&self) -> &str {
         &self.layout.spec.run_id
+    }
+
+    fn limits(&self) -> Limits {
+        self.layout.limits.clone()
+    }
+
+    async fn own_failures(&self) -> Vec<String> {
+        let mut failures = self.disks.failures().await;
+        failures.extend(self.network.own_failures());
+        failures
     }
 
     fn client_address(&self, node: NodeId) -> Result<SocketAddr, ClusterError> {

@@ -5,6 +5,8 @@ use std::net::SocketAddrV4;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
+use harness_base::interrupt;
+use harness_base::limits::Wait;
 use nemesis_core::agent::{AgentCommand, Probe};
 use nemesis_core::{ClusterError, NodeId, NodeState};
 use tokio::time::{Instant, sleep};
@@ -30,38 +32,45 @@ pub(super) async fn start_all(cluster: &dyn Runtime, layout: &Layout) -> Result<
     );
     groups.push(cluster.nodes());
     groups.sort_by_key(|nodes| layout.process(nodes[0]).is_some_and(|it| it.is_proxy));
+    // A cluster that is to be kept is restarted even after an interrupt.
+    let was_interrupted = interrupt::is_interrupted();
+    let is_interrupted = || !was_interrupted && interrupt::is_interrupted();
     for nodes in groups {
         // The instances of a quorum may listen only once they have found each other.
         try_join_all(nodes.iter().copied().map(|it| cluster.start(it))).await?;
         let process = layout.process(nodes[0]);
+        let wait = &layout.limits.start().wait(&is_interrupted);
         if let Some(port) = process.and_then(|it| it.port) {
             try_join_all(
                 nodes
                     .iter()
                     .copied()
-                    .map(|it| until_listening(cluster, it, port)),
+                    .map(|it| until_listening(cluster, it, port, wait)),
             )
             .await?;
         }
         if process.is_some_and(|it| it.has_ready()) {
-            try_join_all(nodes.into_iter().map(|it| until_ready(cluster, it))).await?;
+            try_join_all(nodes.into_iter().map(|it| until_ready(cluster, it, wait))).await?;
         }
     }
     Ok(())
 }
 
-async fn until_ready(cluster: &dyn Runtime, id: NodeId) -> Result<(), RuntimeError> {
-    let (began, limit) = (Instant::now(), cluster.healing_limit());
+async fn until_ready(
+    cluster: &dyn Runtime,
+    id: NodeId,
+    wait: &Wait<'_>,
+) -> Result<(), RuntimeError> {
+    let began = Instant::now();
+    let what = format!(
+        "the `ready` command of {} did not succeed",
+        name(cluster, id)
+    );
     while !cluster.is_ready(id).await? {
         check_running(cluster, id).await?;
-        if began.elapsed() > limit {
-            let what = format!(
-                "the `ready` command of {} did not succeed within {} s",
-                name(cluster, id),
-                limit.as_secs()
-            );
+        if let Err(unmet) = wait.check(&what) {
             return Err(RuntimeError::failed(
-                what,
+                unmet.to_string(),
                 data::report_log(&cluster.log_file(id)?),
             ));
         }
@@ -74,6 +83,8 @@ async fn until_ready(cluster: &dyn Runtime, id: NodeId) -> Result<(), RuntimeErr
 /// exited, or (with `watch_ports`) a broker has not opened its port in time. Otherwise it never
 /// returns.
 pub async fn startup_failure(cluster: &dyn Runtime, watch_ports: bool) -> RuntimeError {
+    // The caller drops this future after an interrupt.
+    let wait = cluster.limits().start().wait(&|| false);
     let ports = async {
         // Probes cost CPU time, and a fast broker is up before they would be of use.
         sleep(QUIET / 2).await;
@@ -82,7 +93,7 @@ pub async fn startup_failure(cluster: &dyn Runtime, watch_ports: bool) -> Runtim
             .nodes()
             .into_iter()
             .filter(|_| watch_ports && cluster.standbys() == 0);
-        try_join_all(nodes.map(|node| until_listening(cluster, node, port))).await
+        try_join_all(nodes.map(|node| until_listening(cluster, node, port, &wait))).await
     };
     let Err(error) = tokio::try_join!(ports, until_an_exit(cluster));
     error
@@ -103,8 +114,9 @@ pub(super) async fn until_listening(
     cluster: &dyn Runtime,
     id: NodeId,
     port: u16,
+    wait: &Wait<'_>,
 ) -> Result<(), RuntimeError> {
-    let (began, limit) = (Instant::now(), cluster.healing_limit());
+    let began = Instant::now();
     let log = cluster.log_file(id)?;
     let (mut logged, mut quiet_since, mut warned) = (0, began, false);
     while !accepts(cluster, id, port).await? {
@@ -117,16 +129,15 @@ pub(super) async fn until_listening(
             let name = name(cluster, id);
             format!("{name} has not opened port {port} on 0.0.0.0 or on its own address")
         };
-        let seconds = limit.as_secs();
-        if began.elapsed() > limit {
-            let what = format!("{} within {seconds} s", what());
+        if let Err(unmet) = wait.check(what()) {
             let why = data::report_log(&log);
-            return Err(RuntimeError::failed(what, why));
+            return Err(RuntimeError::failed(unmet.to_string(), why));
         }
         if !warned && quiet_since.elapsed() > QUIET {
             notice!(
-                "{} yet; waiting up to {seconds} s; {}",
+                "{} yet; waiting up to {}; {}",
                 what(),
+                wait.limit(),
                 data::log_tail(&log)
             );
             warned = true;

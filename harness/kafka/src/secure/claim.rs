@@ -8,19 +8,26 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context as _;
+use harness_base::limits::Limits;
 use harness_security::secrets;
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::access::Source;
 use crate::kafka::{Brokers, CoordinatorKey, RequestError};
 
 const EXTENSION: &str = "claim";
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
-const REMOVED_WITHIN: Duration = Duration::from_secs(10);
 /// Killed members stay in their group until their sessions expire.
 const EMPTY_WITHIN: Duration = Duration::from_secs(30);
 const BACKOFF: Duration = Duration::from_millis(250);
+/// The errors after which the deletion of a group is tried again.
+const RETRIABLE: [&str; 4] = [
+    "NON_EMPTY_GROUP",
+    "NOT_COORDINATOR",
+    "COORDINATOR_LOAD_IN_PROGRESS",
+    "COORDINATOR_NOT_AVAILABLE",
+];
 /// Random hexadecimal digits of a stem.
 const DIGITS: usize = 12;
 
@@ -186,9 +193,10 @@ impl Claim {
     /// left, why, and how to delete it.
     pub async fn remove(&self, brokers: &Brokers) -> anyhow::Result<String> {
         let Names { topics, groups } = self.names()?;
+        let response = brokers.limits().response();
         let of_topics = match topics.is_empty() {
             true => Ok(()),
-            false => brokers.delete_topics(&topics, REMOVED_WITHIN).await,
+            false => brokers.delete_topics(&topics, response.time()).await,
         };
         match of_topics.and(remove_groups(brokers, &groups).await) {
             Ok(()) => self.give_up().map(|()| self.to_string()),
@@ -196,6 +204,13 @@ impl Claim {
             Err(error) if is_permanent(&error) => {
                 self.give_up()?;
                 anyhow::bail!("left on the cluster, remove by hand: {self} ({error})")
+            }
+            Err(error @ RequestError::Timeout { .. }) => {
+                Err(self.left(&format!("{error}; {response} has expired")))
+            }
+            Err(error) if RETRIABLE.contains(&error.code()) => {
+                let recovery = brokers.limits().recovery();
+                Err(self.left(&format!("{error}; {recovery} has expired")))
             }
             Err(error) => Err(self.left(&error)),
         }
@@ -210,11 +225,18 @@ impl Claim {
             .read()
             .map_err(|why| self.left(&why))?
             .connector;
-        let all =
-            Brokers::discover_secured(self.bootstrap(), connector.clone(), REQUEST_TIMEOUT).await;
+        let discover =
+            |within| Brokers::discover_secured(self.bootstrap(), connector.clone(), within);
+        let mut within = REQUEST_TIMEOUT;
+        let mut all = discover(within).await;
+        if matches!(all, Err(RequestError::Timeout { .. })) {
+            // No broker responds quickly, so the cluster may be slow.
+            within = Limits::default().response().time();
+            all = discover(within).await;
+        }
         let all = all.map_err(|why| self.left(&why))?;
         // A fault of the killed run may still be in effect.
-        let views = all.views(None, REQUEST_TIMEOUT).await;
+        let views = all.views(None, within).await;
         let responsive = all.addresses().filter(|(id, _)| views.contains_key(id));
         self.remove(
             &Brokers::new(responsive.map(|(id, at)| (id, at.to_owned()))).secured(connector),
@@ -247,16 +269,14 @@ fn is_permanent(error: &RequestError) -> bool {
 }
 
 async fn remove_groups(brokers: &Brokers, groups: &[String]) -> Result<(), RequestError> {
-    const RETRIABLE: [&str; 4] = [
-        "NON_EMPTY_GROUP",
-        "NOT_COORDINATOR",
-        "COORDINATOR_LOAD_IN_PROGRESS",
-        "COORDINATOR_NOT_AVAILABLE",
-    ];
-    let deadline = Instant::now() + EMPTY_WITHIN;
+    let within = brokers.limits().response().time();
+    let recovery = brokers.limits().recovery();
+    let limit = recovery.after(EMPTY_WITHIN.saturating_sub(recovery.time()));
+    // Groups are also deleted after an interrupt.
+    let wait = limit.wait(&|| false);
     loop {
-        match brokers.delete_groups(groups, REMOVED_WITHIN).await {
-            Err(error) if RETRIABLE.contains(&error.code()) && Instant::now() < deadline => {
+        match brokers.delete_groups(groups, within).await {
+            Err(error) if RETRIABLE.contains(&error.code()) && !wait.is_over() => {
                 // A cluster has no coordinator until the first FindCoordinator request.
                 brokers
                     .coordinator(CoordinatorKey::Group(&groups[0]), REQUEST_TIMEOUT)

@@ -23,6 +23,9 @@ use crate::roles::Roles;
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
 /// Links are local, so a packet without a response after this time was dropped.
 pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_millis(300);
+/// A probe may take this fraction of the time for which healing has been awaited. So a probe that
+/// gets lost delays little.
+const LENGTHENING: u32 = 4;
 /// The `requires` value of a fault that has no requirement.
 pub(crate) const NOTHING: &str = "nothing";
 pub(crate) const HEALING_BACKOFF: Duration = Duration::from_millis(100);
@@ -195,9 +198,33 @@ pub(crate) struct Context {
     /// The brokers are not the reference broker, so nothing is assumed about when they exit.
     pub foreign: bool,
     pub halt: Halt,
+    /// The least timeout of a probe, which grows while healing is awaited.
+    pub lengthened_timeout: Duration,
 }
 
 impl Context {
+    /// The context for the next measurement of a wait for healing.
+    pub fn waiting_since(&self, began: Instant) -> Self {
+        let longest = self.cluster.time_limits().response;
+        Self {
+            lengthened_timeout: longest.min(began.elapsed() / LENGTHENING),
+            ..self.clone()
+        }
+    }
+
+    /// The timeout of a probe that a broker must respond to: `short`, or more on a slow cluster.
+    pub fn probe_timeout(&self, short: Duration) -> Duration {
+        let usual = self.cluster.time_limits().probe;
+        short.max(usual).max(self.lengthened_timeout)
+    }
+
+    /// The time that a client takes to reach a broker; `None` if it cannot.
+    pub async fn reach(&self, node: NodeId) -> Result<Option<Duration>, Failure> {
+        let limit = self.probe_timeout(PROBE_TIMEOUT);
+        let reach = self.cluster.reach(node, Listener::Client, limit);
+        self.command(node, "reach", reach).await
+    }
+
     /// Skips the rest of a fault if the run is ending. Call it before a step that cannot be undone,
     /// with nothing to await in between. The executor does so before [`Effect::apply`].
     pub fn skip_if_halted(&self) -> Result<(), Failure> {
@@ -214,7 +241,20 @@ impl Context {
         what: &str,
         command: impl Future<Output = Result<T, ClusterError>>,
     ) -> Result<T, Failure> {
-        let limit = COMMAND_TIMEOUT + self.cluster.scheduling_time();
+        self.long_command(node, what, Duration::ZERO, command).await
+    }
+
+    /// Like [`Context::command`], for one that may also wait for the node's process for `time`.
+    pub async fn long_command<T>(
+        &self,
+        node: NodeId,
+        what: &str,
+        time: Duration,
+        command: impl Future<Output = Result<T, ClusterError>>,
+    ) -> Result<T, Failure> {
+        // A runtime may probe the broker before and after the command.
+        let probes = self.probe_timeout(Duration::ZERO) * 2;
+        let limit = COMMAND_TIMEOUT + self.cluster.scheduling_time() + probes + time;
         within(limit, node, what, command).await
     }
 
@@ -285,16 +325,17 @@ impl Context {
     /// fault may have made a restarted broker exit, as Kafka does without ZooKeeper, so it is
     /// started once more.
     pub async fn until_healed_nested(&self, effect: &dyn Effect) -> Measured {
+        let began = Instant::now();
         // Without an exit code, a broker that is down looks like one that is starting.
-        let surely_down = Instant::now() + self.cluster.healing_limit() / 2;
+        let surely_down = began + self.cluster.healing_limit() / 2;
         loop {
-            let node = match effect.verify_healed(self).await {
+            let failure = match effect.verify_healed(&self.waiting_since(began)).await {
                 Ok(measured) => return Ok(measured),
-                Err(Failure::Unavailable(node, _)) => Some(node),
-                Err(_) => None,
+                Err(failure) => failure,
             };
-            let late = Instant::now() >= surely_down;
-            if let Some(node) = node
+            let late = Instant::now() >= surely_down
+                && !process::may_be_starting(self, &failure, began).await;
+            if let Failure::Unavailable(node, _) = failure
                 && let NodeState::Stopped { code } = process::state(self, node).await?
                 && (code.is_some() || late)
             {
@@ -313,7 +354,12 @@ impl Context {
     /// Repeats the measurement until the fault is gone or the healing limit has passed.
     pub async fn until_healed(&self, effect: &dyn Effect) -> Measured {
         let limit = self.cluster.healing_limit() + effect.extra_healing_time(self);
-        retry(self, limit, || effect.verify_healed(self)).await
+        let began = Instant::now();
+        let measure = || async move {
+            let context = self.waiting_since(began);
+            effect.verify_healed(&context).await
+        };
+        retry(self, limit, measure).await
     }
 
     /// Repeats a measurement until it succeeds or the healing limit has passed.
@@ -328,20 +374,29 @@ impl Context {
 /// A process that has exited, and that nothing has started for this long, is not coming back.
 pub(crate) const EXITED_FOR: Duration = Duration::from_secs(5);
 
+/// A process that does not respond yet gets the start limit, if that is longer than `limit`.
 async fn retry<F>(context: &Context, limit: Duration, measure: impl Fn() -> F) -> Measured
 where
     F: Future<Output = Measured>,
 {
-    let (deadline, mut seen_running) = (Instant::now() + limit, Instant::now());
+    let began = Instant::now();
+    let mut seen_running = began;
     loop {
-        let measured = measure().await;
-        match &measured {
-            Ok(_) => return measured,
-            Err(failure) if process::has_exited(context, failure).await => {}
-            Err(_) => seen_running = Instant::now(),
+        let failure = match measure().await {
+            Ok(measured) => return Ok(measured),
+            Err(failure) => failure,
+        };
+        if !process::has_exited(context, &failure).await {
+            seen_running = Instant::now();
         }
-        if Instant::now() >= deadline || seen_running.elapsed() >= EXITED_FOR {
-            return measured;
+        let is_late =
+            began.elapsed() >= limit && !process::may_be_starting(context, &failure, began).await;
+        if is_late || seen_running.elapsed() >= EXITED_FOR {
+            return Err(match failure {
+                // The caller of the nemesis judges a broker, and names the limit itself.
+                Failure::Unavailable(node, _) if !context.is_service(node) => failure,
+                _ => process::with_start_limit(context, failure, began),
+            });
         }
         sleep(HEALING_BACKOFF).await;
     }

@@ -6,12 +6,13 @@ use futures_util::future::{join_all, try_join_all};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::{Context, Failure, Measured, with_timeout};
+use super::{Context, Failure, Measured};
+use crate::agent::ProbeResult;
 use crate::cluster::NodeState;
 use crate::node::{Listener, NodeId};
 use crate::roles::ReplicaSet;
 
-/// A healthy broker responds within this time, even on a busy machine.
+/// The least time that a broker gets for its response to a probe.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a broker must stay in every ISR. Just after its restart, the metadata may still list it
 /// on the strength of its previous process.
@@ -19,7 +20,9 @@ pub(crate) const SETTLE: Duration = Duration::from_secs(2);
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(crate) async fn state(context: &Context, node: NodeId) -> Result<NodeState, Failure> {
-    with_timeout(node, "state", context.cluster.state(node)).await
+    context
+        .command(node, "state", context.cluster.state(node))
+        .await
 }
 
 pub(crate) async fn verify_stopped(context: &Context, node: NodeId) -> Result<(), Failure> {
@@ -31,7 +34,7 @@ pub(crate) async fn verify_stopped(context: &Context, node: NodeId) -> Result<()
 
 pub(crate) async fn verify_responsive(context: &Context, node: NodeId) -> Measured {
     let state = state(context, node).await?;
-    if state != NodeState::Running {
+    if state != NodeState::Running && !is_only_slow(context, node, state).await? {
         let why = match state {
             NodeState::Stopped { code: Some(code) } => {
                 format!("{node:#} exited again, with exit code {code}; see its log")
@@ -44,11 +47,8 @@ pub(crate) async fn verify_responsive(context: &Context, node: NodeId) -> Measur
     if let Some(service) = context.service(node) {
         return verify_listening(context, node, service.port).await;
     }
-    let (listener, question) = context.cluster.question();
-    let to = [(node, listener)];
-    let probe = &context
-        .probe(node, &to, RESPONSE_TIMEOUT, Some(question))
-        .await?[0];
+    let (listener, _) = context.cluster.question();
+    let probe = ask(context, node).await?;
     match probe.answer_us {
         Some(us) => Ok(json!({"process": "running", "answer-us": us})),
         None if is_standby(context).await? => Ok(json!({"process": "running", "standby": true})),
@@ -60,6 +60,46 @@ pub(crate) async fn verify_responsive(context: &Context, node: NodeId) -> Measur
             ),
         )),
     }
+}
+
+/// Sends the cluster's health check to a broker, from its own node.
+async fn ask(context: &Context, node: NodeId) -> Result<ProbeResult, Failure> {
+    let (listener, question) = context.cluster.question();
+    let to = [(node, listener)];
+    let limit = context.probe_timeout(RESPONSE_TIMEOUT);
+    let mut probes = context.probe(node, &to, limit, Some(question)).await?;
+    Ok(probes.remove(0))
+}
+
+/// A runtime that cannot see a broker's process calls it paused if it misses a short probe.
+async fn is_only_slow(context: &Context, node: NodeId, state: NodeState) -> Result<bool, Failure> {
+    let is_lengthened = context.lengthened_timeout > RESPONSE_TIMEOUT;
+    if state != NodeState::Paused || !is_lengthened || context.is_service(node) {
+        return Ok(false);
+    }
+    Ok(ask(context, node).await?.answer_us.is_some())
+}
+
+/// Whether a process that has been awaited since `began` may yet respond within the start limit.
+pub(crate) async fn may_be_starting(context: &Context, failure: &Failure, began: Instant) -> bool {
+    let Failure::Unavailable(node, _) = failure else {
+        return false;
+    };
+    let limit = context.cluster.time_limits().start.time;
+    if began.elapsed() >= limit || (context.halt.is_interrupted)() {
+        return false;
+    }
+    let state = state(context, *node).await;
+    !matches!(state, Ok(NodeState::Stopped { code: Some(_) }))
+}
+
+/// Names the start limit, if a process has been unavailable for all of it.
+pub(crate) fn with_start_limit(context: &Context, failure: Failure, began: Instant) -> Failure {
+    let Failure::Unavailable(node, why) = failure else {
+        return failure;
+    };
+    let limit = context.cluster.time_limits().start;
+    Failure::Unavailable(node, limit.explain(why, began.elapsed()))
 }
 
 /// Waits until a broker that responds is in the ISR of each of its partitions, or has had ample
@@ -88,11 +128,7 @@ pub(crate) async fn until_in_sync(context: &Context, node: NodeId) -> Measured {
 async fn is_standby(context: &Context) -> Result<bool, Failure> {
     let (standbys, mut silent) = (context.cluster.standbys(), 0);
     for node in context.cluster.nodes().into_iter().filter(|_| standbys > 0) {
-        let (listener, question) = context.cluster.question();
-        let probes = context
-            .probe(node, &[(node, listener)], RESPONSE_TIMEOUT, Some(question))
-            .await?;
-        silent += usize::from(probes[0].answer_us.is_none());
+        silent += usize::from(ask(context, node).await?.answer_us.is_none());
     }
     Ok((1..=standbys).contains(&silent))
 }
@@ -151,8 +187,9 @@ pub(crate) async fn restart_exited(context: &Context) -> Result<Vec<NodeId>, Fai
 }
 
 pub(crate) async fn start(context: &Context, node: NodeId) -> Result<(), Failure> {
+    let limit = context.cluster.time_limits().start.time;
     context
-        .command(node, "start", context.cluster.start(node))
+        .long_command(node, "start", limit, context.cluster.start(node))
         .await
 }
 

@@ -14,6 +14,7 @@ use crate::node::{Listener, Ports};
 use crate::roles::{Leadership, ReplicaSet};
 use crate::schedule::ScheduleSpec;
 use crate::service::Service;
+use crate::time_limits::TimeLimits;
 
 const CLIENTS: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 254);
 const LEADER: Target = Target::Leader { partition: 0 };
@@ -33,6 +34,8 @@ struct State {
     disk: DiskReport,
     /// When each broker that lost its disk rejoins the ISR.
     in_sync_at: BTreeMap<NodeId, Instant>,
+    /// When the process that was started last begins to respond.
+    responds_at: Option<Instant>,
 }
 
 /// Broker 1 leads. Each broker has the one port 9090 + its id.
@@ -46,6 +49,9 @@ struct Fake {
     syncs: bool,
     catch_up: Duration,
     healing_limit: Option<Duration>,
+    limits: TimeLimits,
+    start_time: Duration,
+    response_ms: u32,
     state: Mutex<State>,
     steps: Mutex<Vec<Value>>,
 }
@@ -135,6 +141,10 @@ impl Cluster for Fake {
         self.healing_limit.unwrap_or(Duration::from_secs(15))
     }
 
+    fn time_limits(&self) -> TimeLimits {
+        self.limits.clone()
+    }
+
     fn ports(&self) -> Ports {
         Ports::REFERENCE
     }
@@ -164,7 +174,12 @@ impl Cluster for Fake {
             AgentCommand::Status => {}
             AgentCommand::Heal { .. } => self.lock().rules.retain(|(at, _)| *at != node),
             AgentCommand::Probe(probe) => {
-                let responds = probe.say.is_some() && self.nodes().contains(&node);
+                let is_up = self
+                    .lock()
+                    .responds_at
+                    .is_none_or(|at| at <= Instant::now());
+                let is_in_time = is_up && probe.timeout_ms >= self.response_ms;
+                let responds = is_in_time && probe.say.is_some() && self.nodes().contains(&node);
                 reply.probes = Vec::from_iter(probe.to.iter().map(|to| {
                     let connected = self.connect(ip(node), *to);
                     ProbeResult {
@@ -215,6 +230,7 @@ impl Cluster for Fake {
 
     async fn start(&self, node: NodeId) -> Result<(), ClusterError> {
         self.lock().stopped.remove(&node);
+        self.lock().responds_at = Some(Instant::now() + self.start_time);
         Ok(())
     }
 
@@ -299,8 +315,8 @@ impl Observer for Fake {
     }
 }
 
-/// Runs the actions in turn, and asserts that none fails and nothing is left.
-async fn run(fake: Fake, actions: &[Action]) -> (Arc<Fake>, Vec<ExecutedFault>) {
+/// Runs the actions in turn.
+async fn execute(fake: Fake, actions: &[Action]) -> (Arc<Fake>, Execution) {
     let fake = Arc::new(fake);
     let fault = |(id, action): (u32, &Action)| Fault {
         id,
@@ -323,6 +339,12 @@ async fn run(fake: Fake, actions: &[Action]) -> (Arc<Fake>, Vec<ExecutedFault>) 
     );
     let (_stop, stopped) = watch::channel(false);
     let execution = (executor.run_foreign(&schedule, Instant::now(), stopped)).await;
+    (fake, execution)
+}
+
+/// Runs the actions in turn, and asserts that none fails and nothing is left.
+async fn run(fake: Fake, actions: &[Action]) -> (Arc<Fake>, Vec<ExecutedFault>) {
+    let (fake, execution) = execute(fake, actions).await;
     assert!(execution.error.is_none(), "{:?}", execution.error);
     let state = fake.lock();
     assert!(state.stopped.is_empty() && state.paused.is_empty() && state.rules.is_empty());
@@ -622,4 +644,29 @@ async fn only_a_broker_that_has_exited_ends_the_wait_of_a_chain_early() {
     assert_eq!(seconds_until_a_chain_gives_up(exits).await, 10);
     assert!(seconds_until_a_chain_gives_up(responds).await >= 119);
     assert!(seconds_until_a_chain_gives_up(is_silent).await >= 119);
+}
+
+/// The broker that is given up on after a kill, on a cluster with the usual limits of a run.
+async fn unavailable_after_a_kill(start_seconds: u64, response_ms: u32) -> Option<NodeId> {
+    let mut fake = cluster(3, false);
+    fake.limits.start.time = Duration::from_secs(120);
+    fake.limits.response = Duration::from_secs(15);
+    fake.start_time = Duration::from_secs(start_seconds);
+    fake.response_ms = response_ms;
+    let (_, execution) = execute(fake, &[Action::Kill { target: LEADER }]).await;
+    let unavailable = execution.faults[0].unavailable();
+    assert_eq!(execution.error.is_some(), unavailable.is_some());
+    unavailable
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broker_has_the_start_limit_to_come_back() {
+    assert_eq!(unavailable_after_a_kill(119, 0).await, None);
+    assert_eq!(unavailable_after_a_kill(121, 0).await, Some(NodeId(1)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn probes_of_healing_lengthen_up_to_the_response_limit() {
+    assert_eq!(unavailable_after_a_kill(0, 14_000).await, None);
+    assert_eq!(unavailable_after_a_kill(0, 16_000).await, Some(NodeId(1)));
 }

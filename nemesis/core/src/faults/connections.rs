@@ -16,9 +16,7 @@ use crate::agent::{AgentCommand, PortsOf};
 use crate::cluster::NodeState;
 use crate::effect::process::state;
 use crate::effect::resolve::Resolution;
-use crate::effect::{
-    Context, Effect, Failure, Measured, PROBE_TIMEOUT, no_rule_left, with_timeout,
-};
+use crate::effect::{Context, Effect, Failure, Measured, PROBE_TIMEOUT, no_rule_left};
 use crate::node::{Listener, NodeId, join};
 use crate::shape::Target;
 
@@ -134,8 +132,7 @@ impl Ports {
     /// Connects to each listener as an affected peer. Returns each connect time or error.
     async fn connects(&self, context: &Context) -> Result<Vec<Result<u64, String>>, Failure> {
         if !self.of_nodes {
-            let reach = (context.cluster).reach(self.node, Listener::Client, PROBE_TIMEOUT);
-            let took = with_timeout(self.node, "reach", reach).await?;
+            let took = context.reach(self.node).await?;
             let took = took.map(|took| took.as_micros() as u64);
             return Ok(vec![took.ok_or_else(|| "refused".to_owned())]);
         }

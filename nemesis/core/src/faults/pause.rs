@@ -69,9 +69,8 @@ impl Effect for PauseEffect {
         }
         let (listener, question) = context.cluster.question();
         let to = [(self.node, listener)];
-        let probe = &context
-            .probe(self.node, &to, PROBE_TIMEOUT, Some(question))
-            .await?[0];
+        let limit = context.probe_timeout(PROBE_TIMEOUT);
+        let probe = &context.probe(self.node, &to, limit, Some(question)).await?[0];
         if let Some(us) = probe.answer_us {
             let why = format!("{:#} responded in {us} us while paused", self.node);
             return Err(Failure::Measured(why));

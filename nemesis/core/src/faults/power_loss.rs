@@ -16,8 +16,8 @@ use crate::capability::Capability;
 use crate::cluster::DiskOrder;
 use crate::effect::process::{start_all, verify_all_responsive, verify_stopped};
 use crate::effect::resolve::Resolution;
-use crate::effect::{Context, Effect, Failure, Measured, PROBE_TIMEOUT, with_timeout};
-use crate::node::{Listener, NodeId, in_schedule};
+use crate::effect::{Context, Effect, Failure, Measured, with_timeout};
+use crate::node::{NodeId, in_schedule};
 
 pub(super) const LOSE_UNSYNCED: Definition = Definition {
     name: "lose-unsynced",
@@ -160,10 +160,7 @@ impl Effect for PowerLossEffect {
             if context.is_service(*node) {
                 continue;
             }
-            let reach = context
-                .cluster
-                .reach(*node, Listener::Client, PROBE_TIMEOUT);
-            if with_timeout(*node, "reach", reach).await?.is_some() {
+            if context.reach(*node).await?.is_some() {
                 return Err(Failure::Measured(format!("{node:#} accepts connections")));
             }
         }

@@ -18,7 +18,8 @@ use crate::capability::Capability;
 use crate::cluster::{NodeState, ProcessCommand};
 use crate::draw::Role;
 use crate::effect::process::{
-    start, start_all, state, verify_all_responsive, verify_responsive, verify_stopped,
+    has_exited, may_be_starting, start, start_all, state, verify_all_responsive, verify_responsive,
+    verify_stopped, with_start_limit,
 };
 use crate::effect::resolve::Resolution;
 use crate::effect::{Context, Effect, Failure, Measured};
@@ -69,7 +70,7 @@ pub(super) const CHASE: Definition = Definition {
     ..ROLLING_RESTART
 };
 
-/// The longest wait for a graceful shutdown. It must fit into the timeout of a runtime command.
+/// The longest wait for a graceful shutdown, unless a broker has a longer stop limit.
 const MAX_GRACE: Duration = Duration::from_secs(25);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The exit code of a process that SIGTERM terminated.
@@ -77,26 +78,33 @@ const TERMINATED: i32 = 128 + 15;
 
 /// Shuts a broker down gracefully, and returns its exit code.
 async fn stop(context: &Context, node: NodeId) -> Result<Option<i32>, Failure> {
-    let grace = context.cluster.healing_limit().min(MAX_GRACE);
+    let limit = context.cluster.time_limits().stop;
+    let mut grace = context.cluster.healing_limit().min(MAX_GRACE);
+    if !context.is_service(node) {
+        grace = grace.max(limit.time);
+    }
+    let began = Instant::now();
     context
-        .command(node, "stop", context.cluster.stop(node, grace))
+        .long_command(node, "stop", limit.time, context.cluster.stop(node, grace))
         .await?;
     match state(context, node).await? {
         NodeState::Stopped { code: Some(0) } => Ok(Some(0)),
         NodeState::Stopped { code } if code.is_none_or(|code| code == TERMINATED) => Ok(code),
         NodeState::Stopped { code } if !context.is_reference(node) => Ok(code),
-        other => Err(Failure::Measured(format!(
-            "{node:#} did not shut down gracefully: it is {other:?}"
-        ))),
+        other => {
+            let why = format!("{node:#} did not shut down gracefully: it is {other:?}");
+            Err(Failure::Measured(limit.explain(why, began.elapsed())))
+        }
     }
 }
 
 async fn until_responsive(context: &Context, node: NodeId) -> Result<(), Failure> {
-    let deadline = Instant::now() + context.cluster.healing_limit();
-    while let Err(failure) = verify_responsive(context, node).await {
-        if Instant::now() > deadline || crate::effect::process::has_exited(context, &failure).await
-        {
-            return Err(failure);
+    let began = Instant::now();
+    let limit = context.cluster.healing_limit();
+    while let Err(failure) = verify_responsive(&context.waiting_since(began), node).await {
+        let is_late = began.elapsed() > limit && !may_be_starting(context, &failure, began).await;
+        if is_late || has_exited(context, &failure).await {
+            return Err(with_start_limit(context, failure, began));
         }
         sleep(POLL_INTERVAL).await;
     }
@@ -285,6 +293,8 @@ impl ChaseEffect {
         };
         let limit = context.cluster.healing_limit();
         let (began, deadline) = (Instant::now(), Instant::now() + limit);
+        let recovery = context.cluster.time_limits().recovery;
+        let mut recovering_since = began;
         let mut is_back = false;
         loop {
             let leader = context.roles.leader(partition).await;
@@ -295,10 +305,12 @@ impl ChaseEffect {
                 start(context, old).await?;
                 until_responsive(context, old).await?;
                 is_back = true;
+                recovering_since = Instant::now();
             }
-            if Instant::now() > deadline {
+            let waited = recovering_since.elapsed();
+            if Instant::now() > deadline && waited >= recovery.time {
                 let why = format!("no new leader was elected after {old:#} was killed");
-                return Err(Failure::Measured(why));
+                return Err(Failure::Measured(recovery.explain(why, waited)));
             }
             sleep(POLL_INTERVAL).await;
         }

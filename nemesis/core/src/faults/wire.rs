@@ -21,7 +21,7 @@ use crate::capability::Capability;
 use crate::clients::Client;
 use crate::draw::Draw;
 use crate::effect::resolve::Resolution;
-use crate::effect::{Context, Effect, Failure, Measured, PROBE_TIMEOUT, with_timeout};
+use crate::effect::{Context, Effect, Failure, Measured, with_timeout};
 use crate::node::{Listener, NodeId};
 use crate::shape::Target;
 use crate::wire::{InjectedError, Request, WireCommand, WireFault, WireStatus};
@@ -450,10 +450,7 @@ impl Effect for WireEffect {
             {
                 return Err(Failure::Measured(format!("{node:#} still has the fault")));
             }
-            let reach = context
-                .cluster
-                .reach(*node, Listener::Client, PROBE_TIMEOUT);
-            if with_timeout(*node, "reach", reach).await?.is_none() {
+            if context.reach(*node).await?.is_none() {
                 let why = format!("a client cannot connect to {node:#}");
                 return Err(Failure::Measured(why));
             }

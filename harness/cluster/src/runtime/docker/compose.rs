@@ -24,6 +24,7 @@ use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
 use bollard::Docker;
+use harness_base::limits::Limits;
 use harness_security::Connector;
 use nemesis_core::agent::disk::{PointReport, PointRequest};
 use nemesis_core::agent::{AgentReply, AgentRequest};
@@ -91,7 +92,14 @@ impl ComposeDriver {
         if containers.is_empty() {
             return Err(not_running(&file, name.as_deref(), &engine));
         }
-        Self::discover(&file, &engine.docker, containers, connector).await
+        Self::discover(
+            &file,
+            &engine.docker,
+            containers,
+            connector,
+            &Limits::default(),
+        )
+        .await
     }
 
     /// [`Self::find`] for all faults; `harness` is the program that plays the agent. If the project
@@ -107,10 +115,21 @@ impl ComposeDriver {
 
     /// [`Self::open`] with the value of `--compose-project`.
     pub async fn open_project(
+        project: (&Path, Option<&str>),
+        connector: Option<Arc<Connector>>,
+        harness: &Executable,
+        for_disks: bool,
+    ) -> Result<Self, String> {
+        Self::open_within(project, connector, harness, for_disks, &Limits::default()).await
+    }
+
+    /// [`Self::open_project`] within the user's limits.
+    pub async fn open_within(
         (file, name): (&Path, Option<&str>),
         connector: Option<Arc<Connector>>,
         harness: &Executable,
         for_disks: bool,
+        limits: &Limits,
     ) -> Result<Self, String> {
         let name = selection::project_name(file, name)?;
         let (file, engine, containers) = running(file, name.as_deref()).await?;
@@ -122,12 +141,12 @@ impl ComposeDriver {
         let definition = Definition::read(&file, &containers);
         let (definition, image) = tokio::join!(definition, AgentImage::of(docker, harness));
         let examine = async |containers| {
-            let mut driver = Self::discover(&file, docker, containers, secured).await?;
+            let mut driver = Self::discover(&file, docker, containers, secured, limits).await?;
             let mut project = Project::clone(&driver.found);
             let surveyed = async {
                 project.check_networks()?;
                 let launcher = launcher(docker.clone(), image.clone()?, HashMap::new());
-                project.survey(&launcher, secured).await?;
+                project.survey(&launcher, secured, limits).await?;
                 Ok(launcher.image)
             };
             driver.image = surveyed.await;
@@ -139,7 +158,14 @@ impl ComposeDriver {
             examine(containers).await?
         } else {
             let definition = definition.as_ref().map_err(Clone::clone)?;
-            session::trial((docker, &image.clone()?), definition, secured, examine).await?
+            session::trial(
+                (docker, &image.clone()?),
+                definition,
+                secured,
+                limits,
+                examine,
+            )
+            .await?
         };
         driver.template = definition.and_then(|definition| {
             disks::possible_on(Platform::Docker)?;
@@ -192,12 +218,14 @@ impl ComposeDriver {
         docker: &Docker,
         containers: Vec<Container>,
         connector: Option<&Connector>,
+        limits: &Limits,
     ) -> Result<Self, String> {
         // Another file of the project may hold another cluster. A copy comes from no file.
         let mut own = containers.clone();
         own.retain(|it| containers::is_of(it, file));
         let asked = if own.is_empty() { &containers } else { &own };
-        let (members, doubts) = discovery::find(docker, asked, &containers, connector).await?;
+        let (members, doubts) =
+            discovery::find(docker, asked, &containers, connector, limits).await?;
         let project = Project {
             containers,
             members,
@@ -479,6 +507,13 @@ impl Driver for ComposeDriver {
     async fn is_stopped(&self, node: &NodeEntry) -> bool {
         let state = self.service_state(NodeId(node.id)).await;
         matches!(state, Ok(NodeState::Stopped { .. }))
+    }
+
+    async fn own_failures(&self) -> Vec<String> {
+        match self.session() {
+            Some(session) => session.disks.failures().await,
+            None => Vec::new(),
+        }
     }
 
     fn reaches_brokers(&self) -> bool {

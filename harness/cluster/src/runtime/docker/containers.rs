@@ -201,7 +201,7 @@ impl Containers {
         let init = self.launch(id)?.init;
         if !init.is_empty() {
             let code = self
-                .run_beside(id, ("init", init), self.layout.start_timeout())
+                .run_beside(id, ("init", init), self.layout.limits.start().time())
                 .await?;
             if code != Some(0) {
                 return Err(self.layout.init_failed(id, code));

@@ -42,7 +42,7 @@ use nemesis_core::agent::disk::{PointReport, PointRequest};
 use nemesis_core::agent::{AgentCommand, AgentReply, AgentRequest};
 use nemesis_core::{
     ClockReading, Cluster, ClusterChange, ClusterError, DiskOrder, DiskReport, Listener, NodeId,
-    NodeState, Platform, Ports, Service, Skew, WireOrder, WireStatus,
+    NodeState, Platform, Ports, Service, Skew, TimeLimits, WireOrder, WireStatus,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep, timeout};
@@ -56,7 +56,7 @@ use super::layout::Layout;
 use super::plan::{self, API_VERSIONS, Disks, KILL_TIMEOUT, Node};
 use super::proxies::ClientProxies;
 use super::{ClusterSpec, Definition, Healed, Runtime, RuntimeError, data, namespaces};
-use super::{changes, disks, lock, refused, startup};
+use super::{changes, disks, lock, patience, refused, startup};
 use crate::artifacts::{Artifacts, Executable};
 
 pub use compose::ComposeDriver;
@@ -258,7 +258,11 @@ impl Cluster for Containers {
     }
 
     fn healing_limit(&self) -> Duration {
-        self.layout.start_timeout()
+        self.layout.healing_limit()
+    }
+
+    fn time_limits(&self) -> TimeLimits {
+        patience::for_nemesis(&self.layout.limits)
     }
 
     fn standbys(&self) -> usize {

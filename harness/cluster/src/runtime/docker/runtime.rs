@@ -11,6 +11,7 @@ use bollard::models::VolumeCreateRequest;
 use bollard::query_parameters::DownloadFromContainerOptionsBuilder;
 use futures_util::StreamExt;
 use futures_util::future::try_join_all;
+use harness_base::limits::Limits;
 use nemesis_core::{Cluster, ClusterError, NodeId, NodeState};
 
 use super::containers::DATA;
@@ -28,6 +29,16 @@ impl Runtime for Containers {
 
     fn run_id(&self) -> &str {
         &self.layout.spec.run_id
+    }
+
+    fn limits(&self) -> Limits {
+        self.layout.limits.clone()
+    }
+
+    async fn own_failures(&self) -> Vec<String> {
+        let mut failures = self.disks.failures().await;
+        failures.extend(self.failed_sidecars().await);
+        failures
     }
 
     fn client_address(&self, node: NodeId) -> Result<SocketAddr, ClusterError> {

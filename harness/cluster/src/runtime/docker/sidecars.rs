@@ -17,6 +17,8 @@ use super::{Containers, ROOT, engine};
 use crate::runtime::RuntimeError;
 use crate::runtime::plan::Node;
 
+/// The relay's host name.
+const RELAY: &str = "relay";
 /// The relay's first port.
 const RELAYED_FROM: u16 = 10_000;
 
@@ -32,6 +34,29 @@ impl Containers {
             self.start_relay(&mut nodes[..brokers]).await?;
         }
         Ok(nodes)
+    }
+
+    /// Describes each sidecar, and the relay, unless it is running.
+    pub(super) async fn failed_sidecars(&self) -> Vec<String> {
+        let mut names = Vec::from_iter(self.layout.ids().map(|node| self.sidecar(node)));
+        if self.access == Access::Relayed {
+            names.push(self.agent_container(RELAY));
+        }
+        let mut failures = Vec::new();
+        for name in names {
+            let what = match engine::state(&self.docker, &name).await {
+                Ok(state) if state.paused == Some(true) => "is frozen".to_owned(),
+                Ok(state) if state.running == Some(true) => continue,
+                Ok(_) => "has exited".to_owned(),
+                Err(error) => format!("cannot be inspected: {}", engine::message(&error)),
+            };
+            failures.push(format!("the agent's container {name} {what}"));
+        }
+        failures
+    }
+
+    fn agent_container(&self, host: &str) -> String {
+        format!("{}-{host}{}", self.name, network::SIDECAR_SUFFIX)
     }
 
     async fn start_sidecar(&self, mut node: Node) -> Result<Node, RuntimeError> {
@@ -54,7 +79,7 @@ impl Containers {
         command.extend(behind.iter().map(|to| format!("--to={to}")));
         let ports: Vec<u16> = (RELAYED_FROM..).take(behind.len()).collect();
         let ip = self.access.client_address(self.subnet);
-        let published = self.start_agent("relay", ip, command, &ports).await?;
+        let published = self.start_agent(RELAY, ip, command, &ports).await?;
         for (address, published) in behind.into_iter().zip(published) {
             *address = published;
         }
@@ -69,7 +94,7 @@ impl Containers {
         command: Vec<String>,
         ports: &[u16],
     ) -> Result<Vec<SocketAddr>, RuntimeError> {
-        let name = format!("{}-{host}{}", self.name, network::SIDECAR_SUFFIX);
+        let name = self.agent_container(host);
         let failed = |why| RuntimeError::failed(format!("starting the container {name}"), why);
         let refused = |error: Error| failed(engine::message(&error));
         let endpoint = EndpointSettings {

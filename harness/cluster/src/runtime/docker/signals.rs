@@ -1,5 +1,7 @@
 //! Kills, stops and pauses containers, on engines with and without a cgroup freezer.
 
+use std::time::Duration;
+
 use bollard::Docker;
 use bollard::errors::Error;
 use bollard::query_parameters::{KillContainerOptionsBuilder, StopContainerOptionsBuilder};
@@ -25,6 +27,9 @@ pub async fn send(docker: &Docker, container: &str, signal: &str) -> Result<(), 
 /// Shuts a container down gracefully, and kills it after `seconds`.
 pub async fn stop(docker: &Docker, container: &str, seconds: i32) -> Result<(), Error> {
     let options = StopContainerOptionsBuilder::default().t(seconds).build();
+    // The engine responds only when the container has exited.
+    let grace = Duration::from_secs(seconds.unsigned_abs().into());
+    let docker = docker.clone().with_timeout(docker.timeout() + grace);
     ignore_already_in_state(docker.stop_container(container, Some(options)).await)
 }
 

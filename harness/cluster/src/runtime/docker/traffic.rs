@@ -20,7 +20,6 @@ use harness_kafka::kafka::{Conn, RequestError, describe_cluster};
 const FIRST_BYTES: u64 = 256 << 10;
 const CLIENT_ID_BYTES: usize = 16 << 10;
 const ATTEMPTS: u32 = 3;
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Bytes received and sent, by container.
 type Counters = BTreeMap<String, (u64, u64)>;
@@ -43,14 +42,15 @@ pub(super) async fn follow(
     publisher: &str,
     address: &str,
     connector: Option<&Connector>,
+    within: Duration,
 ) -> Destination {
-    let Ok(mut conn) = Conn::secured(address, connector, REQUEST_TIMEOUT).await else {
+    let Ok(mut conn) = Conn::secured(address, connector, within).await else {
         return Destination::Unknown;
     };
     let mut found = Destination::Unknown;
     for bytes in (0..ATTEMPTS).map(|attempt| FIRST_BYTES << (3 * attempt)) {
         let before = counters(docker, containers).await;
-        if send_padding(&mut conn, bytes).await.is_err() {
+        if send_padding(&mut conn, bytes, within).await.is_err() {
             return Destination::Unknown;
         }
         let after = counters(docker, containers).await;
@@ -71,10 +71,10 @@ pub(super) async fn follow(
 
 /// Sends at least so many bytes in requests that change nothing and have small responses. A gateway
 /// may respond to ApiVersions itself, so they are Metadata requests.
-async fn send_padding(conn: &mut Conn, bytes: u64) -> Result<(), RequestError> {
+async fn send_padding(conn: &mut Conn, bytes: u64, within: Duration) -> Result<(), RequestError> {
     conn.set_client_id(format!("{:-<CLIENT_ID_BYTES$}", "harness"));
     for _ in 0..bytes.div_ceil(CLIENT_ID_BYTES as u64) {
-        describe_cluster(conn, None, REQUEST_TIMEOUT).await?;
+        describe_cluster(conn, None, within).await?;
     }
     Ok(())
 }

@@ -3,6 +3,7 @@
 //! A broker's health is probed from the harness. While a fault has rules on its node, they may
 //! block that path, so the node's own agent probes instead.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddrV4;
 use std::time::Duration;
 
@@ -18,6 +19,8 @@ use crate::runtime::{lock, probing, refused};
 
 /// The time that an agent may add to a probe.
 const AGENT_MARGIN: Duration = Duration::from_secs(5);
+/// An agent responds within this time, even if it has to be started again.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl Driven {
     /// See [`nemesis_core::Cluster::agent`].
@@ -108,6 +111,21 @@ impl Driven {
         let probing = tokio::task::spawn_blocking(move || work::execute(&command)).await;
         let mut probes = probing.expect("a probe does not panic").probes;
         probes.pop().expect("one address has one result")
+    }
+
+    /// Describes each agent that has rules and does not respond. No traffic depends on the others.
+    pub(super) async fn failed_agents(&self) -> Vec<String> {
+        let nodes = BTreeSet::from_iter(lock(&self.rules).iter().map(|(node, _)| *node));
+        let request: AgentRequest = AgentCommand::Status.into();
+        let mut failures = Vec::new();
+        for node in nodes {
+            match timeout(STATUS_TIMEOUT, self.send(node, &request)).await {
+                Ok(Ok(_)) => {}
+                Ok(Err(error)) => failures.push(error.to_string()),
+                Err(_) => failures.push(format!("the agent of {node:#} does not respond")),
+            }
+        }
+        failures
     }
 
     /// Removes the rules that faults have left, so that the brokers can shut down gracefully.

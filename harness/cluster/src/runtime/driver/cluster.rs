@@ -7,19 +7,20 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
+use harness_base::limits::Limits;
 use nemesis_core::agent::disk::{PointReport, PointRequest};
 use nemesis_core::agent::{AgentCommand, AgentReply, AgentRequest};
 use nemesis_core::cluster::ProcessCommand;
 use nemesis_core::wire::{WireOrder, WireStatus};
 use nemesis_core::{
     Cluster, ClusterChange, ClusterError, DiskOrder, DiskReport, FaultKind, Firewall, Listener,
-    NodeId, NodeState, Ports, Service,
+    NodeId, NodeState, Ports, Service, TimeLimits,
 };
 use tokio::time::{Instant, sleep};
 
-use super::{Driven, EFFECT_TIMEOUT, POLL, RESPONSE_TIMEOUT, START_TIMEOUT, command_failed};
+use super::{Driven, EFFECT_TIMEOUT, HEALING_LIMIT, POLL, command_failed};
 use crate::runtime::plan::API_VERSIONS;
-use crate::runtime::{Runtime, RuntimeError, RuntimeKind, data, lock, refused};
+use crate::runtime::{Runtime, RuntimeError, RuntimeKind, data, lock, patience, refused};
 
 #[async_trait]
 impl Cluster for Driven {
@@ -73,9 +74,14 @@ impl Cluster for Driven {
     }
 
     fn healing_limit(&self) -> Duration {
-        let limit = self.start_limit.get().copied().unwrap_or(START_TIMEOUT);
+        let limit = HEALING_LIMIT.max(self.limits.recovery().time());
         // A new pod also waits for its readiness probe, and for its peers' DNS caches.
-        limit.max(self.driver.scheduling_time() / 2)
+        let limit = limit.max(self.driver.scheduling_time() / 2);
+        limit.min(self.limits.start().time())
+    }
+
+    fn time_limits(&self) -> TimeLimits {
+        patience::for_nemesis(&self.limits)
     }
 
     fn scheduling_time(&self) -> Duration {
@@ -202,7 +208,7 @@ impl Cluster for Driven {
             ));
         }
         self.act(node, ProcessCommand::Pause).await?;
-        self.until(node, ProcessCommand::Pause, EFFECT_TIMEOUT, |state| {
+        self.until(node, ProcessCommand::Pause, |state| {
             state == NodeState::Paused
         })
         .await
@@ -226,13 +232,7 @@ impl Cluster for Driven {
     }
 
     async fn state(&self, node: NodeId) -> Result<NodeState, ClusterError> {
-        if self.is_service(node) {
-            let state = self.driver.service_state(node).await;
-            return state.map_err(|why| refused("reading the process state", node, why));
-        }
-        let broker = self.broker(node)?;
-        let probe = self.health(broker, RESPONSE_TIMEOUT).await?;
-        Ok(self.state_by(broker, &probe).await)
+        self.state_after(node, Duration::ZERO).await
     }
 }
 
@@ -244,6 +244,16 @@ impl Runtime for Driven {
 
     fn run_id(&self) -> &str {
         &self.run_id
+    }
+
+    fn limits(&self) -> Limits {
+        self.limits.clone()
+    }
+
+    async fn own_failures(&self) -> Vec<String> {
+        let mut failures = self.driver.own_failures().await;
+        failures.extend(self.failed_agents().await);
+        failures
     }
 
     fn bootstrap(&self) -> String {

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use harness_base::limits::Limits;
 use nemesis_core::agent::disk::{PointReport, PointRequest};
 use nemesis_core::agent::{AgentReply, AgentRequest};
 use nemesis_core::cluster::ProcessCommand;
@@ -34,6 +35,8 @@ pub struct DriverRun {
     pub journal: PathBuf,
     /// The kinds of the scheduled faults.
     pub kinds: Vec<FaultKind>,
+    /// The limits of the run.
+    pub limits: Limits,
 }
 
 impl DriverRun {
@@ -43,6 +46,7 @@ impl DriverRun {
             dir: dir.to_owned(),
             journal: journal.to_owned(),
             kinds,
+            limits: Limits::default(),
         }
     }
 
@@ -189,6 +193,11 @@ pub trait Driver: Send + Sync {
     /// Waits for the nodes that their platform is restarting by itself, and returns what has
     /// happened since the last call.
     async fn settle(&self) -> Vec<NodeEvent> {
+        Vec::new()
+    }
+
+    /// See [`crate::runtime::Runtime::own_failures`].
+    async fn own_failures(&self) -> Vec<String> {
         Vec::new()
     }
 

@@ -28,6 +28,8 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
+use harness_base::interrupt;
+use harness_base::limits::Limits;
 use harness_security::{Connector, secrets};
 use nemesis_core::agent::ProbeResult;
 use nemesis_core::cluster::ProcessCommand;
@@ -36,7 +38,7 @@ use nemesis_core::{Cluster, ClusterError, Firewall, Journal, NodeId, NodeState, 
 use tokio::time::{Instant, sleep, timeout};
 
 use self::file::NodeEntry;
-use super::{Definition, Runtime, RuntimeError, data, lock, refused};
+use super::{Definition, Runtime, RuntimeError, data, lock, patience, refused};
 use harness_kafka::secure::Access;
 use harness_kafka::wire::Addresses;
 
@@ -56,14 +58,13 @@ pub(super) const RUNTIME: Definition = Definition {
     )
 };
 
-/// A broker that does not respond to ApiVersions within this time counts as paused.
+/// A broker that does not respond to ApiVersions within this time counts as paused, unless the
+/// cluster is known to be slow.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(1000);
-/// A command's effect must be observed within this time.
+/// The effect of a command that needs no help from the broker must be observed within this time.
 const EFFECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// A started broker must respond within this time.
-const START_TIMEOUT: Duration = Duration::from_secs(60);
-/// The graceful shutdown at the end of a run is waited for this long.
-const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(20);
+/// A fault gets this long to wear off, or the recovery limit if that is longer.
+const HEALING_LIMIT: Duration = Duration::from_secs(60);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL: Duration = Duration::from_millis(50);
 /// A broker that is silent for this long may have exited, so the end of its log is printed.
@@ -108,8 +109,7 @@ pub struct Driven {
     tls: Option<Arc<Connector>>,
     /// Brokers that were down and have been started for this run.
     started: Mutex<Vec<NodeId>>,
-    /// How long a broker may take to respond again after a fault, if not [`START_TIMEOUT`].
-    start_limit: OnceLock<Duration>,
+    limits: Limits,
     /// A broker that was to be paused had already exited.
     found_down: AtomicBool,
     /// The nodes on which faults have rules, with the faults' tags.
@@ -135,6 +135,8 @@ pub async fn up_for(
         driver.set_up(run).await.map_err(RuntimeError::at(what))?;
         store()?;
         let mut cluster = Driven::of(driver.clone(), run.id.clone(), &run.dir, access).await?;
+        cluster.limits = run.limits.clone();
+        cluster.limits.allow_for_start(driver.scheduling_time());
         // Disk faults get a new copy of the cluster, whose whole logs belong to the run.
         if !run.needs_disks() {
             cluster.note_earlier_logs().await;
@@ -184,7 +186,7 @@ impl Driven {
             firewall,
             tls: access.connector.clone().filter(|it| it.has_tls()),
             started: Mutex::default(),
-            start_limit: OnceLock::new(),
+            limits: Limits::default(),
             found_down: AtomicBool::new(false),
             rules: Mutex::default(),
             proxies: OnceLock::new(),
@@ -256,7 +258,7 @@ impl Driven {
             done?;
         }
         let gone = |state| matches!(state, NodeState::Stopped { .. });
-        self.until(node, action, EFFECT_TIMEOUT, gone).await
+        self.until(node, action, gone).await
     }
 
     /// Waits until a command's effect is observed.
@@ -264,26 +266,30 @@ impl Driven {
         &self,
         node: NodeId,
         action: ProcessCommand,
-        limit: Duration,
         wanted: impl Fn(NodeState) -> bool,
     ) -> Result<(), ClusterError> {
-        let deadline = Instant::now() + limit;
+        let deadline = Instant::now() + EFFECT_TIMEOUT;
+        // Brokers are also stopped in the cleanup after an interrupt.
+        let shutdown = self.limits.stop().wait(&|| false);
         loop {
             let state = self.state(node).await?;
             if wanted(state) {
                 return Ok(());
             }
-            if Instant::now() >= deadline {
-                let seen = match state {
-                    NodeState::Running => "still responds",
-                    NodeState::Paused => "still accepts connections, and does not respond",
-                    NodeState::Stopped { .. } => "does not accept connections",
-                };
-                let why = match self.broker(node) {
-                    Ok(broker) => format!("the broker at {} {seen}", broker.at()),
-                    Err(_) => format!("the service is {state:?}"),
-                };
-                let why = format!("the command succeeded, but {why}");
+            let seen = match state {
+                NodeState::Running => "still responds",
+                NodeState::Paused => "still accepts connections, and does not respond",
+                NodeState::Stopped { .. } => "does not accept connections",
+            };
+            let why = match self.broker(node) {
+                Ok(broker) => format!("the broker at {} {seen}", broker.at()),
+                Err(_) => format!("the service is {state:?}"),
+            };
+            let why = format!("the command succeeded, but {why}");
+            if action == ProcessCommand::Stop {
+                let checked = shutdown.check(why);
+                checked.map_err(|unmet| command_failed(action, node, unmet.to_string()))?;
+            } else if Instant::now() >= deadline {
                 return Err(command_failed(action, node, why));
             }
             sleep(POLL).await;
@@ -293,13 +299,11 @@ impl Driven {
     async fn until_responding(&self, node: NodeId) -> Result<(), ClusterError> {
         let began = Instant::now();
         let mut warned = false;
-        while self.state(node).await? != NodeState::Running {
-            if began.elapsed() >= START_TIMEOUT {
-                let seconds = START_TIMEOUT.as_secs();
-                let why = format!(
-                    "it does not respond within {seconds} s; {}",
-                    self.log_tail(node).await
-                );
+        let wait = self.limits.start().wait(&interrupt::is_interrupted);
+        while self.state_after(node, began.elapsed()).await? != NodeState::Running {
+            if let Err(unmet) = wait.check("it does not respond") {
+                let log = self.log_tail(node).await;
+                let why = format!("{unmet}; {log}");
                 return Err(command_failed(ProcessCommand::Start, node, why));
             }
             // Show the log early, so that the user need not wait for the timeout.
@@ -374,16 +378,10 @@ impl Driven {
         }
         self.act(node, ProcessCommand::Stop).await?;
         let gone = |state| matches!(state, NodeState::Stopped { .. });
-        match self
-            .until(node, ProcessCommand::Stop, SHUTDOWN_TIMEOUT, gone)
-            .await
-        {
+        match self.until(node, ProcessCommand::Stop, gone).await {
             Err(_) if self.driver.has(ProcessCommand::Kill) => {
-                let (id, seconds) = (node.0, SHUTDOWN_TIMEOUT.as_secs());
-                notice!(
-                    "warning: broker {id} did not shut down gracefully within {seconds} s; killing \
-                     it"
-                );
+                let (id, limit) = (node.0, self.limits.stop());
+                notice!("warning: broker {id} did not shut down within {limit}; killing it");
                 self.kill(node).await
             }
             stopped => stopped,
@@ -392,7 +390,8 @@ impl Driven {
 
     /// Raises the time that a broker may take to respond again after a fault.
     pub fn allow_for_a_start(&self, limit: Duration) {
-        self.start_limit.get_or_init(|| limit.max(START_TIMEOUT));
+        let longer = limit.max(self.limits.start().time());
+        self.limits.allow_for_start(longer);
     }
 
     /// Lets request faults act on the proxies that the clients go through.
@@ -413,6 +412,18 @@ impl Driven {
     /// See [`Driver::notes`].
     pub fn notes(&self) -> Vec<String> {
         self.driver.notes()
+    }
+
+    /// The state of a node whose response has been awaited for some time already.
+    async fn state_after(&self, node: NodeId, waited: Duration) -> Result<NodeState, ClusterError> {
+        if self.is_service(node) {
+            let state = self.driver.service_state(node).await;
+            return state.map_err(|why| refused("reading the process state", node, why));
+        }
+        let broker = self.broker(node)?;
+        let limit = patience::lengthened(&self.limits, RESPONSE_TIMEOUT, waited);
+        let probe = self.health(broker, limit).await?;
+        Ok(self.state_by(broker, &probe).await)
     }
 
     /// The state that a probe implies, corrected by the driver.

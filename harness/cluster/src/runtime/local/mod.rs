@@ -228,6 +228,11 @@ impl Network for Loopback {
         end_processes(&self.journal, &mut Healed::default())
     }
 
+    fn own_failures(&self) -> Vec<String> {
+        let has_ended = self.proxies.iter().any(AbortHandle::is_finished);
+        Vec::from_iter(has_ended.then(|| "a link proxy of the harness has ended".to_owned()))
+    }
+
     /// Makes the broker listen behind its proxies, and advertise the proxies.
     fn prepare(&self, node: &Node, arguments: &mut Vec<String>) -> Option<Arc<OwnedFd>> {
         let behind = address(self.number, 1, node.id);

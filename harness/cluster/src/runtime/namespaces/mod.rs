@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use nemesis_core::agent::{AgentReply, AgentRequest, link::Links};
-use nemesis_core::{ClusterError, Listener, NodeId, Platform, Ports};
+use nemesis_core::{ClusterError, Listener, NodeId, NodeState, Platform, Ports};
 use nix::sys::signal::Signal;
 use tokio::time::{Instant, timeout};
 
@@ -35,6 +35,8 @@ use super::{ClusterSpec, Definition, Runtime, RuntimeError, RuntimeKind, refused
 use crate::artifacts::{Artifacts, Executable};
 use harness_base::invocation::{PROGRAM_NAME_VARIABLE, called};
 use harness_base::process::{Process, Spawner};
+use harness_base::signals::state_of;
+use harness_base::starvation::{self, Watched};
 
 pub use trial::allowed;
 
@@ -118,6 +120,7 @@ struct Pod {
     namespace: Arc<OwnedFd>,
     /// Keeps the namespace alive while the broker is down.
     sidecar: Process,
+    _watched: Watched,
 }
 
 /// Brings a cluster up; see [`super::up`].
@@ -174,6 +177,7 @@ impl Bridge {
             .map_err(failed("creating a veth pair"))?;
         let pod = Pod {
             namespace: Arc::new(namespace),
+            _watched: starvation::watch(sidecar.pid()),
             sidecar,
         };
         let address = format!("--address={}", node.ip);
@@ -241,6 +245,15 @@ impl Network for Bridge {
             removed.map_err(RuntimeError::at("removing a veth pair"))?;
         }
         Ok(())
+    }
+
+    fn own_failures(&self) -> Vec<String> {
+        let failure = |(node, pod): (&NodeId, &Pod)| match state_of(&pod.sidecar) {
+            NodeState::Running => None,
+            NodeState::Paused => Some(format!("the agent of {node:#} is frozen")),
+            NodeState::Stopped { .. } => Some(format!("the agent of {node:#} has exited")),
+        };
+        self.pods.iter().filter_map(failure).collect()
     }
 
     fn prepare(&self, node: &Node, _: &mut Vec<String>) -> Option<Arc<OwnedFd>> {

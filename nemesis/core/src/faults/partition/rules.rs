@@ -13,9 +13,7 @@ use serde_json::{Value, json};
 
 use super::plan::{PROBED, Plan, is_between_brokers};
 use crate::agent::{self, AgentCommand, RuleStatus};
-use crate::effect::{
-    Context, Effect, Failure, Measured, PROBE_TIMEOUT, path_is_cut, path_is_open, with_timeout,
-};
+use crate::effect::{Context, Effect, Failure, Measured, PROBE_TIMEOUT, path_is_cut, path_is_open};
 use crate::node::{Listener, NodeId};
 
 /// The number of times to probe the links until every rule has dropped a packet.
@@ -141,10 +139,7 @@ impl Cut {
     async fn clients_reach(&self, context: &Context) -> Result<Vec<(NodeId, bool)>, Failure> {
         let mut observed = Vec::new();
         for node in (self.clients_of.iter()).filter(|node| !context.is_service(**node)) {
-            let reach = context
-                .cluster
-                .reach(*node, Listener::Client, PROBE_TIMEOUT);
-            let reached = with_timeout(*node, "reach", reach).await?;
+            let reached = context.reach(*node).await?;
             observed.push((*node, reached.is_some()));
         }
         Ok(observed)

@@ -13,6 +13,7 @@ use bollard::Docker;
 use bollard::models::{ContainerUpdateBody, RestartPolicy, RestartPolicyNameEnum};
 use bollard::query_parameters::ListNetworksOptions;
 use harness_base::interrupt::{self, ChildKind};
+use harness_base::limits::Limits;
 use harness_security::{Connector, secrets};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
@@ -299,13 +300,15 @@ pub async fn started(
     launcher: &Launcher,
     brokers: usize,
     connector: Option<&Connector>,
+    limits: &Limits,
 ) -> Result<Vec<Container>, String> {
-    let deadline = Instant::now() + START_TIMEOUT;
+    let began = Instant::now();
+    let deadline = began + START_TIMEOUT.max(limits.start().time());
     loop {
         check_alive(launcher).await?;
         let running = list(launcher, false).await?;
         for container in &running {
-            let named = discovery::named_by(container, connector).await;
+            let named = discovery::named_by(container, connector, limits, began).await;
             // After the deadline, discovery says what is missing.
             if named.is_some_and(|it| it.len() >= brokers) || Instant::now() >= deadline {
                 return Ok(running);

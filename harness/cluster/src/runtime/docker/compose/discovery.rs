@@ -9,14 +9,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use bollard::Docker;
+use harness_base::interrupt;
+use harness_base::limits::Limits;
 use harness_kafka::kafka::{BrokerView, Conn, describe_cluster};
 use harness_security::Connector;
 use serde::{Deserialize, Serialize};
 
 use super::containers::Container;
 use crate::runtime::docker::traffic::{self, Destination};
+use crate::runtime::patience;
 
-pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+/// The first timeout for a port, which may not speak the Kafka protocol.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long to wait for the cluster to form, before accepting the brokers that respond.
 pub const FORMATION_TIMEOUT: Duration = Duration::from_secs(30);
 pub const RETRY_BACKOFF: Duration = Duration::from_millis(200);
@@ -49,10 +53,11 @@ pub async fn find(
     asked: &[Container],
     containers: &[Container],
     connector: Option<&Connector>,
+    limits: &Limits,
 ) -> Result<(Vec<Member>, Vec<String>), String> {
-    let mut members = members(&brokers(asked, connector).await?, containers)?;
+    let mut members = members(&brokers(asked, connector, limits).await?, containers)?;
     let names = Vec::from_iter(containers.iter().map(|one| one.name.as_str()));
-    let notes = look_behind_proxies(docker, &names, &mut members, connector).await?;
+    let notes = look_behind_proxies(docker, &names, &mut members, connector, limits).await?;
     Ok((members, notes))
 }
 
@@ -60,41 +65,48 @@ pub async fn find(
 async fn brokers(
     containers: &[Container],
     connector: Option<&Connector>,
+    limits: &Limits,
 ) -> Result<Vec<BrokerView>, String> {
-    let deadline = Instant::now() + FORMATION_TIMEOUT;
+    let began = Instant::now();
+    let wait = limits.start().wait(&interrupt::is_interrupted);
+    let mut has_warned = false;
     loop {
         let mut responses = Vec::new();
         for container in containers {
-            responses.push(named_by(container, connector).await);
+            responses.push(named_by(container, connector, limits, began).await);
         }
-        let late = Instant::now() >= deadline;
+        let late = began.elapsed() >= FORMATION_TIMEOUT || wait.is_over();
         let refusals = connector.map(Connector::take_refusals).unwrap_or_default();
         // A port that is not responding yet may still accept our credentials.
         let ports: usize = containers.iter().map(|one| one.ports.len()).sum();
         let refused = !refusals.is_empty() && (late || refusals.len() == ports * HOSTS.len());
-        match formed(containers, &responses) {
+        let why = match formed(containers, &responses) {
             Err(Unformed::NoResponse) if refused => return Err(refusals.join("; ")),
             Ok(brokers) => return Ok(brokers),
             Err(Unformed::Late(brokers)) if late => return Ok(brokers),
-            Err(Unformed::NoResponse) if late => return Err(no_response(ports)),
-            Err(Unformed::Disagreement(why)) if late => return Err(why),
-            Err(_) => tokio::time::sleep(RETRY_BACKOFF).await,
+            Err(Unformed::NoResponse) if late && ports == 0 => return Err(no_response(ports)),
+            Err(Unformed::NoResponse) => no_response(ports),
+            Err(Unformed::Disagreement(why)) => why,
+            Err(Unformed::Late(_)) => "not every broker has joined the cluster".to_owned(),
+        };
+        wait.check(&why).map_err(|unmet| unmet.to_string())?;
+        if late && !has_warned {
+            has_warned = true;
+            notice!("{why}; waiting up to {}", wait.limit());
         }
+        tokio::time::sleep(RETRY_BACKOFF).await;
     }
 }
 
 /// Explains why no broker was found behind this many published ports.
 fn no_response(ports: usize) -> String {
-    let seconds = FORMATION_TIMEOUT.as_secs();
     match ports {
         0 => "no container publishes a port; publish each broker's port, and advertise it at \
               127.0.0.1"
             .to_owned(),
-        _ => format!(
-            "no published port returned a Metadata response with brokers within {seconds} s; the \
-             brokers may not have formed a quorum (see their logs), or may need TLS or SASL \
-             (--client-config-file)"
-        ),
+        _ => "no published port returned a Metadata response with brokers; the brokers may not \
+              have formed a quorum (see their logs), or may need TLS or SASL (--client-config-file)"
+            .to_owned(),
     }
 }
 
@@ -102,7 +114,10 @@ fn no_response(ports: usize) -> String {
 pub async fn named_by(
     container: &Container,
     connector: Option<&Connector>,
+    limits: &Limits,
+    awaited_since: Instant,
 ) -> Option<Vec<BrokerView>> {
+    let within = patience::lengthened(limits, REQUEST_TIMEOUT, awaited_since.elapsed());
     let hosts = HOSTS.iter().take(connector.map_or(1, |_| HOSTS.len()));
     let at = |host| {
         container
@@ -112,10 +127,10 @@ pub async fn named_by(
     };
     let addresses = Vec::from_iter(hosts.flat_map(at));
     for address in addresses {
-        let Ok(mut conn) = Conn::secured(&address, connector, REQUEST_TIMEOUT).await else {
+        let Ok(mut conn) = Conn::secured(&address, connector, within).await else {
             continue;
         };
-        match describe_cluster(&mut conn, None, REQUEST_TIMEOUT).await {
+        match describe_cluster(&mut conn, None, within).await {
             Ok(view) if !view.brokers.is_empty() => return Some(view.brokers),
             _ => {}
         }
@@ -197,11 +212,13 @@ async fn look_behind_proxies(
     containers: &[&str],
     members: &mut [Member],
     connector: Option<&Connector>,
+    limits: &Limits,
 ) -> Result<Vec<String>, String> {
     let publishers: Vec<String> = members.iter().map(|one| one.container.clone()).collect();
     let has_others = containers
         .iter()
         .any(|name| publishers.iter().all(|it| it != name));
+    let within = limits.response().time();
     let mut notes = Vec::new();
     for Member {
         id,
@@ -211,7 +228,8 @@ async fn look_behind_proxies(
     } in members
     {
         let is_shared = publishers.iter().filter(|it| *it == container).count() > 1;
-        let why = match traffic::follow(docker, containers, container, address, connector).await {
+        let followed = traffic::follow(docker, containers, container, address, connector, within);
+        let why = match followed.await {
             Destination::Container(found) => {
                 *proxy = (found != *container).then(|| container.clone());
                 *container = found;

@@ -5,12 +5,13 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use futures_util::future::{join_all, try_join_all};
+use harness_base::limits::Limits;
 use harness_kafka::kafka::{Conn, describe_cluster};
 use harness_security::Connector;
 use nemesis_core::{Capability, FaultKind, NodeId, Ports, Service};
 
 use super::containers::{self, Container};
-use super::discovery::{Member, REQUEST_TIMEOUT};
+use super::discovery::Member;
 use super::sidecar::Launcher;
 use crate::runtime::driver::ports::{self, PortRoles, Surveyed};
 
@@ -153,14 +154,16 @@ impl Project {
         &mut self,
         launcher: &Launcher,
         connector: Option<&Connector>,
+        limits: &Limits,
     ) -> Result<(), String> {
+        let within = limits.response().time();
         // These connections show where the clients' traffic arrives, and from which address.
         let connect = |member: &Member| {
             let address = member.address.clone();
             async move {
-                let conn = Conn::secured(&address, connector, REQUEST_TIMEOUT).await;
+                let conn = Conn::secured(&address, connector, within).await;
                 let mut conn = conn.ok()?;
-                let view = describe_cluster(&mut conn, None, REQUEST_TIMEOUT).await;
+                let view = describe_cluster(&mut conn, None, within).await;
                 view.ok().map(|_| conn)
             }
         };

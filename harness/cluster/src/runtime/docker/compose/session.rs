@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bollard::Docker;
 use harness_base::interrupt::{self, Deferral, Leftover};
+use harness_base::limits::Limits;
 use harness_security::Connector;
 use nemesis_core::journal::Owner;
 use nemesis_core::{Journal, NodeId};
@@ -75,10 +76,18 @@ impl Session {
             let definition = &template.definition;
             let up = definition.up(&launcher, Some(original), template.is_running, mounts);
             up.await?;
-            let containers = copy::started(&launcher, original.members.len(), connector).await?;
+            let limits = &run.limits;
+            let containers =
+                copy::started(&launcher, original.members.len(), connector, limits).await?;
             // This also shows that no broker of the copy advertises a port of the original.
-            let found =
-                discovery::find(&launcher.docker, &containers, &containers, connector).await;
+            let found = discovery::find(
+                &launcher.docker,
+                &containers,
+                &containers,
+                connector,
+                limits,
+            )
+            .await;
             let (members, _) = found.map_err(|why| match template.is_running {
                 true => format!("{why}. If a mounted file sets that port, stop the project first"),
                 false => why,
@@ -171,6 +180,7 @@ pub async fn trial<T>(
     (docker, image): (&Docker, &AgentImage),
     definition: &Definition,
     connector: Option<&Connector>,
+    limits: &Limits,
     examine: impl AsyncFnOnce(Vec<Container>) -> Result<T, String>,
 ) -> Result<T, String> {
     // It is dropped last, so a signal ends the process only once the copy is gone.
@@ -205,7 +215,7 @@ pub async fn trial<T>(
         definition
             .up(&launcher, None, false, BTreeMap::new())
             .await?;
-        examine(copy::started(&launcher, 1, connector).await?).await
+        examine(copy::started(&launcher, 1, connector, limits).await?).await
     };
     let examined = tokio::select! {
         biased;

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
+use harness_base::interrupt;
 use harness_kafka::kafka::{BrokerView, Conn, RequestError, describe_cluster};
 use harness_security::Connector;
 use nemesis_core::agent::pod::ProcessRequest;
@@ -21,7 +22,8 @@ use super::objects::{List, Pod, Service};
 use super::selection::{Purpose, RETRY_BACKOFF, Selection};
 use crate::kubernetes::Right;
 
-pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
+/// The first timeout for a port, which may not speak the Kafka protocol.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 /// Parts of the names that operators and charts give to the port between brokers.
 pub const REPLICATION_NAMES: [&str; 3] = ["replication", "interbroker", "inter-broker"];
 const TUNNEL_TIMEOUT: Duration = Duration::from_secs(20);
@@ -48,6 +50,16 @@ pub struct Outline {
     /// Those that are more likely meant for clients come first.
     pub listeners: Vec<Listener>,
     pub missing_rights: Vec<Right>,
+    /// The timeout within which the brokers have responded.
+    pub request_timeout: Duration,
+}
+
+/// Why the pods are not one whole cluster.
+enum Mismatch {
+    /// Some brokers respond, and are not listed yet.
+    Forming(String),
+    /// The selector is probably wrong, which the user should learn quickly.
+    WrongPods(String),
 }
 
 impl Outline {
@@ -58,6 +70,7 @@ impl Outline {
         let mut outline = Self {
             missing_rights: selection.check_rights().await?,
             pods: selection.ready_pods().await?,
+            request_timeout: REQUEST_TIMEOUT.max(selection.limits.least_client_timeout()),
             ..Self::default()
         };
         let services: List<Service> = selection.kubectl().json(&["get", "services"]).await?;
@@ -66,8 +79,17 @@ impl Outline {
             connector: connector.map(Connector::for_tunnel),
             services: services.items,
             launcher: None,
+            request_timeout: outline.request_timeout,
         };
-        if outline.sample(&finder).await.is_ok() {
+        let began = Instant::now();
+        let mut sampled = outline.sample(&finder).await;
+        if outline.listeners.is_empty() && began.elapsed() >= outline.request_timeout {
+            // The brokers may be slow.
+            outline.request_timeout = REQUEST_TIMEOUT.max(selection.limits.response().time());
+            finder.request_timeout = outline.request_timeout;
+            sampled = outline.sample(&finder).await;
+        }
+        if sampled.is_ok() {
             return Ok(outline);
         }
         if outline.listeners.is_empty() {
@@ -84,6 +106,7 @@ impl Outline {
             }
         }
         let deadline = Instant::now() + FORMATION_TIMEOUT;
+        let wait = selection.limits.start().wait(&interrupt::is_interrupted);
         loop {
             outline.listeners = finder.ask_all(&outline.pods).await;
             let responding = outline.listeners.iter().map(|found| found.pod.clone());
@@ -92,14 +115,19 @@ impl Outline {
                 outline.unite_listeners();
             }
             match outline.check(selection) {
-                Err(_) if Instant::now() < deadline => sleep(RETRY_BACKOFF).await,
-                checked => return checked.map(|()| outline),
+                Ok(()) => return Ok(outline),
+                Err(Mismatch::Forming(why)) => {
+                    wait.check(why).map_err(|unmet| unmet.to_string())?
+                }
+                Err(Mismatch::WrongPods(why)) if Instant::now() >= deadline => return Err(why),
+                Err(Mismatch::WrongPods(_)) => {}
             }
+            sleep(RETRY_BACKOFF).await;
         }
     }
 
     /// Asks one pod of each workload, which is enough if the others are like it.
-    async fn sample(&mut self, finder: &Finder<'_>) -> Result<(), String> {
+    async fn sample(&mut self, finder: &Finder<'_>) -> Result<(), Mismatch> {
         let mut groups = BTreeSet::new();
         let mut samples = self.pods.clone();
         samples.retain(|pod| groups.insert(pod.group().to_owned()));
@@ -123,17 +151,18 @@ impl Outline {
     }
 
     /// Checks that the pods are one whole cluster.
-    fn check(&self, selection: &Selection) -> Result<(), String> {
+    fn check(&self, selection: &Selection) -> Result<(), Mismatch> {
         let Some(fullest) = self
             .listeners
             .iter()
             .max_by_key(|found| found.brokers.len())
         else {
-            return Err(format!(
+            return Err(Mismatch::WrongPods(format!(
                 "no pod of {selection} responds to a Metadata request; select the brokers' pods, \
                  declare their client port as a containerPort, and give --client-config-file if \
-                 they need TLS or SASL"
-            ));
+                 they need TLS or SASL, or raise {}",
+                selection.limits.response()
+            )));
         };
         let addresses_of = |pod: &str| {
             let listeners = self.listeners.iter().filter(|found| found.pod == pod);
@@ -143,20 +172,24 @@ impl Outline {
         let known = addresses_of(&fullest.pod);
         let is_foreign = |found: &&Listener| addresses_of(&found.pod).is_disjoint(&known);
         if let Some(foreign) = self.listeners.iter().find(is_foreign) {
-            return Err(format!(
+            return Err(Mismatch::WrongPods(format!(
                 "the selector {selection} matches two clusters, since the pods {} and {} list \
                  different brokers; add a label that only one cluster has, or --leaderless if each \
                  lists only its zone",
                 foreign.pod, fullest.pod
-            ));
+            )));
         }
         let (listed, selected) = (fullest.brokers.len(), self.broker_pods.len());
         if listed != selected {
-            return Err(format!(
+            let why = format!(
                 "the selector {selection} matches the pods of {selected} brokers, but pod {} \
                  lists {listed}; it must match every broker of one cluster",
                 fullest.pod
-            ));
+            );
+            return Err(match listed < selected {
+                true => Mismatch::Forming(why),
+                false => Mismatch::WrongPods(why),
+            });
         }
         Ok(())
     }
@@ -166,6 +199,7 @@ impl Outline {
         &self,
         connector: Option<&Connector>,
     ) -> Result<Option<Listener>, String> {
+        let within = self.request_timeout;
         let mut rejection = None;
         let mut complete = self.listeners.clone();
         complete.retain(|listener| listener.brokers.len() == self.broker_pods.len());
@@ -174,7 +208,7 @@ impl Outline {
             sleep(wait).await;
             let tries = complete.iter().map(|listener| {
                 let brokers = listener.brokers.iter();
-                join_all(brokers.map(|broker| brokers_at(&broker.address, connector)))
+                join_all(brokers.map(|broker| brokers_at(&broker.address, connector, within)))
             });
             for (listener, responses) in complete.iter().zip(join_all(tries).await) {
                 let agreeing = responses.iter().flatten().filter(|listed| {
@@ -197,9 +231,10 @@ impl Outline {
 async fn brokers_at(
     address: &str,
     connector: Option<&Connector>,
+    within: Duration,
 ) -> Result<Vec<BrokerView>, RequestError> {
-    let mut connection = Conn::secured(address, connector, REQUEST_TIMEOUT).await?;
-    let mut view = describe_cluster(&mut connection, None, REQUEST_TIMEOUT).await?;
+    let mut connection = Conn::secured(address, connector, within).await?;
+    let mut view = describe_cluster(&mut connection, None, within).await?;
     view.brokers.sort_by_key(|broker| broker.id);
     Ok(view.brokers)
 }
@@ -210,6 +245,7 @@ struct Finder<'a> {
     services: Vec<Service>,
     /// If there is one, agents find the ports.
     launcher: Option<Launcher>,
+    request_timeout: Duration,
 }
 
 impl Finder<'_> {
@@ -299,7 +335,9 @@ impl Finder<'_> {
         let address = line
             .split(' ')
             .find(|word| word.starts_with("127.0.0.1:"))?;
-        let brokers = brokers_at(address, self.connector.as_ref()).await.ok()?;
+        let brokers = brokers_at(address, self.connector.as_ref(), self.request_timeout)
+            .await
+            .ok()?;
         let pod = pod.name().to_owned();
         (!brokers.is_empty()).then_some(Listener { pod, port, brokers })
     }

@@ -4,17 +4,18 @@ use std::fmt;
 use std::process::Stdio;
 use std::time::Duration;
 
+use harness_base::interrupt;
+use harness_base::limits::Limits;
 use nix::sys::prctl;
 use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 use tokio::process::{Child, Command};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::objects::{List, Pod};
 use crate::kubernetes::{Kubectl, Namespace, Right};
 
 const ROLE: &str = "harness";
-const READY_TIMEOUT: Duration = Duration::from_secs(40);
 pub(super) const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
 pub(super) const CREATE_PODS: Right = Right::new("create", "", "pods");
@@ -76,6 +77,9 @@ pub struct Selection {
     /// A Metadata response need not list every broker.
     #[serde(skip)]
     pub is_leaderless: bool,
+    /// The limits that follow from the user's flags.
+    #[serde(skip)]
+    pub limits: Limits,
 }
 
 impl fmt::Display for Selection {
@@ -94,6 +98,7 @@ impl Selection {
             purpose: Purpose::default(),
             has_shared_storage: false,
             is_leaderless: false,
+            limits: Limits::default(),
         }
     }
 
@@ -143,7 +148,7 @@ impl Selection {
 
     /// Waits until every matching pod passes its readiness probe.
     pub(super) async fn ready_pods(&self) -> Result<Vec<Pod>, String> {
-        let deadline = Instant::now() + READY_TIMEOUT;
+        let wait = self.limits.start().wait(&interrupt::is_interrupted);
         loop {
             let pods = self.pods().await?;
             if pods.is_empty() {
@@ -156,8 +161,7 @@ impl Selection {
             let Some(unready) = pods.iter().find(|pod| !pod.is_ready()) else {
                 return Ok(pods);
             };
-            if Instant::now() >= deadline {
-                let why = unready.why_not_ready();
+            if let Err(why) = wait.check(unready.why_not_ready()) {
                 return Err(format!(
                     "{why}; every pod of {self} must be ready before a test"
                 ));

@@ -13,7 +13,7 @@ use nemesis_core::{NodeId, Ports, Service};
 use serde::{Deserialize, Serialize};
 
 use super::containers::{Inspected, Launcher, ask};
-use super::listeners::{Listener, Outline, REPLICATION_NAMES, REQUEST_TIMEOUT};
+use super::listeners::{Listener, Outline, REPLICATION_NAMES};
 use super::objects::{Pod, Workload};
 use super::obstacles::Obstacles;
 use super::volumes;
@@ -126,7 +126,7 @@ pub async fn survey(
     all.extend(try_join_all(candidates[1..].iter().copied().map(inspect)).await?);
     let mut arrivals = BTreeMap::new();
     for broker in &listener.brokers {
-        let arrival = trace(broker, &all, connector).await?;
+        let arrival = trace(broker, &all, connector, outline.request_timeout).await?;
         if let Some(other) = arrivals.insert(arrival.pod, arrival) {
             return Err(format!(
                 "the addresses of the brokers {} and {} both lead to pod {}; each broker must \
@@ -192,6 +192,7 @@ async fn trace(
     broker: &BrokerView,
     all: &[Inspected],
     connector: Option<&Connector>,
+    within: Duration,
 ) -> Result<Arrival, String> {
     type Connections = BTreeSet<(SocketAddrV4, SocketAddrV4)>;
     let BrokerView { id, address } = broker;
@@ -204,8 +205,7 @@ async fn trace(
     };
     for _ in 0..TRACING_ATTEMPTS {
         let before = connections().await?;
-        let opening =
-            (0..TRACING_CONNECTIONS).map(|_| Conn::secured(address, connector, REQUEST_TIMEOUT));
+        let opening = (0..TRACING_CONNECTIONS).map(|_| Conn::secured(address, connector, within));
         let _open = try_join_all(opening)
             .await
             .map_err(|error| error.to_string())?;

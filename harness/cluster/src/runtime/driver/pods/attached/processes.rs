@@ -24,7 +24,6 @@ const KUBELET_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_GRACE: Duration = Duration::from_secs(100);
 /// A hunt replaces pods for hours.
 const MAX_LOG_BYTES: usize = 16 << 20;
-const READY_TIMEOUT: Duration = Duration::from_secs(120);
 /// A pause ends this long before the liveness probe could restart the container.
 const LIVENESS_MARGIN: Duration = Duration::from_secs(2);
 
@@ -166,7 +165,21 @@ impl Attached {
             // A script around the server keeps the container running.
             self.delete(member, &pod, "--grace-period=-1").await?;
         }
-        member.until(SCHEDULING_TIME, is_back).await
+        self.until_started(member, 1, is_back).await
+    }
+
+    /// Waits for something that needs so many pods to be scheduled and started in turn.
+    async fn until_started(
+        &self,
+        member: &Member,
+        pods: usize,
+        found: impl Fn(&State) -> Option<()>,
+    ) -> Result<(), String> {
+        let limit = self.selection().limits.start();
+        let for_each = SCHEDULING_TIME.max(limit.time());
+        let for_all: Duration = std::iter::repeat_n(for_each, pods).sum();
+        let started = member.until(for_all, found).await;
+        started.map_err(|why| format!("{why}; {limit} has expired"))
     }
 
     async fn delete(&self, member: &Member, pod: &Pod, grace: &str) -> Result<(), String> {
@@ -195,7 +208,8 @@ impl Attached {
         self.until_agents_run(member).await?;
         // A broker that has been started and does not become ready is for the checker to judge.
         let is_ready = |state: &State| state.pod.is_ready().then_some(());
-        let _ = member.until(READY_TIMEOUT, is_ready).await;
+        let limit = self.selection().limits.start();
+        let _ = member.until(limit.time(), is_ready).await;
         Ok(())
     }
 
@@ -239,12 +253,11 @@ impl Attached {
                 }
             }
             rollout::begin(&self.selection().kubectl(), &workload, &old).await?;
-            let limit = old.iter().map(|_| SCHEDULING_TIME).sum();
             let is_replaced = |state: &State| state.rolled_pod.is_none().then_some(());
             let each = self
                 .members
                 .iter()
-                .map(|member| member.until(limit, is_replaced));
+                .map(|member| self.until_started(member, old.len(), is_replaced));
             try_join_all(each).await?;
         }
         self.until_complete().await
