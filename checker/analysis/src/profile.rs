@@ -15,7 +15,7 @@ use checker_base::{CheckError, Options, SubVia};
 use checker_history::{Acks, History};
 
 use crate::definition::Tag;
-use crate::evidence::timeouts::recovery_limit;
+use crate::evidence::timeouts::stated_recovery_limit;
 use crate::evidence::watermarks::Watermarks;
 use crate::excuses::replication::Timeline;
 use crate::facts::{Dialect, Facts};
@@ -298,7 +298,7 @@ impl AppliedProfile {
     #[must_use]
     pub fn with_timeline(mut self, history: &History, options: &Options) -> AppliedProfile {
         self.timeline.get_or_insert_with(|| {
-            let limit = recovery_limit(history, options);
+            let limit = stated_recovery_limit(history, options);
             Arc::new(Timeline::of(history, &Watermarks::collect(history), limit))
         });
         self

@@ -24,7 +24,7 @@ use crate::evidence::losses::ProvenLosses;
 use crate::evidence::reach;
 use crate::evidence::rebalances::Rebalances;
 use crate::evidence::reported_watermarks::ReportedWatermarks;
-use crate::evidence::timeouts::recovery_limit;
+use crate::evidence::timeouts::stated_recovery_limit;
 use crate::evidence::watermarks::Watermarks;
 use crate::excuses::{Excuses, Lack, Ruling};
 use crate::facts::{Dialect, Facts};
@@ -87,7 +87,11 @@ pub fn run<'j>(facts: &Facts, judge: &'j dyn Judge, options: &Options) -> (Findi
 
 fn analyse<'j>(facts: &Facts, judge: &'j dyn Judge, options: &Options) -> (Findings<'j>, Evidence) {
     let watermarks = Watermarks::collect(facts.history);
-    let excuses = Excuses::new(facts, &watermarks, recovery_limit(facts.history, options));
+    let excuses = Excuses::new(
+        facts,
+        &watermarks,
+        stated_recovery_limit(facts.history, options),
+    );
     let context = &Context {
         facts,
         watermarks: &watermarks,

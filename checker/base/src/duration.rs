@@ -31,6 +31,13 @@ impl Unit {
         }
     }
 
+    /// The help of a flag, with the unit of its bare numbers in front of any `[default: ...]`.
+    #[must_use]
+    pub fn explained_in(self, help: &str) -> String {
+        let (text, brackets) = help.split_at(help.find(" [").unwrap_or(help.len()));
+        format!("{text}. A bare number counts {}{brackets}", self.name())
+    }
+
     /// Parses a duration. A number without a unit is of this one.
     pub fn parse(self, text: &str) -> Result<Duration, String> {
         let duration = match text.parse::<f64>() {
@@ -144,7 +151,8 @@ impl Limits {
     pub fn doubt(&self, text: &str) -> Option<String> {
         let has_unit = text.parse::<f64>().is_err();
         let duration = self.parse(text).ok()?;
-        if has_unit || (self.least_plausible..=self.most_plausible).contains(&duration) {
+        let is_plausible = (self.least_plausible..=self.most_plausible).contains(&duration);
+        if has_unit || is_plausible || duration.is_zero() {
             return None;
         }
         let (other_name, other_suffix) = match self.unit {

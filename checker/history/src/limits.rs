@@ -31,6 +31,8 @@ pub enum LimitKind {
     Stop,
     /// For an acknowledgement while one broker is down.
     Failover,
+    /// For the end of a user's command after the faults.
+    Exit,
 }
 
 impl LimitKind {
@@ -42,6 +44,7 @@ impl LimitKind {
         Self::Start,
         Self::Stop,
         Self::Failover,
+        Self::Exit,
     ];
 
     /// Its name in histories and verdicts.
@@ -54,6 +57,7 @@ impl LimitKind {
             Self::Start => "start",
             Self::Stop => "stop",
             Self::Failover => "failover",
+            Self::Exit => "exit",
         }
     }
 
@@ -65,6 +69,7 @@ impl LimitKind {
             Self::Silence | Self::Recovery | Self::Stop => "recovery-limit",
             Self::Start => "start-limit",
             Self::Failover => "failover-limit",
+            Self::Exit => "exit-within",
         }
     }
 }

@@ -162,8 +162,8 @@ pub struct By {
     /// Forbids rw cycles on polls.
     #[arg(long)]
     pub strict_reads: bool,
-    /// How long the cluster may take to recover after the last fault, such as 90s or 2m [default:
-    /// the run's own limit, or 30s].
+    /// How long the cluster may take to recover after the last fault, such as 90s or 2m. A bare
+    /// number counts seconds [default: the run's own limit, or 30s].
     #[arg(long, value_name = "DURATION", allow_negative_numbers = true, value_parser = seconds)]
     pub recovery_limit: Option<f64>,
     /// list-append: a consistency model that must hold (repeatable).

@@ -57,23 +57,6 @@ pub(crate) fn status(pid: u32) -> Option<(char, u32)> {
     Some((fields.next()?.chars().next()?, fields.next()?.parse().ok()?))
 }
 
-/// The CPU time that the living descendants of a process have used.
-#[must_use]
-pub fn cpu_time(root: u32) -> Duration {
-    /// The position of `utime` after the name. `stime` follows it.
-    const USER_TIME: usize = 11;
-    const TICK_MS: u64 = 10;
-    let ticks = |(pid, _): (u32, char)| {
-        let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-        let times = stat.rsplit_once(") ")?.1.split(' ').skip(USER_TIME).take(2);
-        times
-            .map(|time| time.parse::<u64>().ok())
-            .sum::<Option<u64>>()
-    };
-    let total: u64 = descendants(root).into_iter().filter_map(ticks).sum();
-    Duration::from_millis(total * TICK_MS)
-}
-
 /// Sends a signal to the descendants of a process, and returns how many there were.
 pub fn signal_descendants(root: u32, signal: Option<Signal>) -> usize {
     let all = descendants(root);

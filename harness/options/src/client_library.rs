@@ -2,6 +2,7 @@
 
 use harness_base::exit::Exit;
 use harness_base::flag::{Definition, Setting, Settings};
+use harness_base::limits::{Given, Limits};
 use harness_base::program;
 use harness_workload::clients::subprocess::announced_features;
 use harness_workload::clients::{Feature, Features};
@@ -98,7 +99,11 @@ pub fn learn_client_features(settings: &mut Settings) -> Result<(), (Exit, Strin
     super::remember_secrets(&command);
     let exists = program::check_exists(&command);
     exists.map_err(|why| (Exit::Usage, format!("--client-command: {why}")))?;
-    let announced = announced_features(&command).map_err(|what| {
+    let mut given = Given::default();
+    given.recovery = settings.get(&flags::RECOVERY_LIMIT);
+    given.start = settings.get(&flags::START_LIMIT);
+    given.is_real_time = true;
+    let announced = announced_features(&command, Limits::new(given).start()).map_err(|what| {
         let why = format!("the adapter of --client-command {what}; see docs/client-libraries.md");
         (Exit::Infrastructure, why)
     })?;

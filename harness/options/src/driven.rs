@@ -76,12 +76,14 @@ pub fn open_with(args: &mut RunOptions, lock: bool) -> Result<Option<OpenDriver>
 /// From where the cluster of `--selector` can be tested. Other clusters and dry runs need no pod.
 pub fn reach(args: &RunOptions) -> Result<Reach, (Exit, String)> {
     let is_dry_run = args.get(&flags::DRY_RUN).is_some();
-    let Some(selection) = args.selected_pods().filter(|_| !is_dry_run) else {
+    let Some(mut selection) = args.selected_pods().filter(|_| !is_dry_run) else {
         return Ok(Reach::FromHere);
     };
     let mut args = args.clone();
     args.read_secrets().map_err(|why| (Exit::Usage, why))?;
-    let connector = args.resolve(0).clients.access.connector.clone();
+    let config = args.resolve(0);
+    selection.limits = config.limits();
+    let connector = &config.clients.access.connector;
     let tried = block_on(Reach::of(&selection, connector.as_deref()));
     let tried = tried.map_err(|error| (Exit::Internal, error.to_string()))?;
     tried.map_err(|why| (Exit::Infrastructure, why))

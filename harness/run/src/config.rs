@@ -17,7 +17,7 @@ use harness_cluster::target_file::{TargetCluster, TargetFile};
 use harness_kafka::kafka::TransactionVersion;
 use harness_kafka::kafka::VersionLimits;
 use harness_kafka::secure::{Access, concealed};
-use harness_kafka::wire::odd::Oddity;
+use harness_kafka::wire::odd::{Latency, Oddity};
 use harness_workload::clients::{Acks, ClientIdentity, ClientOptions, ClientSettings, Library};
 use harness_workload::workloads::WorkloadSpec;
 use nemesis_core::{Chain, FaultKind};
@@ -160,6 +160,9 @@ pub struct ClusterConfig {
     #[serde(serialize_with = "by_name")]
     pub seeded_bug: Option<SeededBug>,
     pub odd: Vec<Oddity>,
+    /// Makes the brokers of a simulation slow, to test the limits. It has no flag.
+    #[serde(skip)]
+    pub latency: Option<Latency>,
     pub bootstrap: Option<String>,
     pub driver: Option<PathBuf>,
     pub compose: Option<PathBuf>,
@@ -216,6 +219,7 @@ impl Default for ClusterConfig {
             durability: DurabilityName::Fsync,
             seeded_bug: None,
             odd: Vec::new(),
+            latency: None,
             bootstrap: None,
             driver: None,
             compose: None,
@@ -294,7 +298,8 @@ impl Config {
     /// until the last clone is dropped. An error comes with the exit code that it calls for.
     pub fn open_driver(&self, lock: bool) -> Result<Option<OpenDriver>, (Exit, String)> {
         if let Some(selection) = self.cluster.kubernetes.clone() {
-            return OpenDriver::of_pods(selection, &self.clients.access, lock).map(Some);
+            return OpenDriver::of_pods(selection, &self.clients.access, lock, &self.limits())
+                .map(Some);
         }
         let (file, compose) = (&self.cluster.driver, &self.cluster.compose);
         let for_disks = FaultKind::every().any(|it| it.needs_data() && self.has_fault(it));
@@ -305,13 +310,18 @@ impl Config {
                 .map(|it| (it, self.cluster.compose_project.as_deref())),
             &self.clients.access,
             (lock, for_disks),
+            &self.limits(),
         )
     }
 
     /// Asks the cluster at `--bootstrap` how many brokers it has; `None` if it does not respond.
     #[must_use]
     pub fn count_brokers(&self) -> Option<u32> {
-        crate::driver::count_brokers(self.cluster.bootstrap.as_deref()?, &self.clients.access)
+        crate::driver::count_brokers(
+            self.cluster.bootstrap.as_deref()?,
+            &self.clients.access,
+            &self.limits(),
+        )
     }
 
     /// The settings of the workload's clients.

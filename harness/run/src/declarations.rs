@@ -9,6 +9,10 @@ use harness_cluster::target::DurabilityName;
 
 use crate::config::Config;
 
+const VISIBILITY_DELAYS: Limits = Limits::milliseconds(0, 60_000).plausible_from_milliseconds(50);
+const SEARCH_TOLERANCES: Limits =
+    Limits::milliseconds(0, 3_600_000).plausible_from_milliseconds(50);
+
 harness_base::flags! {
     Cluster;
 
@@ -22,13 +26,13 @@ harness_base::flags! {
 
     /// Declare that a record may become visible up to this long after its acknowledgement.
     VISIBILITY_DELAY: Flag<Duration> =
-        Flag::duration(declarations::VISIBILITY_DELAY, Limits::milliseconds(0, 60_000))
+        Flag::duration(declarations::VISIBILITY_DELAY, VISIBILITY_DELAYS)
             .default("0")
             .of_cluster();
 
     /// Declare that a search by time may find a record that is up to this much too old.
     SEARCH_TOLERANCE: Flag<Duration> =
-        Flag::duration(declarations::SEARCH_TOLERANCE, Limits::milliseconds(0, 3_600_000))
+        Flag::duration(declarations::SEARCH_TOLERANCE, SEARCH_TOLERANCES)
             .default("0")
             .of_cluster();
 }

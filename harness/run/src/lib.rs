@@ -25,6 +25,7 @@ pub mod environment;
 mod event;
 pub mod footprint;
 mod leftovers;
+mod limits;
 mod locks;
 mod outcome;
 mod phases;
@@ -56,8 +57,9 @@ pub use declarations::{COORDINATORS_ON_DISK, LEADERLESS, SEARCH_TOLERANCE, VISIB
 pub use driver::OpenDriver;
 pub use event::{Event, Observer, sink_for};
 pub use leftovers::{journal_dir, report_leftovers_in};
+pub use limits::{FAILOVER_LIMIT, RESPONSE_LIMIT, START_LIMIT};
 pub use outcome::{MemoryHistory, Outcome, Summary};
-pub use phases::{FAILOVER_LIMIT, Order, Reply};
+pub use phases::{Order, Reply};
 pub use recorded::Recorded;
 pub use replicas::{COMPARE_REPLICAS, Method as ComparisonMethod};
 pub use reuse::{Features, ReusedCluster};

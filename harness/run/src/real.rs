@@ -17,6 +17,7 @@ use harness_base::history::{self, FINAL_PHASE, Recorder};
 use harness_base::interrupt::{self, Leftover, Reminder};
 use harness_base::payload;
 use harness_base::seed::{self, Use};
+use harness_base::starvation;
 use harness_base::threads::lock;
 use harness_cluster::artifacts::Artifacts;
 use harness_cluster::runtime::driver::DriverRun;
@@ -165,6 +166,7 @@ pub async fn run_on(
         .as_ref()
         .filter(|_| stays_up && !summary.interrupted)
     {
+        cluster.testbed.limits().begin_faults();
         (session.observer)(Event::StaysUp(&cluster.testbed.bootstrap));
         let (orders, end) = (
             lock(&session.after_the_run).take(),
@@ -266,6 +268,7 @@ impl RealCluster {
         let needs_wire = schedule.needs_wire()
             || config.workload.asks_for_proxy()
             || config.workload.flags.get(&MAX_VERSIONS).is_some();
+        let limits = config.limits();
         let (testbed, journal) = match source {
             ClusterSource::Managed(managed) => {
                 let (journal, cluster) = (open_journal()?, &config.cluster);
@@ -284,7 +287,7 @@ impl RealCluster {
                     connector: None,
                     private: None,
                 };
-                let testbed = Testbed::start(managed, &spec, &config.clients).await;
+                let testbed = Testbed::start(managed, &spec, &config.clients, &limits).await;
                 (testbed, Some(journal))
             }
             ClusterSource::Driver(open) => {
@@ -296,13 +299,14 @@ impl RealCluster {
                         .needs_peer_proxy()
                         .then_some(nemesis_core::FaultKind::Reset),
                 );
-                let run = DriverRun::new(run_id, folder.path(), journal.path(), kinds);
-                let testbed = Testbed::driven(driver, &run, &journal, config).await;
+                let mut run = DriverRun::new(run_id, folder.path(), journal.path(), kinds);
+                run.limits = limits.clone();
+                let testbed = Testbed::driven(driver, &run, &journal, config, &limits).await;
                 (testbed, Some(journal))
             }
             ClusterSource::Bootstrap(at) => {
                 let (clients, proxied) = (&config.clients, needs_wire);
-                let testbed = Testbed::external_with(at, clients, &config.out, proxied).await;
+                let testbed = Testbed::external(at, clients, &config.out, proxied, &limits).await;
                 (testbed, None)
             }
         };
@@ -315,7 +319,7 @@ impl RealCluster {
                 if let Err(error) = close(journal.filter(|_| !is_left)) {
                     notice!("warning: {error:#}");
                 }
-                return Err(error);
+                return Err(testbed::with_expired_limit(error, &limits));
             }
         };
         testbed.is_leaderless = config.is_leaderless();
@@ -478,7 +482,7 @@ impl Backend for RealRun<'_> {
         // failed request, and no fault in the history would explain that failure.
         if has_stale_connections && let Some(runtime) = &self.testbed.runtime {
             runtime.restart_all().await?;
-            self.testbed.ready(runtime.healing_limit()).await?;
+            self.testbed.restarted().await?;
         }
         Ok(())
     }
@@ -516,9 +520,19 @@ impl Backend for RealRun<'_> {
         notes
     }
 
-    fn spawn_background(&self, recorder: &Recorder, stop: Stop) -> JoinHandle<()> {
+    fn spawn_background(&self, recorder: &Recorder, mut stop: Stop) -> JoinHandle<()> {
         let (admin, path) = (&self.testbed.admin, self.folder.file("metrics.jsonl"));
-        sampler::spawn_metrics(admin.clone(), recorder.clone(), &path, stop)
+        let metrics = sampler::spawn_metrics(admin.clone(), recorder.clone(), &path, stop.clone());
+        let recorder = recorder.clone();
+        tokio::spawn(async move {
+            tokio::select! {
+                _ = stop.wait_for(|is_stopped| *is_stopped) => {}
+                never = starvation::record(&recorder) => match never {},
+            }
+            metrics
+                .await
+                .expect("the sampler of metrics does not panic");
+        })
     }
 
     fn can_restart(&self) -> bool {

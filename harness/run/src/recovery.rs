@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use checker_history::observation::{ADDED_AND_REMOVED, RECOVERED};
-use serde_json::json;
+use serde_json::{Value as Json, json};
 use tokio::time::Instant;
 
-use harness_base::history::{Event, Kind, Process, Value};
+use harness_base::history::{Event, Kind, Process, Proof, Stall, Value};
+use harness_base::limits::Wait;
 use harness_kafka::kafka::{ClusterView, OngoingReassignment, PartitionView, newest};
 use harness_workload::clients::beside;
 use harness_workload::traffic::plan::Plan;
@@ -21,8 +22,8 @@ use crate::testbed::{NotReady, Testbed};
 const WITHIN: Duration = Duration::from_secs(1);
 /// For how long a group's offsets are fetched, starting immediately after a restart.
 const EAGER: Duration = Duration::from_secs(5);
-/// The number of probe attempts. An interrupt is noticed between them.
-const PROBES: u32 = 3;
+/// How long the first probe takes at most, and the whole wait of an interrupted run.
+const BRIEFLY: Duration = Duration::from_secs(8);
 const NOT_ACKNOWLEDGED: &str = "a write to each partition was not acknowledged";
 
 #[derive(Clone, Debug, PartialEq)]
@@ -71,92 +72,96 @@ impl From<String> for Shortfall {
     }
 }
 
-#[derive(Clone, Copy, Debug)]
-pub struct Limit {
-    pub time: Duration,
-    /// Whether this is the run's whole recovery limit, not shortened by an interrupt.
-    pub is_full: bool,
-    /// Whether faults may have left a reassignment, which must finish too.
-    pub covers_reassignments: bool,
-}
-
 /// Waits for brokers that were just started. Meanwhile it fetches the group's offsets, if there is
 /// a group: a coordinator must not return them before it has loaded them.
 pub async fn started(
     testbed: &Testbed,
     clients: &Clients,
     group: bool,
-    limit: Duration,
+    mut wait: Wait<'_>,
 ) -> Result<(), NotReady> {
     let began = Instant::now();
     if group && let Err(why) = committed::read_back(clients, &|| began.elapsed() >= EAGER).await {
         // This early, only a wrong response is a violation. The next full read fetches them again.
         tracing::debug!("{why}");
     }
-    testbed.ready(limit).await
+    wait.restart();
+    testbed.ready(wait).await
 }
 
-/// Waits until the topic of `clients` has recovered, `limit` expires, or the run is aborted. The
-/// outcome is recorded as a `recovered` operation of the sampler.
+/// Waits until the topic of `clients` has recovered, or the recovery limit expires. The outcome is
+/// recorded as a `recovered` operation of the sampler.
+///
+/// With `covers_reassignments`, a reassignment that the faults have left must finish too.
 pub async fn wait(
     clients: &Clients,
     testbed: &Testbed,
     plan: &mut Plan,
-    limit: Limit,
+    covers_reassignments: bool,
     shutdown: &ShutdownSignal,
 ) -> Recovered {
     let began = Instant::now();
+    let is_cut_short = || match shutdown.get() {
+        Shutdown::Running => false,
+        Shutdown::Graceful => began.elapsed() >= BRIEFLY,
+        Shutdown::Abort => true,
+    };
+    let limit = testbed.limits().recovery();
+    let wait = limit.wait(&is_cut_short);
     let mut shortfall = Shortfall::default();
     let mut only_writes_fail = false;
     let mut whole = false;
-    // The time since which each partition has been unknown to every broker.
-    let mut unknown_since: BTreeMap<i32, Instant> = BTreeMap::new();
-    loop {
+    // The wait for each partition that is unknown to every broker.
+    let mut searches: BTreeMap<i32, Wait<'_>> = BTreeMap::new();
+    let mut is_last_look = false;
+    let proof = loop {
         // Brokers that took a while to respond still get the whole limit to find a partition.
-        let first = unknown_since.values().min().filter(|_| limit.is_full);
-        let over = first.unwrap_or(&began).elapsed() >= limit.time;
-        if over || began.elapsed() >= limit.time * 2 || shutdown.get() == Shutdown::Abort {
-            break;
+        let is_searching = !searches.is_empty()
+            && !searches.values().any(Wait::is_over)
+            && wait.elapsed() < limit.time() * 2;
+        if !is_searching && let Err(unmet) = wait.check(&shortfall.what) {
+            if is_last_look || only_writes_fail || is_cut_short() {
+                break unmet.expired().map(Proof::from);
+            }
+            // While one broker was slow to respond, what the others had said became stale.
+            is_last_look = true;
         }
         let brokers = &testbed.brokers;
         let (views, unknown) = brokers
             .topic_views(&clients.topic, clients.partitions, WITHIN)
             .await;
-        let since = |one| {
-            (
-                one,
-                unknown_since
-                    .get(&one)
-                    .copied()
-                    .unwrap_or_else(Instant::now),
-            )
-        };
-        unknown_since = unknown.into_iter().map(since).collect();
+        searches.retain(|partition, _| unknown.contains(partition));
+        for partition in unknown {
+            searches
+                .entry(partition)
+                .or_insert_with(|| limit.wait(&is_cut_short));
+        }
         let mut unfinished = None;
-        if limit.covers_reassignments && testbed.silent(&views).is_empty() {
+        if covers_reassignments && testbed.silent(&views).is_empty() {
             unfinished = reassignment(clients, testbed, &views).await;
         }
         // A user may have accepted such a reassignment, so it must hide no other shortfall.
         let contradiction = unfinished.take_if(|one| one.is_contradictory_reassignment());
         let lacking = unfinished.or(what_is_missing(clients, testbed, &views));
-        only_writes_fail = lacking.is_none() && !Box::pin(probe(clients, plan)).await;
+        only_writes_fail =
+            lacking.is_none() && !Box::pin(probe(clients, plan, &wait, shutdown)).await;
         let unacknowledged = only_writes_fail.then(|| NOT_ACKNOWLEDGED.to_owned().into());
         let Some(first) = lacking.or(unacknowledged).or(contradiction) else {
             whole = true;
-            break;
+            break None;
         };
         shortfall = first;
         if began.elapsed() >= EAGER
             && let Some((_, what)) = testbed.exited().await
         {
-            shortfall = what.into();
+            shortfall = what.clone().into();
             only_writes_fail = false;
-            break;
+            break Some(Proof::Permanent(what));
         }
         tokio::time::sleep(testbed.pause() * 2).await;
-    }
-    unknown_since.retain(|_, since| limit.is_full && since.elapsed() >= limit.time);
-    let unknown: BTreeSet<i32> = unknown_since.into_keys().collect();
+    };
+    searches.retain(|_, search| search.elapsed() >= limit.time());
+    let unknown: BTreeSet<i32> = searches.into_keys().collect();
     if whole {
         shortfall = Shortfall::default();
     } else if !unknown.is_empty() {
@@ -172,7 +177,19 @@ pub async fn wait(
         missing: shortfall.what.clone(),
         unknown,
     };
-    record(clients, &recovered, shortfall, is_throttled);
+    let details = details(clients, &recovered, shortfall, is_throttled);
+    let recorder = &clients.recorder;
+    match proof {
+        Some(proof) => {
+            let proof = proof.described(recovered.missing.clone());
+            recorder.stall(Stall::Recovery, proof, details);
+        }
+        None if whole => {
+            let value = Value::Json(details);
+            recorder.record(Event::new(Process::Sampler, Kind::Ok, RECOVERED, value));
+        }
+        None => recorder.not_recovered(&recovered.missing),
+    }
     recovered
 }
 
@@ -263,32 +280,57 @@ async fn reassignment(
     })
 }
 
-/// Probes several times with a short timeout, because one long probe could not be interrupted.
-async fn probe(clients: &Clients, plan: &mut Plan) -> bool {
-    let mut quick = clients.clone();
-    quick.settings.delivery_timeout = quick.settings.delivery_timeout.min(WITHIN * 8);
-    for _ in 0..PROBES {
-        let (probing, mut mine) = (quick.clone(), plan.clone());
-        let library = probing.settings.library;
-        let (done, used) = beside(library, "probe", async move {
-            let done = probe::write_everywhere(&probing, &mut mine).await;
-            (done, mine)
-        })
-        .await;
-        *plan = used;
-        if done || clients.abandoned() {
-            return done;
-        }
+/// Whether a write to each partition is acknowledged. The first producer gives up soon, because it
+/// may have stale metadata. The second one waits for a slow cluster.
+async fn probe(
+    clients: &Clients,
+    plan: &mut Plan,
+    wait: &Wait<'_>,
+    shutdown: &ShutdownSignal,
+) -> bool {
+    let limits = &clients.settings.manners.limits;
+    let mut producer = clients.group();
+    producer
+        .settings
+        .wait_for_responses(limits.response().time());
+    producer.settings.delivery_timeout = clients.settings.delivery_timeout.min(BRIEFLY);
+    if write_everywhere(&producer, plan).await {
+        return true;
     }
-    false
+    let time_left = wait.limit().time().saturating_sub(wait.elapsed());
+    producer.settings.delivery_timeout = time_left.max(limits.response().time());
+    let abandon = async {
+        shutdown.reached(Shutdown::Graceful).await;
+        producer.abandon();
+        std::future::pending().await
+    };
+    tokio::select! {
+        biased;
+        is_acknowledged = write_everywhere(&producer, plan) => is_acknowledged,
+        never = abandon => never,
+    }
 }
 
-fn record(clients: &Clients, recovered: &Recovered, shortfall: Shortfall, is_throttled: bool) {
-    let kind = if recovered.whole {
-        Kind::Ok
-    } else {
-        Kind::Fail
-    };
+async fn write_everywhere(producer: &Clients, plan: &mut Plan) -> bool {
+    let producer = producer.clone();
+    let mut own_plan = plan.clone();
+    let library = producer.settings.library;
+    let work = Box::pin(async move {
+        let is_acknowledged = probe::write_everywhere(&producer, &mut own_plan).await;
+        (is_acknowledged, own_plan)
+    });
+    let (is_acknowledged, used_plan) = beside(library, "probe", work).await;
+    *plan = used_plan;
+    is_acknowledged
+}
+
+/// The value of the `recovered` operation.
+fn details(
+    clients: &Clients,
+    recovered: &Recovered,
+    shortfall: Shortfall,
+    is_throttled: bool,
+) -> Json {
     let mut value = json!({
         "topic": &*clients.topic,
         "seconds": recovered.after.as_secs_f64(),
@@ -320,6 +362,5 @@ fn record(clients: &Clients, recovered: &Recovered, shortfall: Shortfall, is_thr
     if is_throttled {
         value["throttled"] = json!(true);
     }
-    let event = Event::new(Process::Sampler, kind, RECOVERED, Value::Json(value));
-    clients.recorder.record(event);
+    value
 }

@@ -18,6 +18,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use harness_base::folder::Folder;
 use harness_base::notice::{self, Scope};
+use harness_kafka::kafka::Requirement;
 use harness_kafka::secure::concealed;
 use kafka_protocol::messages as api;
 use nemesis_core::wire::Request;
@@ -55,6 +56,9 @@ pub struct Features {
     pub alter_topics: bool,
     pub delete_records: bool,
     pub reassignments: bool,
+    pub fenced_offsets: bool,
+    pub static_members: bool,
+    pub zstd: bool,
 }
 
 /// Runs on real clusters, in this process. Dropping it takes the cluster down.
@@ -119,7 +123,7 @@ impl ReusedCluster {
         let (tokio, shutdown, running) = self.provide(config, schedule)?;
         let testbed = &running.cluster.testbed;
         let features = tokio.block_on(async {
-            testbed.started(|| shutdown.is_requested()).await?;
+            testbed.started(&|| shutdown.is_requested()).await?;
             let mut conn = testbed
                 .direct
                 .open(&testbed.any_address().await, WITHIN)
@@ -138,7 +142,11 @@ impl ReusedCluster {
                 consumer_protocol,
                 groups: conn.version_of::<api::JoinGroupRequest>(any).is_ok(),
                 create_topics: conn.version_of::<api::CreateTopicsRequest>(any).is_ok(),
-                alter_topics: (conn.version_of::<api::IncrementalAlterConfigsRequest>(any)).is_ok(),
+                alter_topics: (conn.version_of::<api::IncrementalAlterConfigsRequest>(any)).is_ok()
+                    && conn.meets(Requirement::TopicSettings),
+                fenced_offsets: conn.meets(Requirement::FencedOffsets),
+                static_members: conn.meets(Requirement::StaticMembers),
+                zstd: conn.meets(Requirement::Zstd),
                 delete_records: conn.version_of::<api::DeleteRecordsRequest>(any).is_ok(),
                 reassignments: (conn.version_of::<api::AlterPartitionReassignmentsRequest>(any))
                     .is_ok(),
@@ -208,6 +216,11 @@ impl ReusedCluster {
         }
         let mut logs = log_lengths(&running.folder);
         running.cluster.testbed.renew_claim(&config.clients)?;
+        running
+            .cluster
+            .testbed
+            .limits()
+            .begin_run(config.given_limits());
         let (source, cluster) = (&running.source, Some(&running.cluster));
         let each =
             all.iter()
@@ -375,7 +388,7 @@ impl Running {
                 runtime.start(node).await?;
             }
         }
-        testbed.ready(runtime.healing_limit()).await?;
+        testbed.restarted().await?;
         // Topics that stay only cost time, and some brokers cannot delete any.
         let _ = testbed.direct.delete_topics(topics, WITHIN).await;
         Ok(())

@@ -9,6 +9,7 @@ use checker_analysis::retention::UNKNOWN;
 use checker_base::suggest::nearest;
 use checker_history::LATE_INVOCATIONS;
 use checker_history::client_library::TRUSTED_BROKERS;
+use checker_history::limits::LIMITS;
 use checker_history::transactions::TIMEOUT_MS;
 use serde_json::{Map, Value as Json, json};
 
@@ -73,6 +74,7 @@ pub fn planned(config: &Config, source: Option<&ClusterSource>, faults: usize) -
         "auto-commit": spec.flags.text(&VERIFIABLE_CONSUMER).is_some(),
         "recovery-limit-seconds": spec.recovery_limit.as_secs_f64(),
     });
+    all[LIMITS] = config.limits().to_json();
     if let Some(file) = source.and_then(ClusterSource::target_file) {
         all["target"] = json!(file.name());
         if file.durability().is_none() && !file.uses("durability") {

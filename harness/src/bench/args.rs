@@ -56,7 +56,7 @@ pub struct BenchArgs {
         default_value = "replicated,fsync"
     )]
     pub durability: Vec<DurabilityName>,
-    /// How long each case is measured, after a warm-up.
+    /// How long each case is measured, after a warm-up. A bare number counts seconds.
     #[arg(long, default_value = "8s", value_name = "DURATION",
         value_parser = |text: &str| CASE_DURATIONS.parse(text))]
     pub seconds: Duration,

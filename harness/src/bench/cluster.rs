@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Context as _;
+use harness_base::limits::Limits;
 use nemesis_core::Journal;
 use nemesis_core::journal::Owner;
 use tokio::time::Instant;
@@ -16,7 +17,7 @@ use harness_kafka::kafka::{CreateTopic, RequestError, newest};
 use harness_kafka::secure::claim::{Claim, Names};
 use harness_kafka::secure::concealed;
 use harness_options::{DurabilityName, Target};
-use harness_run::testbed::{Testbed, UP_WITHIN, durability_args};
+use harness_run::testbed::{Testbed, durability_args};
 use harness_run::{ManagedRuntime, journal_dir};
 use harness_workload::clients::{Acks, ClientIdentity, ClientOptions, ClientSettings, Library};
 
@@ -102,7 +103,7 @@ impl BenchCluster {
                     connector: None,
                     private: None,
                 };
-                let testbed = Testbed::start(own, &spec, &clients).await?;
+                let testbed = Testbed::start(own, &spec, &clients, &Limits::default()).await?;
                 let named = format!(
                     "{} {brand}brokers in {}, {word}",
                     args.brokers,
@@ -111,7 +112,9 @@ impl BenchCluster {
                 (testbed, Some(journal), named)
             }
             (None, Some(bootstrap)) => {
-                let testbed = Testbed::external(bootstrap, &clients, &args.out).await?;
+                let testbed =
+                    Testbed::external(bootstrap, &clients, &args.out, false, &Limits::default())
+                        .await?;
                 (testbed, None, format!("the cluster at {bootstrap}"))
             }
             (None, None) => anyhow::bail!("neither a runtime nor --bootstrap"),
@@ -131,7 +134,7 @@ impl BenchCluster {
             min_isr: i32::try_from(brokers.min(2)).unwrap_or(2),
             free_bytes,
         };
-        if let Err(error) = bed.testbed.ready(UP_WITHIN).await {
+        if let Err(error) = bed.testbed.restarted().await {
             bed.down().await?;
             return Err(error.into());
         }

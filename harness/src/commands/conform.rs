@@ -106,8 +106,12 @@ fn arrange(flag: &Definition, arg: Arg) -> Arg {
     match (flag.name, flag.brief) {
         ("driver", _) => arg.help("The cluster of this driver.toml"),
         ("compose", _) => arg.help("The cluster of this Compose file"),
-        ("response-limit", _) => arg.help("The time for a response, and for a change to show"),
-        ("recovery-limit", _) => arg.help("The time for a broker that has exited to respond again"),
+        ("response-limit", _) => {
+            arg.help(flag.help_with_unit("The time for a response, and for a change to show"))
+        }
+        ("recovery-limit", _) => {
+            arg.help(flag.help_with_unit("The time from which the other limits follow by default"))
+        }
         ("dry-run", _) => arg.help("Say what the cases would do to the cluster, and run none"),
         (_, Some(brief)) => arg.help(brief).long_help(full_help),
         (_, None) => arg,

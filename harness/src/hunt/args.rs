@@ -23,7 +23,8 @@ pub(crate) const DURATIONS: Limits =
 pub struct HuntArgs {
     /// How long to search and shrink, such as 90s, 10m or 2h.
     ///
-    /// A run that has begun is finished, and at least one drawn plan is run.
+    /// A run that has begun is finished, and at least one drawn plan is run. A bare number counts
+    /// seconds.
     #[arg(id = "for", long = "for", value_name = "DURATION", default_value = "10m",
         value_parser = parse_time)]
     pub time: Duration,
@@ -60,8 +61,8 @@ pub struct OnRunArgs {
     /// The folder of a run that failed (`results/latest`).
     #[arg(value_name = "RUN")]
     pub dir: PathBuf,
-    /// The time limit: 90s, 10m or 2h [default: 30m; in simulation 1m for `shrink` and
-    /// 3m for `cause`].
+    /// The time limit: 90s, 10m or 2h. A bare number counts seconds [default: 30m; in simulation 1m
+    /// for `shrink` and 3m for `cause`].
     #[arg(long = "for", value_name = "DURATION", value_parser = parse_time)]
     pub time: Option<Duration>,
     /// The anomaly to keep [default: the run's most severe anomaly].

@@ -56,7 +56,7 @@ pub fn arrange(flag: &Definition, arg: Arg) -> Arg {
     }
     let as_for_run = arg.get_help().map(ToString::to_string).unwrap_or_default();
     let long_help = match (own_help(flag), flag.drawn_range) {
-        (Some(own), _) => own.to_owned(),
+        (Some(own), _) => flag.help_with_unit(own),
         (None, Some(range)) => format!("{} [drawn: {range}]", without_default(&as_for_run)),
         (None, None) => as_for_run,
     };

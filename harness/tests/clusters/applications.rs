@@ -112,7 +112,7 @@ fn a_list_that_fails_hangs_or_prints_nonsense_gives_unknown() {
         );
         let file = format!("{ORDERS}output = {{ id.json = '/id', list = '{list}' }}");
         let output = exec(
-            "--runtime local --brokers 1 --recovery-limit 2 --start-limit 4",
+            "--runtime local --brokers 1 --recovery-limit 2 --start-limit 10",
             dir.path(),
             &file,
             "sleep 600",
@@ -347,11 +347,11 @@ fn a_codec_that_prints_nonsense_exits_or_hangs_is_quoted() {
             "echo no schema >&2; exit 3",
             "exited with code 3: `no schema`",
         ),
-        ("sleep 600", "printed no line within the start limit of 4s"),
+        ("sleep 600", "printed no line within the start limit of 10s"),
     ] {
         let dir = tempdir().unwrap();
         let file = format!("input.encode = \"{codec}\"");
-        let flags = "--runtime local --brokers 1 --start-limit 4";
+        let flags = "--runtime local --brokers 1 --start-limit 10";
         let output = exec(flags, dir.path(), &file, "sleep 600");
         assert_exit(&output, 5, &format!("the `encode` command {why}"));
         assert!(!stored_text(dir.path(), "report.html").contains("<b>hello"));

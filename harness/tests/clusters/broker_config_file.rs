@@ -14,7 +14,7 @@ use crate::support::{HARNESS, assert_exit, harness, stored};
 const WITH_FILE: &str =
     "--target target.toml --runtime namespaces --broker-config-file server.properties";
 /// The target's seeded bug fails this case.
-const CONFORM: &str = "conform --only list-offsets/time-of-a-batch";
+const CONFORM: &str = "conform --only list-offsets/time-of-a-batch --response-limit 10s";
 
 /// Every secret has the word `INVENTED`.
 const PROPERTIES: &str = r#"log.retention.ms=100000000

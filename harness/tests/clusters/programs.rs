@@ -251,7 +251,7 @@ fn a_verifiable_producer_that_never_completes_some_sends_stalls_the_run() {
 #[test]
 fn a_command_that_cannot_work_gets_a_verdict_that_says_why() {
     let dir = tempdir().unwrap();
-    let pipeline = format!("{QUICK} --guarantee at-least-once --recovery-limit 3 --start-limit 4");
+    let pipeline = format!("{QUICK} --guarantee at-least-once --recovery-limit 3 --start-limit 10");
     let limited = format!("{QUICK} --exit-within 1");
     for (flags, words, code, says) in [
         (
@@ -277,7 +277,7 @@ fn a_command_that_cannot_work_gets_a_verdict_that_says_why() {
             &pipeline,
             &["sleep", "600"],
             5,
-            "wrote nothing to $OUTPUT_TOPIC within the start limit of 4s (--start-limit)",
+            "wrote nothing to $OUTPUT_TOPIC within the start limit of 10s (--start-limit)",
         ),
         (
             &limited,

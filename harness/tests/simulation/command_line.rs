@@ -217,6 +217,16 @@ fn an_implausible_bare_number_keeps_its_meaning_and_is_warned_of() {
         assert!(printed.stderr.contains(warning), "{}", printed.stderr);
     }
 
+    for (value, is_doubted) in [("1", true), ("0", false), ("1ms", false), ("500", false)] {
+        let line = format!("--runtime sim --seed 1 --dry-run --visibility-delay {value}");
+        let stderr = harness_in(dir.path(), &line).stderr;
+        assert_eq!(
+            stderr.contains("counts milliseconds"),
+            is_doubted,
+            "{value}: {stderr}"
+        );
+    }
+
     let settings = "time = \"2m\"\nrequest-timeout = 60\n";
     std::fs::write(dir.path().join("harness.toml"), settings).expect("written");
     let printed = harness_in(dir.path(), "--runtime sim --seed 1 --dry-run");

@@ -163,6 +163,25 @@ pub fn printing(source: &Source) -> Vec<String> {
         .collect()
 }
 
+/// What would record a stall without the proof that `Recorder::stall` wants.
+const STALLS: &[&str] = &[
+    "APPLICATION_STALLED",
+    "BROKER_UNAVAILABLE",
+    "CLIENT_STALLED",
+    "WRITES_BLOCKED",
+];
+
+pub fn stalls(source: &Source) -> Vec<String> {
+    let is_guarded = source.path.starts_with("harness/")
+        && !source.path.starts_with("harness/tests/")
+        && source.path != "harness/base/src/history/stall.rs";
+    let names_one = |line: &str| is_guarded && STALLS.iter().any(|name| line.contains(name));
+    let lines = source.production().filter(|(_, line)| names_one(line));
+    lines
+        .map(|(at, _)| source.breach(at, "wait for a limit, and use `Recorder::stall`"))
+        .collect()
+}
+
 /// With a glob, every new item of an inner crate would be released.
 pub fn exports(source: &Source) -> Vec<String> {
     let is_library = ["broker/src/", "harness/src/"]

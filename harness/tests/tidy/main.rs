@@ -65,6 +65,11 @@ fn only_the_command_line_prints() {
 }
 
 #[test]
+fn a_stall_comes_with_its_proof() {
+    enforce("no private timeout accuses a broker", guards::stalls);
+}
+
+#[test]
 fn the_libraries_export_by_name() {
     enforce("no new item is released by accident", guards::exports);
 }

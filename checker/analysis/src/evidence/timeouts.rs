@@ -21,12 +21,23 @@ fn seconds(value: &Json) -> Option<Duration> {
     Duration::try_from_secs_f64(value.as_f64()?).ok()
 }
 
+fn stated_recovery_time(history: &History, options: &Options) -> Duration {
+    options
+        .recovery_limit
+        .or_else(|| seconds(history.config.get("recovery-limit-seconds")?))
+        .unwrap_or(DEFAULT_RECOVERY_LIMIT)
+}
+
 fn recovery_time(history: &History, options: &Options) -> Duration {
     options
         .recovery_limit
         .or_else(|| history.limit(LimitKind::Recovery))
-        .or_else(|| seconds(history.config.get("recovery-limit-seconds")?))
-        .unwrap_or(DEFAULT_RECOVERY_LIMIT)
+        .unwrap_or_else(|| stated_recovery_time(history, options))
+}
+
+/// The recovery limit as the user has stated it, for excuses. Slow responses must not widen those.
+pub(crate) fn stated_recovery_limit(history: &History, options: &Options) -> i64 {
+    nanos(stated_recovery_time(history, options))
 }
 
 /// How long the cluster may take to recover, by the options or else by the run's settings.

@@ -101,7 +101,7 @@ impl Timer {
     }
 }
 
-/// How long a cluster takes to react. All waits and durations are scaled by it.
+/// How long a cluster takes to react. The times in a hunt's plans are scaled by it.
 #[derive(Clone, Copy, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Speed {

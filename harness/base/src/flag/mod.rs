@@ -401,6 +401,15 @@ impl Definition {
         }
     }
 
+    /// A help text for it, which says what a bare number counts if it takes a duration.
+    #[must_use]
+    pub fn help_with_unit(&self, help: &str) -> String {
+        match self.duration_limits() {
+            Some(limits) => limits.unit().explained_in(help),
+            None => help.to_owned(),
+        }
+    }
+
     /// A value in the one spelling that histories have: a duration is a number without a unit.
     #[must_use]
     pub fn canonical(&self, text: &str) -> String {
@@ -423,6 +432,7 @@ impl<T: Clone + Send + Sync + 'static, R: Arity<T>> AnyFlag for Flag<T, R> {
     fn arg(&self) -> Arg {
         let help = self.help.trim();
         let help = help.strip_suffix('.').unwrap_or(help);
+        let help = self.help_with_unit(help);
         let arg = Arg::new(self.name).long(self.name).help(help);
         if self.is_switch() {
             return (self.customize)(arg.action(ArgAction::SetTrue));

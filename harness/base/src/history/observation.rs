@@ -47,8 +47,8 @@ impl Recorder {
         self.record(observation(kind, &message, details));
     }
 
-    #[doc(hidden)]
-    #[deprecated = "a run records a stall together with the limit that has expired"]
+    /// Records that something had not recovered when an interrupt ended the wait for it. A wait
+    /// that runs its course ends in [`Recorder::stall`].
     pub fn not_recovered(&self, missing: &str) {
         self.record(by_sampler(
             Kind::Fail,

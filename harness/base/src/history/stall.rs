@@ -9,7 +9,7 @@ use checker_history::observation::{
 use serde_json::{Value as Json, json};
 
 use super::{Event, Kind, Process, Recorder, Value};
-use crate::limits::Expired;
+use crate::limits::{Expired, Unmet};
 
 /// What has made no progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,6 +40,12 @@ pub enum Proof {
 }
 
 impl Proof {
+    /// What the outcome of a wait proves: nothing, if it succeeded or was interrupted.
+    #[must_use]
+    pub fn of(outcome: Result<(), Unmet>) -> Option<Self> {
+        outcome.err()?.expired().map(Self::Expired)
+    }
+
     /// What is wrong, without the limit.
     #[must_use]
     pub fn symptom(&self) -> &str {

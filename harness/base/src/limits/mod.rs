@@ -15,8 +15,8 @@ pub use checker_history::limits::{LimitKind, NamedLimit};
 use serde_json::Value as Json;
 
 use crate::threads::lock;
-use requests::Requests;
 pub use requests::RequestTimer;
+use requests::Requests;
 pub use values::{Given, manual_table};
 pub use wait::{Expired, InterruptCheck, Limit, Unmet, Wait};
 
@@ -52,7 +52,10 @@ impl Limits {
     /// Starts over, for the next run on a cluster whose connections hold these limits.
     pub fn begin_run(&self, given: Given) {
         let mut state = self.state();
-        state.given = given;
+        state.given = Given {
+            start_of_cluster: state.given.start_of_cluster,
+            ..given
+        };
         state.response_time = Duration::ZERO;
         state.requests.begin_run();
     }
@@ -91,6 +94,11 @@ impl Limits {
     #[must_use]
     pub fn stop(&self) -> Limit {
         self.state().limit(LimitKind::Stop)
+    }
+
+    #[must_use]
+    pub fn exit(&self) -> Limit {
+        self.state().limit(LimitKind::Exit)
     }
 
     /// Returns `None` if failovers are not to be timed.

@@ -24,42 +24,44 @@ const IMMEDIATE_APIS: [&str; 3] = ["ApiVersions", "Metadata", "ListOffsets"];
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Stage {
-    BeforeFaults,
+enum FaultStage {
+    Before,
     /// Limits that belong to no run stay here, so they lengthen no timeout.
     #[default]
-    DuringFaults,
-    AfterFaults,
+    During,
+    After,
 }
 
-/// Identifies the time between two beginnings or ends of faults.
+/// Counts how often faults have ended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Period(u64);
 
 #[derive(Debug, Default)]
 pub(super) struct Requests {
-    stage: Stage,
+    stage: FaultStage,
     period: Period,
     /// By API, the last response times before the first fault.
     times: BTreeMap<&'static str, VecDeque<Duration>>,
     /// The last request that got no response within the response limit.
     unanswered: Option<Expired>,
+    slowest_overdue: Duration,
     /// The first request that failed through a defect of the harness.
     own_failure: Option<String>,
 }
 
 impl Requests {
     pub fn begin_run(&mut self) {
-        self.enter(Stage::BeforeFaults);
+        self.enter(FaultStage::Before);
         self.unanswered = None;
         self.own_failure = None;
+        self.slowest_overdue = Duration::ZERO;
     }
 
-    fn enter(&mut self, stage: Stage) {
-        if self.stage != stage {
-            self.stage = stage;
+    fn enter(&mut self, stage: FaultStage) {
+        if self.stage == FaultStage::During && stage != FaultStage::During {
             self.period.0 += 1;
         }
+        self.stage = stage;
     }
 
     pub fn response_time(&self) -> Duration {
@@ -77,7 +79,7 @@ impl Requests {
     }
 
     fn note_response(&mut self, api: &'static str, time: Duration) {
-        if self.stage == Stage::BeforeFaults {
+        if self.stage == FaultStage::Before {
             let times = self.times.entry(api).or_default();
             times.push_front(time);
             times.truncate(SAMPLES);
@@ -88,17 +90,19 @@ impl Requests {
 impl Limits {
     /// From now on, a broker may be silent because of what the harness does to it.
     pub fn begin_faults(&self) {
-        self.state().requests.enter(Stage::DuringFaults);
+        self.state().requests.enter(FaultStage::During);
     }
 
-    /// From now on, nothing may disturb the cluster or its clients on purpose.
+    /// From now on, silence counts against a broker.
     pub fn end_faults(&self) {
-        self.state().requests.enter(Stage::AfterFaults);
+        self.state().requests.enter(FaultStage::After);
     }
 
-    #[must_use]
-    pub fn have_faults_ended(&self) -> bool {
-        self.state().requests.stage == Stage::AfterFaults
+    /// Forgets the response times so far, because brokers that start are slower than usual.
+    pub fn forget_response_times(&self) {
+        let requests = &mut self.state().requests;
+        requests.times.clear();
+        requests.slowest_overdue = Duration::ZERO;
     }
 
     /// The timeout for a probe that silence must end quickly: `short`, or more on a slow cluster.
@@ -110,10 +114,11 @@ impl Limits {
     /// The timeout for an exchange that begins now, and cannot be prolonged later.
     #[must_use]
     pub fn current_timeout(&self, short: Duration) -> Duration {
-        let stage = self.state().requests.stage;
-        match stage {
-            Stage::DuringFaults => self.probe_timeout(short),
-            Stage::BeforeFaults | Stage::AfterFaults => short.max(self.response().time()),
+        let is_interrupted = self.state().given.is_real_time && interrupt::is_interrupted();
+        let has_faults = self.state().requests.stage == FaultStage::During;
+        match has_faults || is_interrupted {
+            true => self.probe_timeout(short),
+            false => short.max(self.response().time()),
         }
     }
 
@@ -130,6 +135,17 @@ impl Limits {
     #[must_use]
     pub fn unanswered_request(&self) -> Option<Expired> {
         self.state().requests.unanswered.clone()
+    }
+
+    /// Like [`Limits::unanswered_request`], and forgets it.
+    pub fn take_unanswered_request(&self) -> Option<Expired> {
+        self.state().requests.unanswered.take()
+    }
+
+    /// The longest wait for a response that came only after its caller's short timeout.
+    #[must_use]
+    pub fn slowest_overdue_response(&self) -> Duration {
+        self.state().requests.slowest_overdue
     }
 
     /// Notes that a request has failed through a defect of the harness. Its caller may retry until
@@ -188,13 +204,19 @@ impl RequestTimer {
                 if result.is_ok() {
                     requests.note_response(api, began.elapsed());
                     self.worked_in = sent_in;
+                    if waited > short && requests.stage != FaultStage::During {
+                        requests.slowest_overdue = requests.slowest_overdue.max(waited);
+                    }
                 }
                 return Ok(result);
             }
             let is_undisturbed =
-                requests.stage != Stage::DuringFaults && self.worked_in == requests.period;
+                requests.stage != FaultStage::During && self.worked_in == requests.period;
+            let is_usual = waited < requests.usual_time(api) * HEADROOM;
             match wait.check(format_args!("broker {address} did not respond to {api}")) {
-                Ok(()) if is_undisturbed || waited < requests.usual_time(api) * HEADROOM => {}
+                Ok(()) if is_undisturbed => {}
+                // An interrupted run still has to remove its topics from a slow cluster.
+                Ok(()) | Err(Unmet::Interrupted(_)) if is_usual => {}
                 Err(Unmet::Expired(expired)) if is_undisturbed => {
                     requests.unanswered = Some(expired);
                     return Err(short.max(limit.time()));

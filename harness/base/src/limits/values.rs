@@ -6,6 +6,7 @@ use checker_base::duration::with_unit;
 use checker_history::limits::LimitKind;
 
 const DEFAULT_RECOVERY: Duration = Duration::from_secs(30);
+const DEFAULT_EXIT: Duration = Duration::from_secs(300);
 // A user who asks for a quick recovery does not thereby ask for a quick read, start or stop.
 const LEAST_RESPONSE: Duration = Duration::from_secs(15);
 const LEAST_SILENCE: Duration = Duration::from_secs(15);
@@ -27,6 +28,8 @@ pub struct Given {
     pub start: Option<Duration>,
     /// `--failover-limit`.
     pub failover: Duration,
+    /// `--exit-within`.
+    pub exit: Duration,
     /// False in a simulation, which neither the machine's load nor a signal may change.
     pub is_real_time: bool,
     pub(super) start_of_cluster: Duration,
@@ -39,6 +42,7 @@ impl Default for Given {
             response: None,
             start: None,
             failover: Duration::ZERO,
+            exit: DEFAULT_EXIT,
             is_real_time: false,
             start_of_cluster: Duration::ZERO,
         }
@@ -57,6 +61,7 @@ impl Given {
             LimitKind::Start => self.start.unwrap_or(usual_start.max(self.start_of_cluster)),
             LimitKind::Stop => LEAST_STOP.max(recovery),
             LimitKind::Failover => self.failover,
+            LimitKind::Exit => self.exit,
             _ => recovery,
         }
     }
@@ -65,10 +70,11 @@ impl Given {
 fn purpose(kind: LimitKind) -> &'static str {
     match kind {
         LimitKind::Response => "one response, before the first fault and after the last",
-        LimitKind::Silence => "the next record of a final read",
+        LimitKind::Silence => "the next record of a read after the faults",
         LimitKind::Start => "the start of a cluster, a broker, an application or an adapter",
         LimitKind::Stop => "a graceful stop, after which a broker is killed",
         LimitKind::Failover => "an acknowledgement while one broker is down",
+        LimitKind::Exit => "the end of the command of `harness exec`, after the faults",
         _ => "leaders, full ISRs, writes and the progress of groups after the last fault",
     }
 }
@@ -89,7 +95,7 @@ fn rule(kind: LimitKind) -> String {
             with_unit(LEAST_START)
         ),
         LimitKind::Stop => format!("the recovery limit, and at least {}", with_unit(LEAST_STOP)),
-        LimitKind::Failover => "the flag".to_owned(),
+        LimitKind::Failover | LimitKind::Exit => "the flag".to_owned(),
         _ => format!("the flag, and at least {RESPONSES_PER_RECOVERY} response times"),
     }
 }
@@ -130,6 +136,7 @@ mod tests {
                 "recovery-limit" => given.recovery = HOUR,
                 "start-limit" => given.start = Some(HOUR),
                 "failover-limit" => given.failover = HOUR,
+                "exit-within" => given.exit = HOUR,
                 other => panic!("--{other} is no flag of a limit"),
             }
             assert_eq!(given.time(kind, Duration::ZERO), HOUR, "{kind:?}");

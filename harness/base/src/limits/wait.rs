@@ -187,6 +187,17 @@ impl Wait<'_> {
         *self = self.limit.wait(self.is_interrupted);
     }
 
+    /// The same wait, for a caller with another reason to stop.
+    #[must_use]
+    pub fn interrupted_by<'a>(&self, is_interrupted: InterruptCheck<'a>) -> Wait<'a> {
+        Wait {
+            limit: self.limit,
+            is_interrupted,
+            began: self.began,
+            starved_before: self.starved_before,
+        }
+    }
+
     /// The time that has counted so far.
     #[must_use]
     pub fn elapsed(&self) -> Duration {

@@ -581,7 +581,9 @@ impl Slot {
             ended.expect("a login was begun, and does not panic")
         };
         let mut timer = limits.request_timer();
-        let outcome = timer.await_response(LOGIN, &self.address, within, ended).await;
+        let outcome = timer
+            .await_response(LOGIN, &self.address, within, ended)
+            .await;
         outcome.map_err(|waited| RequestError::of(Failure::Silent(LOGIN), &self.address, waited))?
     }
 }

@@ -11,7 +11,8 @@ use harness_base::flag::{self, AnyFlag, Flag, Registry, Scope};
 
 pub use harness_run::{
     COMPARE_REPLICAS, CONFORM, COORDINATORS_ON_DISK, FAILOVER_LIMIT, IGNORE_ACKED_OFFSETS,
-    LEADERLESS, MAX_VERSIONS, NO_RESTART, SEARCH_TOLERANCE, UPGRADE_IMAGE, VISIBILITY_DELAY,
+    LEADERLESS, MAX_VERSIONS, NO_RESTART, RESPONSE_LIMIT, SEARCH_TOLERANCE, START_LIMIT,
+    UPGRADE_IMAGE, VISIBILITY_DELAY,
 };
 pub use harness_workload::workloads::*;
 pub use topic_settings::DRAWN_TOPIC_SETTINGS;
@@ -42,7 +43,7 @@ pub static ALL: Registry = &[
     &IDLE_CLIENTS, &ADMINISTER,
     &CHANGE_TOPICS, &DELETE_RECORDS, &NO_RESTART, &COMPARE_REPLICAS, &TOPIC_CONFIG,
     &CHANGE_SETTINGS,
-    &FAILOVER_LIMIT, &RECOVERY_LIMIT,
+    &FAILOVER_LIMIT, &RECOVERY_LIMIT, &RESPONSE_LIMIT, &START_LIMIT,
     &EXEC, &APPLICATION, &GUARANTEE, &IN_ORDER, &INPUT_RATE, &EXIT_WITHIN, &PROXY,
     &CLIENT_COMMAND, &CLIENT_FEATURES, &VERIFIABLE_PRODUCER, &VERIFIABLE_CONSUMER,
     &CONFORM, &MAX_VERSIONS, &IGNORE_ACKED_OFFSETS,
@@ -72,6 +73,9 @@ pub fn is_of_conform(flag: &flag::Definition) -> bool {
         FAST_AGING.name,
         SEED.name,
         DRY_RUN.name,
+        RECOVERY_LIMIT.name,
+        RESPONSE_LIMIT.name,
+        START_LIMIT.name,
     ];
     flag.scope == Scope::Cluster
         && ![TOPIC.name, ODD.name, DURABLE_SERVICES.name].contains(&flag.name)

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use checker_history::application::INPUT_TOPIC;
+use checker_history::limits::LIMITS;
 use checker_report::digest::{self, Digest};
 use checker_verdict::Conclusion;
 use checker_verdict::Verdict;
@@ -23,7 +25,9 @@ pub const DRAWN: [&str; 5] = ["seed", "faults", "clock-rates", "links", "broker-
 /// Whether a setting differs between runs of one setup: one of [`DRAWN`], or a topic's name.
 #[must_use]
 pub fn is_drawn(name: &str) -> bool {
-    DRAWN.contains(&name) || name == checker_history::application::INPUT_TOPIC
+    // The limits follow from other settings, and from response times that vary.
+    let follows_from_others = [INPUT_TOPIC, LIMITS].contains(&name);
+    DRAWN.contains(&name) || follows_from_others
 }
 
 #[derive(Clone, Debug)]

@@ -70,7 +70,8 @@ impl Elections {
             let mut views = Vec::new();
             for topic in topics {
                 let view = self.brokers.view(broker, Some(topic), METADATA_WITHIN);
-                match timeout(METADATA_WITHIN, view).await {
+                let within = self.brokers.limits().probe_timeout(METADATA_WITHIN);
+                match timeout(within, view).await {
                     Ok(Ok(view)) => views.push(view),
                     _ => break,
                 }

@@ -7,13 +7,13 @@ use checker_history::conformance::{CASE, CaseResult, PHASE, Status};
 use checker_history::limits::LIMITS;
 use checker_history::observation::NOTE;
 use harness_base::history::Proof;
-use harness_base::limits::Unmet;
 use harness_conform::{Creation, Listener, matches};
 use harness_security::secrets;
 use serde_json::json;
 
 use super::Run;
 use crate::shutdown::Shutdown;
+use crate::testbed::NotReady;
 
 impl Run<'_> {
     pub(super) async fn conform(&mut self, list: &str) -> anyhow::Result<()> {
@@ -122,16 +122,10 @@ impl Listener for Run<'_> {
         if !Run::restart_exited(self).await {
             return false;
         }
-        let shutdown = &self.session.shutdown;
-        let is_interrupted = || shutdown.is_requested();
-        let wait = self.testbed.limits().recovery().wait(&is_interrupted);
-        if let Err(error) = self.testbed.ready(wait.clone()).await {
-            let proof = match wait.check(&error) {
-                Ok(()) => Proof::Permanent(error.to_string()),
-                Err(Unmet::Expired(expired)) => expired.into(),
-                Err(_) => return true,
-            };
-            self.broker_unavailable(None, proof).await;
+        match self.testbed.ready(self.wait(self.limits().start())).await {
+            Ok(()) | Err(NotReady::Interrupted) => {}
+            Err(NotReady::Late { silent, proof }) => self.broker_unavailable(silent, proof).await,
+            Err(NotReady::Denied(error)) => self.testbed_failed(error.to_string()),
         }
         true
     }

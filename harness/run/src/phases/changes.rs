@@ -5,49 +5,54 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use checker_history::observation::{ADDED_AND_REMOVED, NOTE, RECOVERED};
-use harness_base::history::{self, Kind, Process, Value};
+use checker_history::observation::{ADDED_AND_REMOVED, NOTE};
+use harness_base::history::{self, Kind, Process, Recorder, Stall, Value};
 use harness_base::interrupt::{self, Leftover, Reminder};
+use harness_base::limits::{Limit, Unmet, Wait};
 use harness_base::threads::lock;
 use nemesis_core::executor::ExecutedFault;
 use nemesis_core::{
     Action, Cluster, ClusterChange, FaultKind, NemesisError, NodeId, NodeState, Step, StepKind,
 };
 use serde_json::json;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
-use super::failures::NOT_RECOVERED;
 use super::{Run, TICK};
 
-const STOP_WITHIN: Duration = Duration::from_secs(25);
 const WITHIN: Duration = Duration::from_secs(2);
 
-/// The failed recovery, if the reassignment of a fault has been waited for in vain. A later fault
-/// may get it going again, so the final recovery need not see it.
-pub(super) fn unfinished_move(step: &Step) -> Option<history::Event> {
-    let (state, Action::Reassign { partition, .. }) = (&step.value["measured"], &step.fault.action)
-    else {
-        return None;
-    };
-    if state["listed"] != true {
-        return None;
+/// Records a stall if the nemesis has waited in vain for a reassignment. A later fault may get it
+/// going again, so the final recovery need not see it.
+#[derive(Default)]
+pub(super) struct MoveWatch {
+    by_fault: Mutex<BTreeMap<u32, Wait<'static>>>,
+}
+
+impl MoveWatch {
+    pub fn step(&self, step: &Step, limit: Limit, recorder: &Recorder) {
+        let Action::Reassign { partition, .. } = &step.fault.action else {
+            return;
+        };
+        let id = step.fault.id;
+        let mut waits = lock(&self.by_fault);
+        let wait = waits.entry(id).or_insert_with(|| limit.wait(&|| false));
+        let state = &step.value["measured"];
+        if state["listed"] != true {
+            return;
+        }
+        let missing = format!(
+            "the reassignment of partition {partition} (fault {id}) did not finish: replicas {}, \
+             ISR {}",
+            state["replicas"], state["isr"]
+        );
+        let mut details = json!({});
+        if let Some(brokers) = state.get(ADDED_AND_REMOVED) {
+            details[ADDED_AND_REMOVED] = brokers.clone();
+        }
+        if let Err(Unmet::Expired(expired)) = wait.check(missing) {
+            recorder.stall(Stall::Recovery, expired, details);
+        }
     }
-    let (id, replicas, isr) = (step.fault.id, &state["replicas"], &state["isr"]);
-    let missing = format!(
-        "the reassignment of partition {partition} (fault {id}) did not finish: replicas \
-         {replicas}, ISR {isr}"
-    );
-    let mut value = json!({"missing": missing});
-    if let Some(brokers) = state.get(ADDED_AND_REMOVED) {
-        value[ADDED_AND_REMOVED] = brokers.clone();
-    }
-    let value = Value::Json(value);
-    Some(history::Event::new(
-        Process::Sampler,
-        Kind::Fail,
-        RECOVERED,
-        value,
-    ))
 }
 
 /// Tells the user which brokers have the second release, should the harness end before it has taken
@@ -114,20 +119,19 @@ impl Run<'_> {
         let NemesisError::Cluster { id, fault, .. } = error else {
             return false;
         };
-        let (clients, began) = (self.topics[0].clone(), Instant::now());
+        let clients = self.topics[0].clone();
+        let wait = self.wait(self.limits().recovery());
         while fault == FaultKind::AddBroker.name() && !self.is_interrupted() {
             let listed =
                 (self.testbed.direct).reassignments(&clients.topic, clients.partitions, WITHIN);
             let Some(partition) = listed.await.ok().and_then(|it| it.first().copied()) else {
                 break;
             };
-            if began.elapsed() >= self.config.workload.recovery_limit {
+            let what =
+                format!("the reassignment of partition {partition} (fault {id}) did not finish");
+            if let Err(Unmet::Expired(expired)) = wait.check(what) {
                 self.session.recorder.observe(NOTE, error);
-                let what = format!(
-                    "the reassignment of partition {partition} (fault {id}) did not finish"
-                );
-                self.session.recorder.not_recovered(&what);
-                self.summary.violated(NOT_RECOVERED, what);
+                self.not_recovered(expired.into());
                 return true;
             }
             sleep(TICK * 5).await;
@@ -207,7 +211,7 @@ impl Run<'_> {
             anyhow::ensure!(!self.is_aborted(), "the run was aborted");
             record(StepKind::Asked);
             let restart = async {
-                cluster.stop(node, STOP_WITHIN).await?;
+                cluster.stop(node, self.limits().stop().time()).await?;
                 if let Err(error) = cluster.change(ClusterChange::Downgrade(node)).await {
                     // A broker of the second release is better than none.
                     cluster.start(node).await?;
@@ -221,7 +225,8 @@ impl Run<'_> {
             record(StepKind::Healed);
             // The cluster cannot be whole before the last of those that are down has started.
             if !down.contains(&node) || down.last() == Some(&node) {
-                self.testbed.ready(cluster.healing_limit()).await?;
+                let wait = self.wait_unless_aborted(self.limits().start());
+                self.testbed.ready(wait).await?;
                 record(StepKind::Verified);
             }
         }

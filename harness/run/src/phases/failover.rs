@@ -2,67 +2,68 @@
 //! storage, must acknowledge writes again while the fault lasts.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
-use checker_base::duration::Limits;
-use harness_base::flag::{Flag, Theme};
+use harness_base::limits::{Expired, Limit, Wait};
 use harness_workload::clients::Acks;
 use harness_workload::workloads::SettingKind;
 use nemesis_core::{Action, Replica, Shape, Step, StepKind, Target};
 use serde_json::Value as Json;
-use tokio::time::Instant;
 
 use crate::config::Config;
-
-const FAILOVER_LIMITS: Limits = Limits::seconds(0, 86_400).plausible_up_to_seconds(900);
-
-harness_base::flags! {
-    Faults;
-
-    /// The time within which writes must be acknowledged again while a fault takes down one broker;
-    /// 0 turns the check off.
-    FAILOVER_LIMIT: Flag<Duration> = Flag::duration("failover-limit", FAILOVER_LIMITS)
-        .default("0")
-        .drawn("12s more than four failovers take, in plans with a long outage", |draw, _| {
-            if draw.theme == Theme::Outage {
-                draw.set(&FAILOVER_LIMIT, Duration::from_secs(draw.speed.failover_limit()));
-            }
-        });
-}
 
 /// Watches the acknowledgements during such faults.
 #[derive(Default)]
 pub(super) struct FailoverWatch {
-    /// `None` if nothing is checked.
-    limit: Option<Duration>,
+    /// `None` if the user has asked for no check.
+    limit: Option<Limit>,
+    /// Why the limit cannot be applied, or no longer.
+    obstacle: Option<&'static str>,
+    has_seen_outage: bool,
     has_one_partition: bool,
     active: BTreeSet<u32>,
     /// The faults that have begun, and are neither verified as healed nor skipped.
     unfinished: BTreeSet<u32>,
-    /// The only active fault, if the cluster must ride it out, and the start of the silence.
-    outage: Option<(String, Instant)>,
+    /// The only active fault, if the cluster must ride it out, and the wait for a write.
+    outage: Option<(String, Wait<'static>)>,
     acknowledged: u64,
+}
+
+/// Why a cluster with these `settings` need not acknowledge writes while one broker is down.
+fn obstacle(config: &Config, settings: &Json) -> Option<&'static str> {
+    let spec = &config.workload;
+    let number = |name: &str| settings[name].as_u64();
+    if spec.acks == Acks::Zero {
+        return Some("no write is acknowledged with acks=0");
+    }
+    if spec.transactions {
+        return Some("a transaction also waits for its coordinator, which has its own timeouts");
+    }
+    if config.has_shared_storage() && number("brokers") >= Some(2) {
+        return None;
+    }
+    match (number("replication-factor"), number("min-isr")) {
+        (None, _) => Some("the cluster does not report the topic's replicas"),
+        // Of two brokers, one is no majority for the metadata quorum.
+        (Some(..3), _) => Some("the topic has fewer than three replicas"),
+        (_, None) => Some("the cluster does not report min.insync.replicas"),
+        (Some(replicas), Some(min_isr)) if min_isr >= replicas => {
+            Some("min.insync.replicas leaves no replica to spare")
+        }
+        _ if spec.changes_settings(SettingKind::MinInsyncReplicas) => {
+            Some("the run changes min.insync.replicas")
+        }
+        _ => None,
+    }
 }
 
 impl FailoverWatch {
     /// `settings` are those that the cluster reports.
-    pub fn new(config: &Config, settings: &Json) -> Self {
-        let (spec, number) = (&config.workload, |name: &str| settings[name].as_u64());
-        let replicas = number("replication-factor").unwrap_or(0);
-        // Of two brokers, one is no majority for the metadata quorum.
-        let has_spare_replica = replicas >= 3
-            && number("min-isr").is_some_and(|min| min < replicas)
-            && !spec.changes_settings(SettingKind::MinInsyncReplicas);
-        let has_spare_broker = config.has_shared_storage() && number("brokers") >= Some(2);
-        let can_lose_one = has_spare_replica || has_spare_broker;
-        let limit = spec.flags.get(&FAILOVER_LIMIT);
-        // A transaction also waits for its coordinator, which has timeouts of its own.
-        let applies =
-            !limit.is_zero() && can_lose_one && spec.acks != Acks::Zero && !spec.transactions;
+    pub fn new(limit: Option<Limit>, config: &Config, settings: &Json) -> Self {
         Self {
-            limit: applies.then_some(limit),
+            limit,
+            obstacle: obstacle(config, settings),
             // Without leaders, the producers may be using any broker.
-            has_one_partition: number("partitions") == Some(1) && !config.is_leaderless(),
+            has_one_partition: settings["partitions"] == 1 && !config.is_leaderless(),
             ..Self::default()
         }
     }
@@ -72,7 +73,7 @@ impl FailoverWatch {
         match step.kind {
             // A reassignment that has not finished may leave no replica to spare.
             StepKind::Verified if step.value["measured"]["finished"] == false => {
-                self.limit = None;
+                self.obstacle.get_or_insert("a reassignment did not finish");
                 self.unfinished.remove(&fault.id);
             }
             StepKind::Asked => {
@@ -83,7 +84,9 @@ impl FailoverWatch {
             StepKind::Effective if self.active.len() == 1 && self.is_tolerable(step) => {
                 let (kind, what) = (fault.action.kind().title(), fault.action.describe());
                 let name = format!("fault {} ({kind}: {what})", fault.id);
-                self.outage = Some((name, Instant::now()));
+                let limit = self.limit.filter(|_| self.obstacle.is_none());
+                self.outage = limit.map(|limit| (name, limit.wait(&|| false)));
+                self.has_seen_outage |= self.outage.is_some();
             }
             StepKind::Healed => {
                 self.active.remove(&fault.id);
@@ -115,19 +118,32 @@ impl FailoverWatch {
         }
     }
 
-    /// Takes the number of messages sent and acknowledged so far. Returns a message once if the
-    /// limit has passed.
-    pub fn check(&mut self, invoked: u64, acknowledged: u64) -> Option<String> {
-        let (limit, (fault, since)) = (self.limit?, self.outage.as_mut()?);
+    /// Takes the number of messages sent and acknowledged so far. Returns the proof once if the
+    /// limit has expired.
+    pub fn check(&mut self, invoked: u64, acknowledged: u64) -> Option<Expired> {
+        let (fault, wait) = self.outage.as_mut().filter(|_| self.obstacle.is_none())?;
         let before = std::mem::replace(&mut self.acknowledged, acknowledged);
         if acknowledged > before || invoked == acknowledged {
-            *since = Instant::now();
+            wait.restart();
         }
-        if since.elapsed() < limit {
-            return None;
-        }
-        let what = format!("no write was acknowledged for {limit:?} during {fault}");
+        let time = wait.limit().time();
+        let what = format!("no write was acknowledged for {time:?} during {fault}");
+        let unmet = wait.check(what).err()?;
         self.outage = None;
-        Some(what)
+        unmet.expired()
+    }
+
+    /// The note for the verdict, if the user's limit has not been applied to the whole run.
+    pub fn note(&self) -> Option<String> {
+        let limit = self.limit?;
+        let (extent, why) = match (self.has_seen_outage, self.obstacle) {
+            (true, None) => return None,
+            (true, Some(why)) => ("Later faults were", why),
+            (false, Some(why)) => ("The run was", why),
+            (false, None) => ("The run was", "no fault took down one broker by itself"),
+        };
+        Some(format!(
+            "{extent} not checked against {limit}, because {why}."
+        ))
     }
 }

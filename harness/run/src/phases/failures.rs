@@ -5,7 +5,8 @@
 
 use std::time::Duration;
 
-use checker_history::observation::{BROKER_EXIT, BROKER_UNAVAILABLE, NOTE, TESTBED_FAILURE};
+use checker_history::observation::{BROKER_EXIT, NOTE, TESTBED_FAILURE};
+use harness_base::history::{Proof, Stall};
 use harness_cluster::runtime::driver::NodeEvent;
 use nemesis_core::{NodeId, NodeState};
 use serde_json::json;
@@ -56,16 +57,48 @@ impl Run<'_> {
         }
     }
 
+    pub(super) fn not_recovered(&mut self, proof: Proof) {
+        self.summary
+            .violated(NOT_RECOVERED, proof.symptom().to_owned());
+        self.session
+            .recorder
+            .stall(Stall::Recovery, proof, json!({}));
+    }
+
+    /// Records a request that got no response in time. If the run stalls, a longer response limit
+    /// may be what it needs.
+    pub(super) fn record_unanswered_request(&self) {
+        if let Some(expired) = self.limits().take_unanswered_request() {
+            self.session.config_event.recorded();
+            self.session.recorder.limit_expired(&expired);
+        }
+    }
+
+    /// Looks for a dead agent, proxy or disk, which would look like a stall of the cluster.
+    pub(super) async fn examine_testbed(&mut self) {
+        let Some(runtime) = self
+            .testbed
+            .runtime
+            .as_ref()
+            .filter(|_| !self.is_interrupted())
+        else {
+            return;
+        };
+        for why in runtime.own_failures().await {
+            self.testbed_failed(why);
+        }
+    }
+
     /// Records that a broker did not come back, and reports the end of its log.
-    pub(super) async fn broker_unavailable(&mut self, broker: Option<u32>, what: String) {
-        self.emit(Event::BrokerFailed(&what));
+    pub(super) async fn broker_unavailable(&mut self, broker: Option<u32>, proof: Proof) {
+        self.emit(Event::BrokerFailed(&proof.to_string()));
         if let (Some(driven), Some(id)) = (&self.testbed.driven, broker) {
             notice!("broker {id}: {}", driven.log_tail(NodeId(id)).await);
         } else if let (Some(runtime), Some(id)) = (&self.testbed.runtime, broker) {
             notice!("broker {id}: {}", runtime.log_tail_of(NodeId(id)));
         }
         let recorder = &self.session.recorder;
-        recorder.observe_with(BROKER_UNAVAILABLE, what, json!({"broker": broker}));
+        recorder.stall(Stall::Broker, proof, json!({"broker": broker}));
         self.unavailable = true;
         let views = self.testbed.brokers.views(None, RESPONSE_WITHIN).await;
         self.nothing_to_read |= views.is_empty();

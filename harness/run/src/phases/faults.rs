@@ -1,28 +1,33 @@
 //! Runs the nemesis beside the clients, records its steps, and attributes its failures.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
-use checker_history::observation::{GOES_ON_AFTER_FAILED_SYNC, NOTE, WRITES_BLOCKED};
-use harness_base::history::{self, Kind, Process, Recorder, Value};
+use checker_history::observation::{GOES_ON_AFTER_FAILED_SYNC, NOTE};
+use harness_base::history::{self, Kind, Process, Recorder, Stall, Value};
+use harness_base::limits::{Limits, Wait};
 use harness_base::threads::lock;
 use harness_cluster::runtime::NoCluster;
 use harness_workload::clients::ClientSlots;
 use harness_workload::traffic::Clients;
 use nemesis_core::executor::ExecutedFault;
-use nemesis_core::{ClientControl, Executor, FaultKind, Journal, NemesisError, Step};
+use nemesis_core::{ClientControl, Executor, FaultKind, Journal, NemesisError, Step, StepKind};
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::Run;
-use super::changes::UpgradeReminders;
+use super::changes::{MoveWatch, UpgradeReminders};
 use super::failover::FailoverWatch;
 use crate::admin::{Elections, TopicAdmin};
 use crate::event::{Event, Observer};
 use crate::roles::MetadataRoles;
 use crate::sharing::{Secondary, Sharing};
+use crate::testbed::NotReady;
+
+/// By fault, the wait for its brokers to come back, which begins when it is healed.
+pub(super) type Returns = Arc<Mutex<BTreeMap<u32, Wait<'static>>>>;
 
 /// Records each step of a fault as it happens.
 struct StepRecorder {
@@ -31,15 +36,22 @@ struct StepRecorder {
     failover: Arc<Mutex<FailoverWatch>>,
     secondaries: Vec<Secondary>,
     upgrades: UpgradeReminders,
+    moves: MoveWatch,
+    returns: Returns,
+    limits: Limits,
 }
 
 impl nemesis_core::Observer for StepRecorder {
     fn step(&self, step: &Step) {
         let name = step.fault.action.kind().name();
         let event = |it| history::Event::new(Process::Nemesis, Kind::Info, name, Value::Json(it));
-        if let Some(failed_recovery) = super::changes::unfinished_move(step) {
-            self.recorder.record(failed_recovery);
+        self.limits.begin_faults();
+        if step.kind == StepKind::Healed {
+            let wait = self.limits.start().wait(&|| false);
+            lock(&self.returns).insert(step.fault.id, wait);
         }
+        self.moves
+            .step(step, self.limits.recovery(), &self.recorder);
         self.recorder.record(event(step.value.clone()));
         for secondary in self
             .secondaries
@@ -86,8 +98,8 @@ impl Nemesis {
     /// Records that the cluster has not failed over in time, if so.
     pub fn check_failover(&self, recorder: &Recorder, invoked: u64, acknowledged: u64) {
         let mut watch = lock(&self.failover);
-        if let Some(what) = watch.check(invoked, acknowledged) {
-            recorder.observe(WRITES_BLOCKED, what);
+        if let Some(expired) = watch.check(invoked, acknowledged) {
+            recorder.stall(Stall::Failover, expired, json!({}));
         }
     }
 }
@@ -95,7 +107,7 @@ impl Nemesis {
 impl Run<'_> {
     /// The topics beside the workload's that hold data of this run.
     fn topics_in_use(&self) -> Vec<Arc<str>> {
-        let workload = &self.config.workload;
+        let workload = &self.workload;
         let groups = workload.commits_offsets().then_some("__consumer_offsets");
         let transactions = workload.transactions.then_some("__transaction_state");
         let internal = groups.into_iter().chain(transactions).map(Arc::from);
@@ -145,7 +157,7 @@ impl Run<'_> {
             clients.clone(),
             elections,
             settings,
-            spec.recovery_limit,
+            self.limits().recovery().time(),
         );
         let roles = roles.administered_by(
             spec.existing_topic()
@@ -196,6 +208,9 @@ impl Run<'_> {
             failover: Arc::default(),
             secondaries: Vec::new(),
             upgrades: self.upgrades.clone(),
+            moves: MoveWatch::default(),
+            returns: self.returns.clone(),
+            limits: self.limits().clone(),
         })
     }
 
@@ -208,7 +223,14 @@ impl Run<'_> {
     ) -> Nemesis {
         let (session, backend) = (self.session, self.backend);
         let of_others = Vec::from_iter(secondaries.iter().flat_map(|it| it.topics.clone()));
-        let failover = FailoverWatch::new(self.config, session.config_event.recorded());
+        if self.config.provokes_timeouts() && session.sharing.is_primary() {
+            self.limits().begin_faults();
+        }
+        let limit = self
+            .limits()
+            .failover()
+            .filter(|_| session.sharing.is_primary());
+        let failover = FailoverWatch::new(limit, self.config, session.config_event.recorded());
         let failover = Arc::new(Mutex::new(failover));
         let (recorder, observer) = (session.recorder.clone(), session.observer.clone());
         let steps = StepRecorder {
@@ -217,6 +239,9 @@ impl Run<'_> {
             failover: failover.clone(),
             secondaries,
             upgrades: self.upgrades.clone(),
+            moves: MoveWatch::default(),
+            returns: self.returns.clone(),
+            limits: self.limits().clone(),
         };
         let executor = self.executor(clients, of_others, Arc::new(steps));
         let (stop, stopped) = watch::channel(false);
@@ -252,6 +277,11 @@ impl Run<'_> {
         let mut execution = nemesis.executor.await;
         if let Some(ambush) = nemesis.ambush {
             execution = ambush.await.and(execution);
+        }
+        self.limits().end_faults();
+        self.topics[0].end_disturbances();
+        if let Some(note) = lock(&nemesis.failover).note() {
+            self.session.recorder.observe(NOTE, note);
         }
         let (faults, error) = match execution {
             Ok(Some(execution)) => execution,
@@ -303,11 +333,18 @@ impl Run<'_> {
                     let what = format!(
                         "broker {node} did not come back after fault {id} ({fault}): {why}"
                     );
-                    // The nemesis has its own timeout. A broker is not blamed before the user's.
-                    let limit = self.config.workload.recovery_limit;
-                    return match self.testbed.ready(limit).await {
+                    // The nemesis may have given up early, or have been starved.
+                    let wait = match lock(&self.returns).get(id) {
+                        Some(wait) => wait.interrupted_by(self.interrupt_check),
+                        None => self.wait(self.limits().start()),
+                    };
+                    return match self.testbed.ready(wait).await {
                         Ok(()) => self.nemesis_failed(format!("{what}; it came back later")),
-                        Err(_) => self.broker_unavailable(Some(node), what).await,
+                        Err(NotReady::Late { proof, .. }) => {
+                            self.broker_unavailable(Some(node), proof.described(what))
+                                .await;
+                        }
+                        Err(error) => self.nemesis_failed(format!("{what}; {error}")),
                     };
                 }
                 is_managed

@@ -1,17 +1,19 @@
 //! The phases after the faults: recovery, a final read of every topic, a restart of all brokers, a
 //! second final read, and the audit of the disks.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use checker_history::observation::BROKER_UNAVAILABLE;
 use futures_util::future::join_all;
+use harness_base::history::{Proof, Stall};
 use harness_kafka::kafka::newest;
 use harness_workload::clients::Library;
+use harness_workload::traffic::Clients;
 use harness_workload::traffic::drain::{Waits, drain_sampled};
 use harness_workload::workloads::{Context, Stage};
 use nemesis_core::FaultKind;
 use serde_json::json;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::Run;
 use super::failures::NOT_RECOVERED;
@@ -23,19 +25,16 @@ use crate::recovery;
 use crate::shutdown::Shutdown;
 use crate::testbed::NotReady;
 
-/// A consumer that receives nothing new for this long gives up.
-pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(15);
-/// The same during a graceful shutdown.
+/// During a graceful shutdown, a consumer that receives nothing new for this long gives up.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(4);
 /// Brokers report their high watermarks within this time, or consumers find the ends themselves.
 const OFFSETS_WITHIN: Duration = Duration::from_secs(10);
 /// Acknowledged messages must be readable this long after a final read began. Nothing is written
-/// meanwhile, so all topics share this time.
+/// meanwhile, so all topics share this time. `--visibility-delay` adds to it.
 const READABLE_WITHIN: Duration = Duration::from_secs(10);
 /// The least of that time that each topic gets.
 const READABLE_AT_LEAST: Duration = Duration::from_secs(2);
 const METADATA_WITHIN: Duration = Duration::from_secs(2);
-const STOP_WITHIN: Duration = Duration::from_secs(10);
 
 impl Run<'_> {
     pub(super) async fn final_reads(&mut self, workload: &Context) -> anyhow::Result<()> {
@@ -72,31 +71,21 @@ impl Run<'_> {
         if self.unavailable {
             return false;
         }
-        let full = self.config.workload.recovery_limit;
-        let time = match self.is_interrupted() {
-            true => full.min(SHORT_TIMEOUT * 2),
-            false => full,
-        };
-        let is_full = time == full;
         let mut clients = self.topics[topic].clone();
         if self.config.is_reference_broker() {
             // A new librdkafka producer waits half a second before it requests its producer id.
             clients.settings.library = Library::Own;
         }
-        let limit = recovery::Limit {
-            time,
-            is_full,
-            covers_reassignments: topic == 0 && self.has_reassignments(),
-        };
+        let with_moves = topic == 0 && self.has_reassignments();
         let (probes, shutdown) = (&mut self.probes[topic], &self.session.shutdown);
-        let found = recovery::wait(&clients, self.testbed, probes, limit, shutdown).await;
+        let found = recovery::wait(&clients, self.testbed, probes, with_moves, shutdown).await;
         let is_gone = i32::try_from(found.unknown.len()) == Ok(clients.partitions);
         self.nothing_to_read |= is_gone && self.topics.len() == 1;
         if !found.whole {
             self.emit(Event::NotRecovered(&found.missing));
             let what = format!(
                 "{:.0?} after the last fault {}",
-                found.after.min(time),
+                found.after.min(self.limits().recovery().time()),
                 found.missing
             );
             self.summary.violated(NOT_RECOVERED, what);
@@ -121,7 +110,7 @@ impl Run<'_> {
         let began = Instant::now();
         let named = match self.is_interrupted() {
             true => SHORT_TIMEOUT,
-            false => READ_TIMEOUT,
+            false => self.limits().silence().time(),
         };
         let (mut records, mut bytes) = (0, 0);
         for topic in 0..self.topics.len() {
@@ -137,7 +126,7 @@ impl Run<'_> {
             let consumers = workload.spec.consumers;
             let read = drain_sampled(&clients, &ranges, consumers, waits, Some(&sampler));
             let abandon = async {
-                self.session.shutdown.reached(Shutdown::Abort).await;
+                self.await_reason_to_stop(&clients).await;
                 clients.abandon();
                 std::future::pending().await
             };
@@ -174,21 +163,42 @@ impl Run<'_> {
         Ok(())
     }
 
+    /// Returns when the run is aborted, or is interrupted while its final read gets nothing new.
+    async fn await_reason_to_stop(&self, consumers: &Clients) {
+        let shutdown = &self.session.shutdown;
+        shutdown.reached(Shutdown::Graceful).await;
+        let records = || consumers.stats.drained.load(Ordering::Relaxed);
+        loop {
+            let before = records();
+            let aborted = timeout(SHORT_TIMEOUT * 2, shutdown.reached(Shutdown::Abort)).await;
+            if aborted.is_ok() || records() == before {
+                return;
+            }
+        }
+    }
+
     /// Kills and starts every broker: the first final read may have been served from memory.
     async fn restart(&mut self) -> anyhow::Result<()> {
         self.enter("restart")?;
         let (began, spec) = (Instant::now(), &self.config.workload);
         let nodes = self.backend.cluster().map(|cluster| cluster.nodes());
-        self.restarting(nodes.unwrap_or_default(), self.backend.restart_all())
-            .await??;
-        let to_start = self.backend.cluster().map(|it| it.healing_limit());
-        let limit = (spec.recovery_limit * 4).max(to_start.unwrap_or_default());
-        match recovery::started(self.testbed, &self.topics[0], spec.has_group(), limit).await {
+        self.limits().begin_faults();
+        let restarted = self
+            .restarting(nodes.unwrap_or_default(), self.backend.restart_all())
+            .await;
+        self.limits().end_faults();
+        restarted??;
+        let wait = self.wait_unless_aborted(self.limits().start());
+        match recovery::started(self.testbed, &self.topics[0], spec.has_group(), wait).await {
             Ok(()) => {}
             Err(NotReady::Denied(error)) => return Err(error.into()),
-            Err(NotReady::Late { silent, what }) => {
-                let what = format!("after the restart, {what}");
-                self.broker_unavailable(silent, what).await;
+            Err(NotReady::Interrupted) => {
+                self.nothing_to_read = true;
+                return Ok(());
+            }
+            Err(NotReady::Late { silent, proof }) => {
+                let what = format!("after the restart, {}", proof.symptom());
+                self.broker_unavailable(silent, proof.described(what)).await;
                 self.nothing_to_read = true;
                 return Ok(());
             }
@@ -233,7 +243,8 @@ impl Run<'_> {
         };
         self.enter("audit")?;
         let (began, nodes) = (Instant::now(), cluster.nodes());
-        let stops = join_all(nodes.iter().map(|node| cluster.stop(*node, STOP_WITHIN))).await;
+        let grace = self.limits().stop().time();
+        let stops = join_all(nodes.iter().map(|node| cluster.stop(*node, grace))).await;
         let failed = |error| format!("a broker could not be stopped: {error}");
         let mut failures = Vec::from_iter(stops.into_iter().filter_map(Result::err).map(failed));
         // A real disk can be out of reach for reasons of its own. A simulated one cannot.
@@ -250,7 +261,11 @@ impl Run<'_> {
                 // The audit reads as recovery does, so the broker would not start again.
                 let what = format!("{node:#} cannot recover its log: {error:#}");
                 let recorder = &self.session.recorder;
-                recorder.observe_with(BROKER_UNAVAILABLE, what, json!({"broker": node.0}));
+                recorder.stall(
+                    Stall::Broker,
+                    Proof::Permanent(what),
+                    json!({"broker": node.0}),
+                );
             }
             failures.push(format!(
                 "the log of {node:#} could not be audited: {error:#}"

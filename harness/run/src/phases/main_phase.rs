@@ -3,6 +3,8 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use checker_history::observation::NOTE;
+use harness_base::limits::Unmet;
 use harness_base::threads::on_thread;
 use harness_workload::clients::finished;
 use harness_workload::traffic::plan::{Plan, PlanSpec};
@@ -13,7 +15,6 @@ use serde_json::json;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::faults::Nemesis;
-use super::final_reads::READ_TIMEOUT;
 use super::{Run, TICK};
 use crate::config::Branch;
 use crate::event::Event;
@@ -21,8 +22,6 @@ use crate::shutdown::Shutdown;
 
 /// The main phase ends this long after its time, however few messages were acknowledged.
 const OVERTIME: Duration = Duration::from_secs(60);
-/// A healthy cluster acknowledges a batch of every producer within this time.
-const FIRST_ACKS_WITHIN: Duration = Duration::from_secs(60);
 /// A run ends early when nothing was acknowledged for this long, and each producer has failed
 /// [`FAILED_ROUNDS`] times on average.
 const REFUSED_FOR: Duration = Duration::from_secs(5);
@@ -109,19 +108,24 @@ impl Run<'_> {
     /// a client of the library under test does not work.
     async fn await_first_acks(&self, workload: &Context) -> bool {
         let clients = &workload.clients;
-        let (began, spec) = (Instant::now(), &self.config.workload);
+        let wait = self.wait(self.limits().start());
+        let spec = &self.config.workload;
         let all = spec.producers + spec.trickles;
         let begun = || clients.stats.begun.load(Ordering::Relaxed);
         while begun() < all && !workload.is_ready_for_library() && !self.is_interrupted() {
             let refused = clients.failed_sends.load(Ordering::Relaxed) >= FAILED_ROUNDS * all
-                && began.elapsed() >= REFUSED_FOR
+                && wait.elapsed() >= REFUSED_FOR
                 && self.is_fruitless();
-            if refused || began.elapsed() >= FIRST_ACKS_WITHIN {
+            if refused || wait.is_over() {
                 let begun = begun();
                 let what = format!(
                     "only {begun} of {all} producers have received an acknowledgement so far"
                 );
                 self.emit(Event::Irregular(&what));
+                if let Err(Unmet::Expired(expired)) = wait.check(what) {
+                    let note = format!("Before the first fault, {expired}.");
+                    self.session.recorder.observe(NOTE, note);
+                }
                 break;
             }
             sleep(TICK / 2).await;
@@ -135,7 +139,11 @@ impl Run<'_> {
         let clients = &workload.clients;
         let spec = &self.config.workload;
         // Without this allowance a broker that is slow to start would never see the last faults.
-        let per_fault = self.backend.cluster().map(|it| it.healing_limit());
+        let per_fault = self.backend.cluster().map(|cluster| {
+            cluster
+                .healing_limit()
+                .max(cluster.time_limits().start.time)
+        });
         let faults = u32::try_from(self.session.schedule.faults.len()).unwrap_or(u32::MAX);
         let healing = per_fault.unwrap_or_default().saturating_mul(faults);
         // `--time` does not cover the triggers and the faults of chains.
@@ -152,11 +160,14 @@ impl Run<'_> {
             .filter_map(chained)
             .sum();
         let healing = healing + Duration::from_millis(chained_ms);
-        let (mut known, mut silent_since) = (0, Instant::now());
+        let mut known = 0;
+        let mut next_acknowledgement = self.wait(self.limits().recovery());
         let application = self
             .activities
             .iter()
             .find_map(|activity| activity.application());
+        let faults_end_with_schedule =
+            self.config.has_only_scheduled_faults() && !self.config.keeps_short_timeouts();
         let mut branch = self.config.branch;
         let due = |branch: &Branch| start + Duration::from_millis(branch.at_ms);
         loop {
@@ -168,15 +179,20 @@ impl Run<'_> {
             }
             let (acknowledged, healed) = (count(&clients.stats.acknowledged), nemesis.is_over());
             if acknowledged > known || !healed {
-                (known, silent_since) = (acknowledged, Instant::now());
+                known = acknowledged;
+                next_acknowledgement.restart();
+            }
+            // The checker counts the recovery limit from here on.
+            if healed && faults_end_with_schedule {
+                self.limits().end_faults();
             }
             let is_due = start.elapsed() >= spec.time;
             // With no send outstanding, silence only means that the rate is low.
             let invoked = count(&clients.stats.invoked);
             let outstanding = invoked > acknowledged;
             nemesis.check_failover(&self.session.recorder, invoked, acknowledged);
-            if is_due && outstanding && silent_since.elapsed() >= spec.recovery_limit {
-                let seconds = spec.recovery_limit.as_secs();
+            if is_due && outstanding && !self.is_interrupted() && next_acknowledgement.is_over() {
+                let seconds = next_acknowledgement.limit().time().as_secs();
                 let what =
                     format!("nothing was acknowledged for {seconds} s; ending the main phase");
                 return self.emit(Event::Irregular(&what));
@@ -236,9 +252,10 @@ impl Run<'_> {
                 batch: usize::try_from(workload.spec.messages).unwrap_or(usize::MAX),
                 ..self.plan_spec(number, clients.partitions)
             };
+            let silence = self.limits().silence().time();
             let result = on_thread("large-batch", move || {
                 let plan = &mut Plan::new(&spec, 0);
-                finished(large_batch::run_once(&clients, plan, READ_TIMEOUT))
+                finished(large_batch::run_once(&clients, plan, silence))
             });
             let result = result.await;
             self.emit(Event::LargeBatch(&result));

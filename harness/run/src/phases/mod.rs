@@ -24,13 +24,15 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use checker_history::application::{DESTINATIONS, INPUT_TOPIC};
+use checker_history::limits::LIMITS;
 use checker_history::observation::NOTE;
 use harness_base::history::Recorder;
+use harness_base::limits::{InterruptCheck, Limit, Limits, Wait};
 use harness_workload::clients::ProtocolViolations;
 use harness_workload::sampler::{Ends, Sampler};
 use harness_workload::traffic::Clients;
 use harness_workload::traffic::plan::{Plan, PlanSpec};
-use harness_workload::workloads::{self, Activity, Context, Stage, Workload};
+use harness_workload::workloads::{self, Activity, Context, Stage, Workload, WorkloadSpec};
 use nemesis_core::Schedule;
 use serde_json::json;
 use tokio::sync::watch;
@@ -43,10 +45,9 @@ use crate::outcome::Summary;
 use crate::settings::ConfigEvent;
 use crate::sharing::Sharing;
 use crate::shutdown::{Shutdown, ShutdownSignal};
-use crate::testbed::{SettingsRefused, SeveralLeaders, Testbed};
+use crate::testbed::{self, SettingsRefused, SeveralLeaders, Testbed};
 
 use changes::UpgradeReminders;
-pub use failover::FAILOVER_LIMIT;
 pub(crate) use manual::Orders;
 pub use manual::{Order, Reply};
 
@@ -99,14 +100,18 @@ impl Session<'_> {
 
     /// Runs all phases on a cluster that began to start at `began`. Failures are recorded.
     pub async fn run(&self, testbed: &Testbed, backend: &dyn Backend, began: Instant) -> Summary {
+        let shutdown = &self.shutdown;
         let mut run = Run {
             session: self,
+            interrupt_check: &|| shutdown.is_requested(),
+            abort_check: &|| shutdown.get() == Shutdown::Abort,
             config: self.config,
             testbed,
             backend,
             topics: Vec::new(),
             probes: Vec::new(),
-            activities: workloads::activities(&self.config.workload),
+            workload: self.config.workload.clone(),
+            activities: Vec::new(),
             high_watermarks: Ends::default(),
             violations: ProtocolViolations::recorded_by(self.recorder.clone()),
             summary: Summary::default(),
@@ -115,9 +120,9 @@ impl Session<'_> {
             unavailable: false,
             nothing_to_read: false,
             socket: None,
+            returns: faults::Returns::default(),
             upgrades: UpgradeReminders::new(self.config.is_external()),
         };
-        backend.add_activities(&mut run.activities);
         if let Err(error) = Box::pin(run.phases(began)).await {
             run.summary.settings_refused = error.downcast_ref().map(SettingsRefused::to_string);
             // The cluster responds, but the run could not begin on it.
@@ -143,7 +148,12 @@ impl Session<'_> {
             } else {
                 ""
             };
+            let error = testbed::with_expired_limit(error, testbed.limits());
             run.testbed_failed(format!("{error:#}{hint}"));
+        }
+        run.record_unanswered_request();
+        if let Some(why) = run.limits().own_failure() {
+            run.testbed_failed(why);
         }
         run.record_crashes();
         let mut summary = run.summary;
@@ -163,6 +173,8 @@ impl Session<'_> {
 /// The state that the phases share.
 struct Run<'a> {
     session: &'a Session<'a>,
+    interrupt_check: InterruptCheck<'a>,
+    abort_check: InterruptCheck<'a>,
     config: &'a Config,
     testbed: &'a Testbed,
     backend: &'a dyn Backend,
@@ -170,6 +182,8 @@ struct Run<'a> {
     topics: Vec<Clients>,
     /// For each topic, the writes that test whether it has recovered.
     probes: Vec<Plan>,
+    /// That of `config`, without what the brokers' versions cannot carry.
+    workload: WorkloadSpec,
     activities: Vec<Box<dyn Activity>>,
     high_watermarks: Ends,
     violations: ProtocolViolations,
@@ -185,11 +199,16 @@ struct Run<'a> {
     /// Where `harness fault` waits for the main phase.
     socket: Option<manual::Socket>,
     upgrades: UpgradeReminders,
+    returns: faults::Returns,
 }
 
-impl Run<'_> {
+impl<'a> Run<'a> {
     async fn phases(&mut self, began: Instant) -> anyhow::Result<()> {
-        self.testbed.started(|| self.is_interrupted()).await?;
+        self.testbed.started(self.interrupt_check).await?;
+        if !self.config.is_simulated() && self.session.sharing.is_primary() {
+            self.testbed.measure_response_time().await;
+        }
+        self.limits().allow_for_response_times();
         // Refusals so far came from brokers that were still starting, or from ports only tried.
         let access = &self.testbed.client_access.access;
         access.take_refusals();
@@ -219,6 +238,7 @@ impl Run<'_> {
         stop.send_replace(true);
         sampler.await?;
         background.await?;
+        self.examine_testbed().await;
         // What clients could not see while they were locked out says nothing about the cluster.
         for why in access.take_refusals() {
             self.testbed_failed(format!(
@@ -270,7 +290,14 @@ impl Run<'_> {
         let mut application_topics = Vec::new();
         let (config, spec) = (&config, self.settle_protocols(&config).await?);
         let (mut replicas, mut accepted) = Default::default();
-        for name in self.backend.claim_topics()? {
+        self.workload = config.workload.clone();
+        self.activities = workloads::activities(&self.workload);
+        self.backend.add_activities(&mut self.activities);
+        let mut names = self.backend.claim_topics()?;
+        if spec.processors() < self.config.workload.processors() {
+            names.truncate(OUTPUT);
+        }
+        for name in names {
             let topic = self
                 .testbed
                 .provide_topic(&name, config, &session.shutdown)
@@ -288,6 +315,7 @@ impl Run<'_> {
                 lacking.extend(checked.await?);
             }
             let mut settings = session.config_event.planned.clone();
+            self.correct_flags(&mut settings, &spec);
             (settings["idempotence"], settings["profile"]) =
                 (json!(spec.idempotence), json!(config.profile()));
             if let Some(version) = spec.transaction_version() {
@@ -326,6 +354,8 @@ impl Run<'_> {
                 application_topics.push(provided);
             }
             let notes = self.backend.query_settings(&mut settings, &topic).await;
+            self.limits().allow_for_response_times();
+            settings[LIMITS] = self.limits().to_json();
             session.config_event.record(settings);
             for note in notes.iter().chain(&lacking) {
                 notice!("note: {note}");
@@ -334,6 +364,7 @@ impl Run<'_> {
             let access = &self.testbed.client_access.access;
             let mut settings = config.client_settings(&self.testbed.bootstrap, access);
             settings.manners.breaches = self.violations.clone();
+            config.apply_limits(self.limits(), session.schedule, &mut settings);
             let (recorder, identity) = (session.recorder.clone(), self.backend.identity());
             let mut clients =
                 Clients::new(recorder, settings, topic.name, topic.partitions, identity);
@@ -348,6 +379,9 @@ impl Run<'_> {
         let interrupted = move || shutdown.is_requested();
         let output = self.topics.get(OUTPUT).filter(|_| spec.processors() > 0);
         let mut context = Context::new(&spec, config.seed, clients, brokers, interrupted);
+        if !config.is_simulated() {
+            context.learn_session_timeout().await;
+        }
         for topic in application_topics {
             context.add_application_topic(&topic.name, topic.partitions, topic.shared);
         }
@@ -366,16 +400,16 @@ impl Run<'_> {
     /// Calls every activity.
     async fn reach(&mut self, stage: Stage, workload: &Context) -> anyhow::Result<()> {
         for index in 0..self.activities.len() {
-            let missing = self.activities[index].at(stage, workload).await?;
-            if let Some(missing) = missing.filter(|_| !self.is_interrupted()) {
-                self.session.recorder.not_recovered(&missing);
-                self.summary.violated(failures::NOT_RECOVERED, missing);
+            let stall = self.activities[index].at(stage, workload).await?;
+            if let Some(proof) = stall.filter(|_| !self.is_interrupted()) {
+                self.not_recovered(proof);
             }
         }
         Ok(())
     }
 
     fn enter(&self, phase: &str) -> anyhow::Result<()> {
+        self.record_unanswered_request();
         self.session.recorder.enter(phase);
         self.emit(Event::Phase(phase));
         Ok(self.session.recorder.flush()?)
@@ -383,6 +417,20 @@ impl Run<'_> {
 
     fn emit(&self, event: Event<'_>) {
         (self.session.observer)(event);
+    }
+
+    fn limits(&self) -> &'a Limits {
+        self.testbed.limits()
+    }
+
+    /// Begins a wait that an interrupt ends.
+    fn wait(&self, limit: Limit) -> Wait<'a> {
+        limit.wait(self.interrupt_check)
+    }
+
+    /// Begins a wait for something that an interrupted run still needs, to clean up.
+    fn wait_unless_aborted(&self, limit: Limit) -> Wait<'a> {
+        limit.wait(self.abort_check)
     }
 
     fn is_interrupted(&self) -> bool {
@@ -395,7 +443,7 @@ impl Run<'_> {
 
     fn plan_spec(&self, topic: usize, partitions: i32) -> PlanSpec {
         let seed = self.config.seed.wrapping_add((topic as u64) << 48);
-        self.config.workload.plan_spec(seed, partitions)
+        self.workload.plan_spec(seed, partitions)
     }
 
     fn sampler(&self, topic: usize) -> Sampler {

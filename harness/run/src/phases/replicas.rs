@@ -48,7 +48,7 @@ impl Run<'_> {
         if result.is_ok() {
             self.enter("audit")?;
         }
-        let deadline = began + self.config.workload.recovery_limit * 4;
+        let deadline = began + self.limits().recovery().time() * 4;
         for (topic, clients) in self.topics.iter().enumerate() {
             if result.is_ok() {
                 let (mut sampler, shutdown) = (self.sampler(topic), &self.session.shutdown);
@@ -56,7 +56,12 @@ impl Run<'_> {
                 let comparison = Comparison::new(clients, sampler, deadline, shutdown);
                 let comparing = comparison.run(cluster.as_deref());
                 let (replicas, outcome) = match &cluster {
-                    Some(cluster) => self.restarting(cluster.nodes(), comparing).await?,
+                    Some(cluster) => {
+                        self.limits().begin_faults();
+                        let compared = self.restarting(cluster.nodes(), comparing).await;
+                        self.limits().end_faults();
+                        compared?
+                    }
                     None => comparing.await,
                 };
                 (read, result) = (read + replicas, outcome);

@@ -10,9 +10,6 @@ use tokio::time::{Instant, sleep};
 
 use super::{AGAIN, Comparison, MOVED_WITHIN, Partitions, WITHIN};
 
-/// A graceful shutdown hands over leadership within this time.
-const STOP_WITHIN: Duration = Duration::from_secs(30);
-
 impl Comparison<'_> {
     pub(super) async fn by_restarts(
         &mut self,
@@ -32,7 +29,7 @@ impl Comparison<'_> {
                     ));
                 }
             }
-            let limit = cluster.healing_limit().max(MOVED_WITHIN);
+            let limit = self.sampler.brokers.limits().start().time();
             self.await_responses(&stopped, limit).await;
             led?;
             let rejoined = |partitions: &Partitions| {
@@ -68,7 +65,8 @@ impl Comparison<'_> {
                 ));
             }
             stopped.push((leader, node));
-            let stop = cluster.stop(node, STOP_WITHIN).await;
+            let grace = self.sampler.brokers.limits().stop().time();
+            let stop = cluster.stop(node, grace).await;
             stop.map_err(|error| format!("broker {leader} could not be stopped: {error}"))?;
             let moved = |all: &Partitions| all.values().all(|view| view.leader != Some(leader));
             let down = Vec::from_iter(stopped.iter().map(|(broker, _)| broker));

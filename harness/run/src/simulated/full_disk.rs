@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::types::TopicPartition;
-use harness_base::history::{Event, Kind, Process, Recorder, Value};
+use harness_base::history::{Event, Kind, Process, Recorder, Stall, Value};
+use harness_base::limits::{Limit, Unmet, Wait};
 use harness_cluster::runtime::sim::SimCluster;
 use harness_kafka::kafka::{Brokers, Conn, CreateTopic, alter_setting, batch_of};
 use nemesis_core::NodeId;
@@ -16,7 +17,7 @@ use rand::Rng as _;
 use rand::seq::IndexedRandom as _;
 use rand_chacha::ChaCha8Rng;
 use serde_json::json;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 use super::churn::produce;
 use super::disks::{Offsets, offsets_on};
@@ -34,7 +35,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Other faults may keep the topic from being written. The ambush is then given up.
 const FILL_TIMEOUT: Duration = Duration::from_secs(20);
 /// Longer than any drawn fault keeps a broker down or cut off.
-const RECLAIM_TIMEOUT: Duration = Duration::from_secs(120);
+const LONGEST_OUTAGE: Duration = Duration::from_secs(90);
 
 /// How the topic's space is given up.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -58,6 +59,7 @@ impl Relief {
 }
 
 pub struct FullDisk {
+    pub recovery_limit: Limit,
     pub cluster: Arc<SimCluster>,
     pub brokers: Brokers,
     pub recorder: Recorder,
@@ -100,13 +102,18 @@ impl FullDisk {
 
         let relief = self.draw_relief();
         let outcome = relief.outcome();
-        if self.reclaims(node, limit, relief).await {
+        let wait = self.recovery_limit.after(LONGEST_OUTAGE).wait(&|| false);
+        if self.reclaims(node, limit, relief, &wait).await {
             return self.record(&format!("the topic was {outcome}, and {node:#} has room"));
         }
-        self.recorder.not_recovered(&format!(
-            "the disk of {node:#} stayed full for {RECLAIM_TIMEOUT:?}, although the topic that \
-             had filled it was {outcome}"
-        ));
+        let what = format!(
+            "the disk of {node:#} stayed full for {:?}, although the topic that had filled it was \
+             {outcome}",
+            wait.limit().time()
+        );
+        if let Err(Unmet::Expired(expired)) = wait.check(what) {
+            self.recorder.stall(Stall::Recovery, expired, json!({}));
+        }
     }
 
     fn record(&self, what: &str) {
@@ -192,10 +199,15 @@ impl FullDisk {
     }
 
     /// Gives up the topic's space, and returns whether `node` accepts writes again in time.
-    async fn reclaims(&mut self, node: NodeId, limit: usize, relief: Relief) -> bool {
+    async fn reclaims(
+        &mut self,
+        node: NodeId,
+        limit: usize,
+        relief: Relief,
+        wait: &Wait<'_>,
+    ) -> bool {
         let when_full = offsets_on(&self.cluster, node);
-        let deadline = Instant::now() + RECLAIM_TIMEOUT;
-        while Instant::now() < deadline {
+        while !wait.is_over() {
             self.request(relief, node).await;
             sleep(POLL_INTERVAL).await;
             if self.cluster.log_bytes(node) <= limit {

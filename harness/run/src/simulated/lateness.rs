@@ -6,8 +6,8 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use harness_base::history::Proof;
 use broker::sim::Links;
+use harness_base::history::Proof;
 use harness_workload::workloads::{Activity, Context, Stage};
 use tokio::time::{Instant, sleep};
 

@@ -164,9 +164,14 @@ impl<'a> Simulation<'a> {
         links: Links,
     ) -> anyhow::Result<Self> {
         let odd = &config.cluster.odd;
-        let mut testbed = Testbed::at(Brokers::new(addresses(&cluster)));
-        let mut proxies = KafkaProxies::of(Odd::new(odd, config.seed));
-        if !odd.is_empty() || schedule.needs_wire() {
+        let latency = &config.cluster.latency;
+        let limits = config.limits();
+        if config.keeps_short_timeouts() {
+            limits.begin_faults();
+        }
+        let mut testbed = Testbed::at(Brokers::new(addresses(&cluster)).in_run(&limits));
+        let mut proxies = KafkaProxies::of(Odd::with_latency(odd, config.seed, latency.clone()));
+        if !odd.is_empty() || latency.is_some() || schedule.needs_wire() {
             let mut advertised = addresses(&cluster);
             for (node, (_, address)) in cluster.nodes().into_iter().zip(&mut advertised) {
                 let proxy = proxies.open(node, address.parse()?)?;
@@ -174,7 +179,7 @@ impl<'a> Simulation<'a> {
                 *address = proxy.to_string();
             }
             let direct = testbed.direct;
-            testbed = Testbed::at(Brokers::new(advertised));
+            testbed = Testbed::at(Brokers::new(advertised).in_run(&limits));
             testbed.direct = direct;
         }
         testbed.is_leaderless = config.is_leaderless();
@@ -186,6 +191,7 @@ impl<'a> Simulation<'a> {
         let is_calm = schedule.faults.is_empty()
             && config.ambush.is_none()
             && odd.is_empty()
+            && latency.is_none()
             && !config.workload.transactions
             && !config.workload.flags.get(&ADMINISTER)
             && !config.workload.flags.get(&RANDOM_ARGUMENTS)
@@ -257,6 +263,7 @@ impl Backend for Simulation<'_> {
         let rng = seed::stream(self.config.seed, Use::World, 2);
         if ambush == Ambush::FullDisk {
             let scenario = full_disk::FullDisk {
+                recovery_limit: self.testbed.limits().recovery(),
                 cluster: self.cluster.clone(),
                 brokers,
                 recorder: clients.recorder.clone(),

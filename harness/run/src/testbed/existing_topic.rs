@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::bail;
-use tokio::time::{Instant, sleep};
+use harness_base::interrupt::is_interrupted;
+use tokio::time::sleep;
 
 use harness_kafka::kafka::newest;
 use harness_workload::traffic::shared::SharedTopic;
@@ -17,8 +18,6 @@ use crate::config::Config;
 const CLEANUP_POLICY: &str = "cleanup.policy";
 /// A topic that was created just now is known to every broker within this time.
 const KNOWN_WITHIN: Duration = Duration::from_secs(3);
-/// Brokers that a driver has just started rejoin the ISR within this time.
-const SERVED_WITHIN: Duration = Duration::from_secs(30);
 
 impl Testbed {
     /// `stem` begins the names of the run's group and transactional ids.
@@ -53,30 +52,30 @@ impl Testbed {
     }
 
     async fn served_topic(&self, name: &str) -> anyhow::Result<Topic> {
-        let (began, brokers) = (Instant::now(), self.brokers.ids().len());
+        // Brokers that a driver has just started have yet to rejoin the ISR.
+        let wait = self.limits().start().wait(&is_interrupted);
+        let brokers = self.brokers.ids().len();
         loop {
             let (views, unknown) = self.brokers.topic_views(name, 1, WITHIN).await;
             if let Some(partitions) = served(&views, brokers, None) {
                 return Ok(Topic::of(name, partitions, &views));
             }
-            if !unknown.is_empty() && began.elapsed() >= KNOWN_WITHIN {
+            if !unknown.is_empty() && wait.elapsed() >= KNOWN_WITHIN {
                 bail!("topic {name} does not exist; create it, or omit --topic");
             }
-            if began.elapsed() >= SERVED_WITHIN {
-                let mut degraded = newest(&views);
-                degraded.retain(|_, it| it.leader.is_none() || it.isr.len() < it.replicas.len());
-                bail!(
-                    "not every broker reports a leader and a full ISR for each partition of topic \
-                     {name} (partitions {:?}), so its recovery could not be checked; repair it first",
-                    Vec::from_iter(degraded.keys())
-                );
-            }
+            let mut degraded = newest(&views);
+            degraded.retain(|_, it| it.leader.is_none() || it.isr.len() < it.replicas.len());
+            wait.check(format!(
+                "not every broker reports a leader and a full ISR for each partition of topic \
+                 {name} (partitions {:?}), so its recovery could not be checked; repair it first",
+                Vec::from_iter(degraded.keys())
+            ))?;
             sleep(self.pause()).await;
         }
     }
 
     pub(super) async fn high_watermarks(&self, topic: &Topic) -> anyhow::Result<Vec<i64>> {
-        let deadline = Instant::now() + SERVED_WITHIN;
+        let wait = self.limits().start().wait(&is_interrupted);
         let mut ends = BTreeMap::new();
         loop {
             for id in self.brokers.ids() {
@@ -90,14 +89,12 @@ impl Testbed {
             }
             match (0..topic.partitions).find(|partition| !ends.contains_key(partition)) {
                 None => return Ok((0..topic.partitions).map(|one| ends[&one]).collect()),
-                Some(partition) if Instant::now() >= deadline => {
-                    bail!(
-                        "ListOffsets returned no high watermark for {}-{partition}",
-                        topic.name
-                    )
-                }
-                Some(_) => sleep(self.pause()).await,
+                Some(partition) => wait.check(format!(
+                    "ListOffsets returned no high watermark for {}-{partition}",
+                    topic.name
+                ))?,
             }
+            sleep(self.pause()).await;
         }
     }
 }

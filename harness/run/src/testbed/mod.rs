@@ -17,6 +17,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
+use harness_base::history::Proof;
+use harness_base::interrupt;
+use harness_base::limits::Limits;
 use nemesis_core::{Cluster, Journal, Listener, NodeId, NodeState};
 use tokio::time::Instant;
 
@@ -39,7 +42,6 @@ pub(crate) use broker_args::{LAG_MAX_MS, broker_args};
 pub(crate) use leaders::SeveralLeaders;
 pub(crate) use topic::{SettingsRefused, Topic};
 
-pub const UP_WITHIN: Duration = Duration::from_secs(120);
 /// A broker that is listed in Metadata can be reached at its advertised address within this time.
 const ADVERTISED_WITHIN: Duration = Duration::from_secs(5);
 const WITHIN: Duration = Duration::from_secs(2);
@@ -49,12 +51,22 @@ const AGAIN: Duration = Duration::from_millis(100);
 pub enum NotReady {
     #[error(transparent)]
     Denied(#[from] RequestError),
-    #[error("the cluster did not start: {what}; the brokers' logs are in the run's folder")]
+    #[error("the cluster did not start: {proof}; the brokers' logs are in the run's folder")]
     Late {
         /// The first broker that did not respond.
         silent: Option<u32>,
-        what: String,
+        proof: Proof,
     },
+    #[error("the run was interrupted while the cluster was starting")]
+    Interrupted,
+}
+
+/// Adds the response limit to a failure of the set-up, if a request has just exceeded that limit.
+pub(crate) fn with_expired_limit(error: anyhow::Error, limits: &Limits) -> anyhow::Error {
+    match limits.unanswered_request() {
+        Some(expired) => anyhow::anyhow!("{error:#}; a request has exceeded {}", expired.limit()),
+        None => error,
+    }
 }
 
 #[non_exhaustive]
@@ -101,11 +113,18 @@ impl Testbed {
         }
     }
 
+    /// The limits of the current run.
+    #[must_use]
+    pub fn limits(&self) -> &Limits {
+        self.brokers.limits()
+    }
+
     /// Starts a managed cluster. On an error it leaves nothing behind.
     pub async fn start(
         managed: &ManagedRuntime,
         spec: &ClusterSpec,
         clients: &ClientConfig,
+        limits: &Limits,
     ) -> anyhow::Result<Self> {
         let spec = &mut spec.clone();
         let mut target = match (spec.program, &managed.target) {
@@ -117,8 +136,9 @@ impl Testbed {
         let Artifacts { broker, choice, .. } = &managed.artifacts;
         let named = (*choice == Choice::Named).then(|| broker.path());
         let client_access = ClientAccess::to_managed(spec, target.as_mut(), clients, named)?;
-        let runtime = runtime::up_target(managed.kind, spec, target, &managed.artifacts).await?;
-        let testbed = Self::around(runtime.clone(), spec.program, client_access);
+        let runtime =
+            runtime::up_in_run(managed.kind, spec, target, &managed.artifacts, limits).await?;
+        let testbed = Self::around(runtime.clone(), spec.program, client_access, limits);
         let testbed = testbed.and_then(|testbed| match spec.odd {
             Some(_) => testbed.through_proxies(runtime.as_ref()),
             None => Ok(testbed),
@@ -133,6 +153,7 @@ impl Testbed {
         runtime: Arc<dyn Runtime>,
         program: Program,
         client_access: ClientAccess,
+        limits: &Limits,
     ) -> anyhow::Result<Self> {
         let mut addresses = Vec::new();
         let mut admin = Vec::new();
@@ -144,7 +165,9 @@ impl Testbed {
                 admin.push((id, runtime.admin_address(node)?.to_string()));
             }
         }
-        let mut brokers = Brokers::new(addresses).secured(client_access.access.connector.clone());
+        let mut brokers = Brokers::new(addresses)
+            .secured(client_access.access.connector.clone())
+            .in_run(limits);
         // A driver's ids are checked instead.
         if runtime.kind() != RuntimeKind::External {
             let mut advertised = BTreeMap::new();
@@ -191,20 +214,20 @@ impl Testbed {
         run: &DriverRun,
         journal: &Journal,
         config: &Config,
+        limits: &Limits,
     ) -> anyhow::Result<Self> {
         let access = &config.clients.access;
         let nodes = driver.nodes().await.map_err(anyhow::Error::msg)?;
         let addresses: Vec<&str> = nodes.iter().map(|node| node.address.as_str()).collect();
         admission::check(&addresses, access.connector.as_deref()).await?;
         let driven = driver::up_for(driver.clone(), run, journal, access).await?;
-        driven.allow_for_a_start(config.workload.recovery_limit);
         let entering = async {
             let named = driven.bootstrap();
             let (client_access, bootstrap) = ClientAccess::to_external(&named, access).await?;
             let mut testbed = Self {
                 driven: Some(driven.clone()),
                 bootstrap,
-                ..Self::around(driven.clone(), Program::Kafka, client_access)?
+                ..Self::around(driven.clone(), Program::Kafka, client_access, limits)?
             };
             // Connect by host name: certificates contain the names, and addresses may change.
             let by_name = testbed
@@ -212,7 +235,8 @@ impl Testbed {
                 .ids()
                 .into_iter()
                 .zip(named.split(',').map(str::to_owned));
-            testbed.brokers = Arc::new(Brokers::new(by_name).secured(access.connector.clone()));
+            let brokers = Brokers::new(by_name).secured(access.connector.clone());
+            testbed.brokers = Arc::new(brokers.in_run(limits));
             testbed.direct = testbed.brokers.clone();
             // Such a cluster may list any brokers.
             if !config.is_leaderless() {
@@ -281,7 +305,7 @@ impl Testbed {
     /// Checks the driver's broker ids and addresses against the cluster's metadata, so that a fault
     /// cannot hit the wrong broker.
     async fn check_ids(&self, named: &str) -> anyhow::Result<()> {
-        let deadline = Instant::now() + UP_WITHIN;
+        let wait = self.limits().start().wait(&interrupt::is_interrupted);
         let ids: BTreeSet<i32> = self.brokers.ids().into_iter().collect();
         loop {
             let views = self.brokers.views(None, WITHIN).await;
@@ -293,14 +317,13 @@ impl Testbed {
             if known == ids {
                 break;
             }
-            self.check_admission(deadline - UP_WITHIN, UP_WITHIN)
-                .await?;
-            if !known.is_subset(&ids) || Instant::now() > deadline {
-                bail!(
-                    "the driver lists brokers {ids:?}, but the cluster has {known:?}; a driver \
-                     must use the brokers' Kafka ids, unless the cluster is --leaderless"
-                );
-            }
+            self.check_admission(&wait).await?;
+            let mismatch = format!(
+                "the driver lists brokers {ids:?}, but the cluster has {known:?}; a driver must \
+                 use the brokers' Kafka ids, unless the cluster is --leaderless"
+            );
+            anyhow::ensure!(known.is_subset(&ids), mismatch);
+            wait.check(mismatch)?;
             tokio::time::sleep(self.pause()).await;
         }
         let views = self.brokers.views(None, WITHIN).await;
@@ -353,20 +376,17 @@ impl Testbed {
     }
 
     /// Discovers an external cluster. Fails if none of the addresses responds.
-    pub async fn external(named: &str, clients: &ClientConfig, out: &Path) -> anyhow::Result<Self> {
-        Self::external_with(named, clients, out, false).await
-    }
-
-    /// [`Self::external`], with the proxies for request faults if `proxied` is set.
-    pub(crate) async fn external_with(
+    /// With `proxied`, clients go through the proxies for request faults.
+    pub async fn external(
         named: &str,
         clients: &ClientConfig,
         out: &Path,
         proxied: bool,
+        limits: &Limits,
     ) -> anyhow::Result<Self> {
         let (named, connector) = (&without_protocols(named), &clients.access.connector);
         admission::check(&named.split(',').collect::<Vec<_>>(), connector.as_deref()).await?;
-        let brokers = Brokers::discover_secured(named, connector.clone(), WITHIN)
+        let brokers = Brokers::discover_in_run(named, connector.clone(), WITHIN, limits)
             .await
             .with_context(|| format!("no cluster at --bootstrap {named}"))?;
         let (client_access, bootstrap) = ClientAccess::to_external(named, &clients.access).await?;
@@ -395,7 +415,8 @@ impl Testbed {
             .proxies(named, &mut self.bootstrap)
             .await?;
         // A broker gets its proxy when a response first names it.
-        let discovered = Brokers::discover(&self.bootstrap, ADVERTISED_WITHIN).await;
+        let discovered =
+            Brokers::discover_in_run(&self.bootstrap, None, ADVERTISED_WITHIN, self.limits()).await;
         discovered.context("the cluster does not respond through the Kafka proxy")?;
         Ok(proxies)
     }
@@ -412,7 +433,7 @@ impl Testbed {
                 runtime.start(node).await?;
             }
         }
-        self.ready(UP_WITHIN).await?;
+        self.restarted().await?;
         if let Some(driven) = &self.driven {
             driven.detach().await?;
         }

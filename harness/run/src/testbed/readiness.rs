@@ -3,6 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use harness_base::history::Proof;
+use harness_base::interrupt::{self, Interrupted};
+use harness_base::limits::Wait;
 use harness_cluster::runtime::RuntimeKind;
 use harness_kafka::kafka::{ClusterView, RequestError};
 use harness_kafka::secure::admission;
@@ -39,19 +42,25 @@ fn seem_partial_by_design(lists: &Lists) -> bool {
 impl Testbed {
     /// Waits until every broker responds, and knows all other brokers and a controller. On a
     /// timeout, the error describes the last state seen.
-    pub async fn ready(&self, limit: Duration) -> Result<(), NotReady> {
-        self.until_ready(limit, Duration::MAX).await
+    pub async fn ready(&self, wait: Wait<'_>) -> Result<(), NotReady> {
+        self.until_ready(wait, Duration::MAX).await
+    }
+
+    /// The same within the start limit, for a real cluster whose brokers were just started.
+    pub async fn restarted(&self) -> Result<(), NotReady> {
+        let is_aborted = || interrupt::so_far() == Some(Interrupted::Twice);
+        self.ready(self.limits().start().wait(&is_aborted)).await
     }
 
     /// The same before a run's first fault. If the brokers seem healthy, and still do not
     /// list each other, that is probably their design.
-    pub(super) async fn formed(&self, limit: Duration) -> Result<(), NotReady> {
-        let patience = ACQUAINTED_WITHIN.max(limit / ACQUAINTED_SHARE);
-        self.until_ready(limit, patience).await
+    pub(super) async fn formed(&self, wait: Wait<'_>) -> Result<(), NotReady> {
+        let patience = ACQUAINTED_WITHIN.max(wait.limit().time() / ACQUAINTED_SHARE);
+        self.until_ready(wait, patience).await
     }
 
     /// `patience` limits the time for which only the lists of brokers are wrong, and do not change.
-    async fn until_ready(&self, limit: Duration, patience: Duration) -> Result<(), NotReady> {
+    async fn until_ready(&self, wait: Wait<'_>, patience: Duration) -> Result<(), NotReady> {
         let all: BTreeSet<i32> = self.brokers.ids().into_iter().collect();
         let is_foreign = self.claim.is_some() || self.runtime.is_some() && self.admin.is_empty();
         let began = Instant::now();
@@ -78,15 +87,23 @@ impl Testbed {
             }
             last_lists = lists;
             let has_settled = settled_at.elapsed() > patience;
-            let waited = if has_settled { patience } else { limit };
+            let waited = if has_settled {
+                patience
+            } else {
+                wait.limit().time()
+            };
             let seconds = waited.as_secs();
             let mut what = match (silent, lacking) {
-                (None, None) => return Ok(()),
+                (None, None) => {
+                    // A broker need not respond while it starts.
+                    self.limits().take_unanswered_request();
+                    return Ok(());
+                }
                 (Some((id, at)), _) => {
-                    format!("broker {id} did not respond at {at} within {seconds} s")
+                    format!("broker {id} did not respond at {at}")
                 }
                 (None, Some((id, view))) if is_whole(view) => {
-                    format!("broker {id} reported no controller within {seconds} s")
+                    format!("broker {id} reported no controller")
                 }
                 (None, Some((id, view))) => format!(
                     "broker {id} listed only brokers {:?} of {all:?} for {seconds} s (only a \
@@ -95,8 +112,9 @@ impl Testbed {
                     known(view)
                 ),
             };
-            let mut is_over = has_settled || began.elapsed() > limit;
-            self.check_admission(began, limit).await?;
+            let mut is_permanent = has_settled;
+            let is_over = has_settled || wait.is_over();
+            self.check_admission(&wait).await?;
             let silent = silent
                 .map(|it| it.0)
                 .filter(|_| is_over || began.elapsed() >= EXAMINED_AFTER);
@@ -105,21 +123,26 @@ impl Testbed {
             {
                 return Err(NotReady::Late {
                     silent: Some(id),
-                    what,
+                    proof: Proof::Permanent(what),
                 });
             }
             if let Some(id) = silent.filter(|_| is_foreign) {
                 match self.direct.view(id, None, WITHIN).await {
                     Err(
                         error @ (RequestError::Malformed { .. } | RequestError::Protocol { .. }),
-                    ) => (what, is_over) = (error.to_string(), true),
+                    ) => (what, is_permanent) = (error.to_string(), true),
                     Ok(_) | Err(RequestError::Unreachable { .. }) => {}
                     Err(error) => what += &format!(" ({error})"),
                 }
             }
-            if is_over {
-                let silent = silent.and_then(|id| u32::try_from(id).ok());
-                return Err(NotReady::Late { silent, what });
+            let silent = silent.and_then(|id| u32::try_from(id).ok());
+            if is_permanent {
+                let proof = Proof::Permanent(what);
+                return Err(NotReady::Late { silent, proof });
+            }
+            if is_over && let Err(unmet) = wait.check(what) {
+                let proof = unmet.expired().ok_or(NotReady::Interrupted)?.into();
+                return Err(NotReady::Late { silent, proof });
             }
             tokio::time::sleep(self.pause()).await;
         }
@@ -195,21 +218,15 @@ impl Testbed {
     }
 
     /// Fails if a broker rejects the clients, so that the caller stops waiting. Without a login,
-    /// that looks like a slow start, so a broker that the harness starts gets all of `limit`.
-    pub(super) async fn check_admission(
-        &self,
-        began: Instant,
-        limit: Duration,
-    ) -> Result<(), RequestError> {
+    /// that looks like a slow start, so a broker that the harness starts gets the whole limit.
+    pub(super) async fn check_admission(&self, wait: &Wait<'_>) -> Result<(), RequestError> {
         let connector = self.client_access.access.connector.as_deref();
         let may_be_starting = connector.is_none() && self.runtime.is_some();
-        if began.elapsed()
-            >= if may_be_starting {
-                limit
-            } else {
-                ADMITS_WITHIN
-            }
-        {
+        let admits_within = match may_be_starting {
+            true => wait.limit().time(),
+            false => ADMITS_WITHIN,
+        };
+        if wait.elapsed() >= admits_within {
             let addresses: Vec<&str> = self.direct.addresses().map(|(_, at)| at).collect();
             admission::check(&addresses, connector).await?;
         }

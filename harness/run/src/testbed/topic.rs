@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::bail;
-use tokio::time::Instant;
 
 use harness_kafka::kafka::{ClusterView, CreateTopic, RequestError, newest};
 use harness_workload::traffic::shared::SharedTopic;
 
-use super::{Testbed, UP_WITHIN, WITHIN, rights};
+use super::{Testbed, WITHIN, rights};
 use crate::config::{Config, MIN_ISR};
 use crate::shutdown::{Shutdown, ShutdownSignal};
 
@@ -83,12 +83,12 @@ impl Testbed {
         shutdown: &ShutdownSignal,
     ) -> anyhow::Result<Topic> {
         if !config.is_external() {
-            return self.create_topic(name, config).await;
+            return self.create_topic(name, config, shutdown).await;
         }
         // A quota can delay the creation for minutes.
         tokio::select! {
             biased;
-            topic = self.create_topic(name, config) => topic,
+            topic = self.create_topic(name, config, shutdown) => topic,
             () = shutdown.reached(Shutdown::Graceful) => {
                 bail!("the run was interrupted before topic {name} was ready")
             }
@@ -96,8 +96,14 @@ impl Testbed {
     }
 
     /// Creates a topic, and waits until every broker reports a leader and a full ISR for each
-    /// partition. Fails if that takes longer than [`UP_WITHIN`].
-    async fn create_topic(&self, name: &str, config: &Config) -> anyhow::Result<Topic> {
+    /// partition. Fails if that takes longer than the start limit.
+    async fn create_topic(
+        &self,
+        name: &str,
+        config: &Config,
+        shutdown: &ShutdownSignal,
+    ) -> anyhow::Result<Topic> {
+        let is_aborted = || shutdown.get() == Shutdown::Abort;
         // The size of an external cluster is known only after discovery.
         let brokers = i16::try_from(self.active_brokers()).unwrap_or(i16::MAX);
         let (wanted, is_explicit) = (&config.topic, |flag| config.explicit.contains(flag));
@@ -122,7 +128,10 @@ impl Testbed {
             settings: &wanted.settings,
         };
         let mut notes = Vec::new();
-        let found = self.brokers.create_or_find_topic(&topic, WITHIN * 5).await;
+        let found = self
+            .brokers
+            .create_or_find_topic(&topic, self.creation_timeout())
+            .await;
         let was_found = matches!(found, Ok(true));
         let mut created = found.map(drop);
         if created
@@ -130,13 +139,19 @@ impl Testbed {
             .is_err_and(|it| it.code() == "INVALID_REPLICATION_FACTOR")
             && !is_explicit("replication-factor")
             && !config.is_reference_broker()
-            && self.ready(WITHIN).await.is_ok()
+            && self
+                .ready(self.limits().response().wait(&is_aborted))
+                .await
+                .is_ok()
         {
             (topic.replication_factor, topic.min_insync_replicas) = (-1, None);
             notes.push(format!(
                 "The cluster refused {factor} replicas, so the topic has the cluster's default."
             ));
-            created = self.brokers.create_topic(&topic, WITHIN * 5).await;
+            created = self
+                .brokers
+                .create_topic(&topic, self.creation_timeout())
+                .await;
         }
         if !is_explicit("min-insync-replicas") {
             notes.extend(self.retry_without_min_isr(&mut topic, &mut created).await);
@@ -181,7 +196,7 @@ impl Testbed {
             }
         };
         let wanted = (!auto_create).then_some(config.topic.partitions);
-        let deadline = Instant::now() + UP_WITHIN;
+        let wait = self.limits().start().wait(&is_aborted);
         loop {
             if auto_create {
                 self.brokers.touch_topic(name, WITHIN).await;
@@ -202,12 +217,17 @@ impl Testbed {
                     ..Topic::of(name, partitions, &views)
                 });
             }
-            if Instant::now() > deadline {
-                let newest = newest(&views);
-                bail!("not every partition of topic {name} has a leader: {newest:?}");
-            }
+            let newest = newest(&views);
+            wait.check(format!(
+                "not every partition of topic {name} has a leader: {newest:?}"
+            ))?;
             tokio::time::sleep(self.pause()).await;
         }
+    }
+
+    /// CreateTopics tells the broker its timeout, so that cannot be prolonged later.
+    fn creation_timeout(&self) -> Duration {
+        self.limits().current_timeout(WITHIN * 5)
     }
 
     /// Creates the topic without `min.insync.replicas` if the cluster may have refused that
@@ -223,7 +243,10 @@ impl Testbed {
         let note = format!(
             "The cluster refused {MIN_ISR}={min}, so the topic has the cluster's default ({refusal})."
         );
-        *created = self.brokers.create_topic(topic, WITHIN * 5).await;
+        *created = self
+            .brokers
+            .create_topic(topic, self.creation_timeout())
+            .await;
         created.is_ok().then_some(note)
     }
 }

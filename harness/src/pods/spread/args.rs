@@ -34,7 +34,8 @@ pub struct PodArgs {
     #[arg(long, value_name = "FILE", requires = "pods", help_heading = HEADING,
         hide_short_help = true)]
     pub pod_patch: Option<PathBuf>,
-    /// How long a pod may wait for a node. An autoscaler needs minutes [default: 30s].
+    /// How long a pod may wait for a node. An autoscaler needs minutes. A bare number counts
+    /// seconds [default: 30s].
     #[arg(long, value_name = "DURATION", value_parser = parse_timeout, requires = "pods",
         help_heading = HEADING, hide_short_help = true)]
     pub scheduling_timeout: Option<Duration>,

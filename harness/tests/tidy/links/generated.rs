@@ -34,6 +34,12 @@ fn row(flag: &clap::Arg) -> String {
     let help = flag.get_long_help().or(flag.get_help());
     let mut help = help.map(ToString::to_string).unwrap_or_default();
     help.truncate(help.trim_end_matches('.').len());
+    if value.is_some_and(|name| name == "DURATION") {
+        assert!(
+            help.contains("A bare number counts"),
+            "{name:?} must name its unit"
+        );
+    }
     let choices = flag.get_possible_values();
     if value.is_some() && !flag.is_hide_possible_values_set() && !choices.is_empty() {
         let shown = choices.iter().filter(|it| !it.is_hide_set());
@@ -137,4 +143,13 @@ fn the_page_of_conformance_cases_is_current() {
         writeln!(text, "| {name}{versions} | {} |", cell(case[1])).unwrap();
     }
     is_current("docs/conformance-cases.md", &text);
+}
+
+#[test]
+fn the_table_of_limits_is_current() {
+    let text = format!(
+        "# The limits of a run\n\n[Time limits](../time-limits.md) explains how they apply.\n\n{}",
+        harness_base::limits::manual_table()
+    );
+    is_current("docs/reference/limits.md", &text);
 }

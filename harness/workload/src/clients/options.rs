@@ -26,7 +26,7 @@ pub enum OffsetReset {
     Latest,
 }
 
-/// Options of our own clients. Only `pipeline` and `records` apply to librdkafka too.
+/// Options of our own clients. `pipeline` and `records` apply to librdkafka too.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ClientOptions {
     /// After this long without a response, a producer reconnects and retries (`socket.timeout.ms`).
@@ -53,6 +53,13 @@ pub struct ClientOptions {
     /// The limits of the run. A client in a subprocess does not have them.
     #[serde(skip)]
     pub limits: Limits,
+    /// The least time that librdkafka waits for a response.
+    #[serde(default, skip_serializing_if = "Duration::is_zero")]
+    pub least_timeout: Duration,
+    /// The least time between two of librdkafka's periodic Metadata requests. If they came faster
+    /// than their responses, they would hold up every other request.
+    #[serde(default, skip_serializing_if = "Duration::is_zero")]
+    pub least_refresh_interval: Duration,
 }
 
 impl Default for ClientOptions {
@@ -68,6 +75,8 @@ impl Default for ClientOptions {
             breaches: ProtocolViolations::default(),
             records: None,
             limits: Limits::default(),
+            least_timeout: Duration::ZERO,
+            least_refresh_interval: Duration::ZERO,
         }
     }
 }

@@ -94,7 +94,9 @@ impl BatchProducer {
     pub fn transactional(settings: &ClientSettings, id: &str) -> KafkaResult<Self> {
         let config = settings.transactional(id);
         let producer = Self::of(config, settings)?;
-        producer.inner.init_transactions(INIT_WITHIN)?;
+        // It takes ApiVersions, FindCoordinator and InitProducerId.
+        let within = INIT_WITHIN.max(settings.least_timeout() * 3);
+        producer.inner.init_transactions(within)?;
         Ok(producer)
     }
 

@@ -122,6 +122,16 @@ const FETCH_OVERHEAD_BYTES: u64 = 512;
 /// The socket timeout exceeds a fetch's maximum wait by this much.
 const FETCH_SLACK_MS: u64 = 3_000;
 
+/// The settings that limit the wait for a response.
+const RESPONSE_TIMEOUTS: [&str; 4] = [
+    "socket.timeout.ms",
+    "socket.connection.setup.timeout.ms",
+    "api.version.request.timeout.ms",
+    "request.timeout.ms",
+];
+/// librdkafka accepts no longer one.
+const LONGEST_TIMEOUT: Duration = Duration::from_secs(300);
+
 fn number(config: &ClientConfig, name: &str) -> Option<u64> {
     config.get(name)?.trim().parse().ok()
 }
@@ -250,7 +260,9 @@ impl ClientSettings {
     pub(crate) fn session_timeout(&self) -> Duration {
         let millis = self.tuning_of(SESSION_TIMEOUT);
         let millis = millis.and_then(|it| it.parse().ok());
-        millis.map_or(SESSION, Duration::from_millis)
+        let usual = millis.map_or(SESSION, Duration::from_millis);
+        // A member sends no heartbeat while it awaits a response, and may await two in a row.
+        usual + self.manners.limits.slowest_overdue_response() * 2
     }
 
     pub(crate) fn set_transaction_timeout(&mut self, timeout: Duration) {
@@ -262,6 +274,28 @@ impl ClientSettings {
         let millis = millis.and_then(|it| it.parse().ok());
         let usual = self.delivery_timeout + TRANSACTION_SLACK;
         millis.map_or(usual, Duration::from_millis)
+    }
+
+    /// Makes librdkafka wait at least this long for each response, unless the user says otherwise.
+    pub fn wait_for_responses(&mut self, time: Duration) {
+        self.manners.least_timeout = self.least_timeout().max(time);
+    }
+
+    pub(crate) fn least_timeout(&self) -> Duration {
+        self.manners.least_timeout.min(LONGEST_TIMEOUT)
+    }
+
+    fn allow_for_slow_brokers(&self, config: &mut ClientConfig) {
+        let mut raise = |name, least: Duration| {
+            let millis = u64::try_from(least.as_millis()).ok();
+            self.adapt(config, name, millis, u64::max);
+        };
+        for name in RESPONSE_TIMEOUTS {
+            raise(name, self.least_timeout());
+        }
+        let interval = self.manners.least_refresh_interval;
+        raise("topic.metadata.refresh.interval.ms", interval);
+        raise("metadata.max.age.ms", interval * 3);
     }
 
     fn common(&self) -> ClientConfig {
@@ -297,6 +331,7 @@ impl ClientSettings {
         for name in of_records.into_iter().chain(of_requests) {
             config.remove(name);
         }
+        self.allow_for_slow_brokers(&mut config);
         let backoff = number(&config, "reconnect.backoff.ms");
         self.adapt(&mut config, "reconnect.backoff.max.ms", backoff, u64::max);
         let backoff = number(&config, "retry.backoff.ms");

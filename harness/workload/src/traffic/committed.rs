@@ -22,8 +22,6 @@ use harness_base::history::{Event, Kind, Process, Value};
 use harness_kafka::kafka::{Coordinator, GroupError, Membership, TransactionVersion};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(6);
-/// A new group has a coordinator within this time.
-const BEGUN_WITHIN: Duration = Duration::from_secs(60);
 /// Short, so that requests reach a coordinator while it is still loading its offsets.
 const AGAIN: Duration = Duration::from_millis(10);
 const BACKOFF: Duration = Duration::from_millis(500);
@@ -50,11 +48,15 @@ pub(crate) async fn begin_at(
     ahead: i64,
     enough: &(dyn Fn() -> bool + Sync),
 ) -> Result<(), String> {
-    let deadline = Instant::now() + BEGUN_WITHIN;
-    let over = || Instant::now() >= deadline || enough();
-    let refused = |error| {
+    let wait = clients.limits().start().wait(enough);
+    let over = || wait.is_over();
+    let refused = |error: GroupError| {
+        let why = match wait.check(&error) {
+            Ok(()) => error.to_string(),
+            Err(unmet) => unmet.to_string(),
+        };
         format!(
-            "group {} cannot commit offsets: {error}; does the cluster have a group coordinator? \
+            "group {} cannot commit offsets: {why}; does the cluster have a group coordinator? \
              `harness conform --only offsets` tells",
             clients.group_name()
         )
@@ -175,7 +177,7 @@ async fn change(
         Err(GroupError::Refused(it)) if WriteKind::Commit.is_refused_by(code_of(it.code())) => {
             Kind::Fail
         }
-        Err(error) if error.is_unsupported() => Kind::Fail,
+        Err(error) if error.is_unsendable() => Kind::Fail,
         Err(_) => Kind::Info,
     };
     clients
@@ -223,6 +225,7 @@ pub(crate) fn coordinator(clients: &Clients) -> Coordinator {
         &clients.topic,
         REQUEST_TIMEOUT,
     )
+    .in_run(clients.limits())
     .requiring_stable(clients.commits_in_transactions())
     .with_versions(clients.settings.versions())
     .with_arguments(clients.settings.arguments())
@@ -244,7 +247,7 @@ async fn fetch_with_retries(
     loop {
         match coordinator.committed(&partitions).await {
             // A cluster that is slow to start is not hammered.
-            Err(error) if !error.is_unsupported() && !over() => {
+            Err(error) if !error.is_unsendable() && !over() => {
                 sleep(AGAIN.max(began.elapsed() / 100)).await
             }
             fetched => return fetched,

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use checker_history::observation::THROTTLED_CODE;
 use futures_util::future::join_all;
+use harness_base::limits::Unmet;
 use serde_json::{Map, Value as Json, json};
 use tokio::time::Instant;
 
@@ -80,6 +81,7 @@ pub async fn drain_sampled(
     let mut clients = clients.clone();
     // A drain must see out-of-range errors, whatever the other consumers' reset policy.
     clients.settings.manners.reset = OffsetReset::Error;
+    clients.settings.wait_for_responses(waits.named);
     let tuning = &mut clients.settings.tuning;
     tuning.retain(|(name, _)| !LINGERING.contains(&name.as_str()));
     let clients = &clients;
@@ -277,6 +279,8 @@ async fn read(
     };
     reader.await_slow_responses();
     let mut last_progress = Instant::now();
+    let is_abandoned = || clients.abandoned();
+    let mut wait = clients.limits().silence().wait(&is_abandoned);
     loop {
         let wanted = positions.values().map(Position::wanted).max();
         let timeout = match wanted.unwrap_or(Wanted::Nothing) {
@@ -285,7 +289,14 @@ async fn read(
             Wanted::Named => waits.named,
         };
         let throttled_until = clients.throttling.until(Api::Fetch, last_progress);
-        if throttled_until.unwrap_or(last_progress).elapsed() > timeout || clients.abandoned() {
+        let unthrottled_for = throttled_until.unwrap_or(last_progress).elapsed();
+        let is_due = wait.elapsed() > timeout || wait.is_over();
+        if is_due && unthrottled_for > timeout || clients.abandoned() {
+            if wanted == Some(Wanted::Named)
+                && let Err(Unmet::Expired(expired)) = wait.check("a final read got no new record")
+            {
+                clients.recorder.limit_expired(&expired);
+            }
             for (partition, position) in positions.iter_mut().filter(|it| it.1.problem.is_none()) {
                 position.problem = reader.retried_problem(*partition);
             }
@@ -301,6 +312,7 @@ async fn read(
         clients.stats.drained.fetch_add(count, Ordering::Relaxed);
         if advance(positions, &received) {
             last_progress = Instant::now();
+            wait.restart();
         }
         note_problems(positions, &received);
     }

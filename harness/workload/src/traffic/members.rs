@@ -54,8 +54,8 @@ impl MemberChurn {
         Self { rng, next }
     }
 
-    pub(super) fn due(&mut self) -> Option<Disruption> {
-        if Instant::now() < self.next {
+    pub(super) fn due(&mut self, clients: &Clients) -> Option<Disruption> {
+        if Instant::now() < self.next || !clients.may_disturb() {
             return None;
         }
         self.next =
@@ -116,7 +116,7 @@ async fn run_one(clients: &Clients, pause: Duration, churn: &mut Option<MemberCh
         match churn
             .as_mut()
             .filter(|_| !next.is_empty())
-            .and_then(MemberChurn::due)
+            .and_then(|churn| churn.due(clients))
         {
             Some(Disruption::Leave) => break,
             Some(Disruption::Crash) => return clients.record_crash(process),
@@ -146,7 +146,11 @@ pub(super) async fn end(clients: &Clients, member: Member) {
 
 /// Does nothing until the coordinator has surely removed the member.
 pub(super) async fn outlast_session(clients: &Clients) {
-    clients.wait(clients.settings.session_timeout() * 2).await;
+    clients.wait(longest_pause(clients)).await;
+}
+
+pub(crate) fn longest_pause(clients: &Clients) -> Duration {
+    clients.settings.session_timeout() * 2
 }
 
 /// Fetches the offsets of new partitions, as one recorded operation, if the member is our own.

@@ -127,7 +127,7 @@ impl Processor {
         // librdkafka's heartbeats would go on during a pause.
         let disruption = self
             .churn
-            .due()
+            .due(&self.input)
             .filter(|_| matches!(member, Member::Own(_)));
         let pauses = matches!(disruption, Some(Disruption::Pause));
         // Before the offsets, the generation must fence it. After them, they are pending, and the
@@ -145,7 +145,7 @@ impl Processor {
             transaction.abandon();
             return Next::Crash;
         }
-        if self.rng.random_ratio(1, ABORTED) {
+        if self.rng.random_ratio(1, ABORTED) && self.input.may_disturb() {
             transaction.expect_failure("on purpose");
             transaction.abort().await;
         } else {

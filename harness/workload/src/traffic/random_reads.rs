@@ -23,8 +23,6 @@ use requests::{Fetch, Requests, WITHIN, Wanted};
 const OF_NEW_LEADER: u32 = 8;
 /// The reads of a healthy cluster, as far as they fit into this time.
 const OF_HEALTHY_CLUSTER: (u32, Duration) = (40, Duration::from_secs(3));
-/// A fetch without progress is repeated for longer than the checker needs to call it stuck.
-const REPEATED_FOR: Duration = Duration::from_secs(9);
 /// The records that it remembers of each partition.
 const REMEMBERED: usize = 512;
 const MOST_BYTES: u64 = 1 << 20;
@@ -102,8 +100,13 @@ impl RandomReader {
         // Only the first partition is owed a batch beyond the limits, and cold data takes a while.
         fetch.wanted.truncate(1);
         fetch.wait = Duration::from_secs(1);
-        let began = Instant::now();
-        while began.elapsed() < REPEATED_FOR && !give_up() {
+        let (topic, _) = partition;
+        let (clients, _) = &self.topics[topic];
+        // The checker counts from the end of the first fetch to the start of the last.
+        let wait = clients.limits().silence().after(WITHIN * 2).wait(give_up);
+        let mut is_last = false;
+        while !is_last && !give_up() {
+            is_last = wait.is_over();
             if let Some(mut to) = self.connect(partition, fetch.is_read_committed).await {
                 let is_due = self.seen[&partition]
                     .readable

@@ -16,6 +16,8 @@ const SILENCE: Duration = Duration::from_secs(2);
 pub async fn count(clients: &Clients, partition: i32, offsets: Range<i64>) -> (u32, bool) {
     let mut clients = clients.group();
     clients.settings.manners.reset = OffsetReset::Error;
+    let silence = clients.limits().current_timeout(SILENCE);
+    clients.settings.wait_for_responses(silence);
     let consumer = clients.clone();
     // Without optimisation, every caller would keep several copies of this future on its stack.
     let work = Box::pin(async move { read(&consumer, partition, offsets).await });
@@ -37,7 +39,8 @@ pub(crate) async fn read(clients: &Clients, partition: i32, offsets: Range<i64>)
     };
     reader.report_ends();
     let (mut records, mut last_progress) = (0, Instant::now());
-    while !clients.stopping() && last_progress.elapsed() < SILENCE {
+    while !clients.stopping() && last_progress.elapsed() < clients.limits().current_timeout(SILENCE)
+    {
         let received = poll(clients, process, &mut reader, POLL).await;
         let within = received.records.iter().filter(|it| it.offset < offsets.end);
         records += within.count() as u32;

@@ -89,6 +89,8 @@ pub struct Clients {
     deleted_to: Arc<Vec<AtomicI64>>,
     /// The members are to leave their group, and stay out of it.
     pub(crate) is_group_stopped: Arc<AtomicBool>,
+    /// No client of the run may crash, pause, leave or abort on purpose any more.
+    have_disturbances_ended: Arc<AtomicBool>,
     /// A broker responded with UNSUPPORTED_COMPRESSION_TYPE.
     pub was_codec_refused: Arc<AtomicBool>,
     /// Whether the offsets of acknowledgements are recorded.
@@ -169,6 +171,7 @@ impl Clients {
             control: Arc::new(Control::default()),
             other_group: None,
             is_group_stopped: Arc::default(),
+            have_disturbances_ended: Arc::default(),
             was_codec_refused: Arc::default(),
             shared: None,
         }
@@ -323,6 +326,16 @@ impl Clients {
             client.record_process(number);
         }
         Process::Client(number)
+    }
+
+    /// Ends what the clients of the run do on purpose to disturb their groups. A member that
+    /// crashes holds up its group for a whole session, which would look like a stall.
+    pub fn end_disturbances(&self) {
+        self.have_disturbances_ended.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn may_disturb(&self) -> bool {
+        !self.have_disturbances_ended.load(Ordering::Relaxed)
     }
 
     pub(crate) fn limits(&self) -> &Limits {

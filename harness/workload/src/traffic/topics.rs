@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use checker_history::TopicState;
+use harness_base::limits::{InterruptCheck, Unmet};
 use serde_json::{Value as Json, json};
 use tokio::time::{Instant, sleep};
 
@@ -26,7 +27,7 @@ const TOPICS: u32 = 40;
 const PAUSE: Duration = Duration::from_millis(500);
 const WITHIN: Duration = Duration::from_secs(3);
 /// A broker that disagrees is polled for longer than the checker's grace period.
-const CONVERGED_WITHIN: Duration = Duration::from_secs(15);
+const LEAST_INSPECTION: Duration = Duration::from_secs(15);
 
 /// By topic, its last change, unless that is indeterminate.
 pub type Changed = BTreeMap<String, Option<TopicState>>;
@@ -174,7 +175,20 @@ pub async fn inspect(
     brokers: &Brokers,
     changed: &Changed,
 ) -> Result<(), String> {
-    let deadline = Instant::now() + CONVERGED_WITHIN;
+    let agreement = await_agreement(clients, brokers, changed, &|| false).await;
+    agreement.map_err(|unmet| unmet.to_string())
+}
+
+/// [`inspect`] for a run.
+pub(crate) async fn await_agreement(
+    clients: &Clients,
+    brokers: &Brokers,
+    changed: &Changed,
+    is_interrupted: InterruptCheck<'_>,
+) -> Result<(), Unmet> {
+    let limit = clients.limits().recovery();
+    let limit = limit.after(LEAST_INSPECTION.saturating_sub(limit.time()));
+    let wait = limit.wait(is_interrupted);
     let process = clients.new_process();
     let event = |kind, value| Event::new(process, kind, "inspect-topic", Value::Json(value));
     let mut open = Vec::new();
@@ -197,16 +211,15 @@ pub async fn inspect(
                 open.push((broker, wanted));
             }
         }
-        match open.first() {
-            None => return Ok(()),
-            Some(((id, _), wanted)) if Instant::now() >= deadline => {
-                return Err(format!(
-                    "for {CONVERGED_WITHIN:?} broker {id} did not confirm the last change of topic {}",
-                    wanted.topic
-                ));
-            }
-            Some(_) => sleep(PAUSE * 2).await,
-        }
+        let Some(((id, _), wanted)) = open.first() else {
+            return Ok(());
+        };
+        wait.check(format!(
+            "for {:?} broker {id} did not confirm the last change of topic {}",
+            limit.time(),
+            wanted.topic
+        ))?;
+        sleep(PAUSE * 2).await;
     }
 }
 

@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use async_trait::async_trait;
-use harness_base::history::Proof;
 use harness_base::flag::{Flag, Need};
+use harness_base::history::Proof;
+use harness_base::limits::Unmet;
 use harness_base::payload;
 use harness_base::seed::activity_stream;
 use harness_kafka::secure::claim::Names;
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep};
 
 use super::{Activity, Context, RANDOM_READS, Stage, WorkloadSpec};
 use crate::clients::own::OwnProducer;
@@ -116,9 +116,7 @@ impl Administration {
         let [grown, deleted] =
             topics.map(|it| context.clients.own().on_partitions(&it, PARTITIONS));
         for clients in [&grown, &deleted] {
-            await_metadata(context, clients)
-                .await
-                .map_or(Ok(()), |why| Err(anyhow::anyhow!(why)))?;
+            await_metadata(context, clients).await?;
         }
         let (mut plan, give_up) = (plan(context), || context.is_interrupted());
         let batch = Vec::from_iter(
@@ -147,7 +145,7 @@ impl Administration {
         &mut self,
         mut administrator: Administrator,
         context: &Context,
-    ) -> Option<String> {
+    ) -> Option<Proof> {
         administrator.finish(context).await;
         let administrator = self.administrator.insert(administrator);
         let ([grown, recreated], _) = names(&context.clients.topic);
@@ -165,8 +163,8 @@ impl Administration {
             .is_recreated
             .then(|| clients.on_partitions(&recreated, administrator.recreated_with));
         for topic in [&self.topics[0].0].into_iter().chain(&recreated) {
-            if let Some(missing) = await_metadata(context, topic).await {
-                return Some(missing);
+            if let unmet @ Err(_) = await_metadata(context, topic).await {
+                return Proof::of(unmet);
             }
         }
         self.topics.extend(recreated.map(|it| (it, plan(context))));
@@ -176,7 +174,7 @@ impl Administration {
         None
     }
 
-    async fn read_back(&self, context: &Context) -> Option<String> {
+    async fn read_back(&self, context: &Context) -> Option<Proof> {
         let administrator = self.administrator.as_ref()?;
         if context.spec.flags.get(&RANDOM_READS) {
             let mut reader = RandomReader::new(
@@ -194,29 +192,25 @@ impl Administration {
 }
 
 /// Waits until every broker lists exactly the topic's partitions, with leaders.
-async fn await_metadata(context: &Context, clients: &Clients) -> Option<String> {
-    let (began, limit) = (Instant::now(), context.spec.recovery_limit);
-    loop {
+async fn await_metadata(context: &Context, clients: &Clients) -> Result<(), Unmet> {
+    let limit = context.limits().recovery();
+    let all_agree = || async {
         let views = context.brokers.views(Some(&clients.topic), WITHIN).await;
-        let mut listed = context.brokers.ids().into_iter().map(|id| {
-            let partitions = views.get(&id).into_iter().flat_map(|it| &it.partitions);
-            (
-                id,
-                Vec::from_iter(
-                    partitions
-                        .filter(|it| it.1.leader.is_some())
-                        .map(|it| *it.0),
-                ),
-            )
-        });
-        let (id, listed) = listed.find(|it| !it.1.iter().copied().eq(0..clients.partitions))?;
-        if began.elapsed() >= limit || context.is_interrupted() {
-            return Some(format!(
-                "topic {} was given {} partitions, but after {limit:?} broker {id} lists leaders \
-                 for {listed:?}",
-                clients.topic, clients.partitions
-            ));
+        for id in context.brokers.ids() {
+            let partitions = views.get(&id).into_iter().flat_map(|view| &view.partitions);
+            let led = partitions.filter(|(_, view)| view.leader.is_some());
+            let listed = Vec::from_iter(led.map(|(partition, _)| *partition));
+            if !listed.iter().copied().eq(0..clients.partitions) {
+                return Err(format!(
+                    "topic {} was given {} partitions, but after {:?} broker {id} lists leaders \
+                     for {listed:?}",
+                    clients.topic,
+                    clients.partitions,
+                    limit.time()
+                ));
+            }
         }
-        sleep(AGAIN).await;
-    }
+        Ok(())
+    };
+    context.wait(limit).until(AGAIN, all_agree).await
 }

@@ -1,8 +1,8 @@
 //! The activities that a workload's flags select, and that of `--change-topics`.
 
 use async_trait::async_trait;
-use harness_base::history::Proof;
 use harness_base::flag::{Flag, Need, Theme};
+use harness_base::history::Proof;
 use harness_kafka::secure::claim::Names;
 use tokio::task::JoinHandle;
 
@@ -106,9 +106,13 @@ impl Activity for TopicChanges {
                 }
             }
             Stage::ReadBack => {
-                return Ok(topics::inspect(&clients, &brokers, &self.changed)
-                    .await
-                    .err());
+                let agreement = topics::await_agreement(
+                    &clients,
+                    &brokers,
+                    &self.changed,
+                    &*context.interrupted,
+                );
+                return Ok(Proof::of(agreement.await));
             }
             _ => {}
         }

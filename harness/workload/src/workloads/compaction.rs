@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use async_trait::async_trait;
-use harness_base::history::Proof;
 use harness_base::flag::{Flag, Need};
+use harness_base::history::Proof;
 use tokio::task::JoinHandle;
 
 use super::{Activity, Context, DELETE_RECORDS, Stage, WorkloadSpec};

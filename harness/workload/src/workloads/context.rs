@@ -46,6 +46,8 @@ pub struct Context {
     /// The clients of the application's topics.
     of_application: Vec<Clients>,
     folder: Option<PathBuf>,
+    /// The session timeout of members, if the brokers decide it.
+    pub(super) brokers_session_timeout: Duration,
     pub(super) interrupted: InterruptCheck,
     /// The clients that an adapter or a verifiable client runs.
     pub(super) library_clients: Mutex<Vec<Arc<LibraryClient>>>,
@@ -94,6 +96,7 @@ impl Context {
             created_with: (1, Vec::new()),
             of_application: Vec::new(),
             folder: None,
+            brokers_session_timeout: Duration::ZERO,
             interrupted: Arc::new(interrupted),
             library_clients: Mutex::default(),
         }
@@ -160,7 +163,7 @@ impl Context {
         let clients = self.transactional(&self.clients);
         let version = self.transaction_version();
         let is_interrupted = || self.is_interrupted();
-        stuck_ids::retry(&clients, version, self.spec.recovery_limit, &is_interrupted).await;
+        stuck_ids::retry(&clients, version, &is_interrupted).await;
     }
 
     /// A copy for members of a group.

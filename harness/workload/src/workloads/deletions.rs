@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use anyhow::bail;
 use async_trait::async_trait;
-use harness_base::history::Proof;
 use checker_history::deletion::DELETE_RECORDS as OPERATION;
 use checker_history::observation::NOTE;
 use harness_base::flag::{Flag, Need};
+use harness_base::history::Proof;
 use harness_base::history::{Event, Kind, Value};
 use harness_base::seed::{self, Use};
 use harness_kafka::kafka::{Brokers, Conn, RequestError, list_offsets};

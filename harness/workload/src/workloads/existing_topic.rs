@@ -7,7 +7,8 @@
 use std::time::Duration;
 
 use harness_base::flag::{Flag, Optional};
-use tokio::time::{Instant, sleep};
+use harness_base::limits::Unmet;
+use tokio::time::sleep;
 
 use super::{Context, WorkloadSpec};
 use crate::clients::Reader;
@@ -61,7 +62,7 @@ impl Context {
         if self.spec.existing_topic().is_none() || !self.spec.transactions {
             return Ok(());
         }
-        let deadline = Instant::now() + ENDED_WITHIN;
+        let wait = self.wait(self.limits().recovery().after(ENDED_WITHIN));
         let mut reported = false;
         while !self.is_interrupted()
             && let Some((partition, offset)) = blocking_transaction(self).await
@@ -69,11 +70,9 @@ impl Context {
             let key = self.clients.key(partition);
             let what =
                 format!("another application's open transaction at offset {offset} of {key}");
-            if Instant::now() >= deadline {
-                anyhow::bail!(
-                    "{what} hid this run's records from read_committed consumers for \
-                     {ENDED_WITHIN:?}; end that transaction, or use another topic"
-                );
+            let hidden = format!("{what} hid this run's records from read_committed consumers");
+            if let Err(Unmet::Expired(expired)) = wait.check(hidden) {
+                anyhow::bail!("{expired}; end that transaction, or use another topic");
             }
             if !std::mem::replace(&mut reported, true) {
                 notice!("waiting for {what}");
@@ -109,13 +108,14 @@ async fn blocking_transaction(context: &Context) -> Option<(i32, i64)> {
 async fn is_foreign_at(mut clients: Clients, partition: i32, offset: i64) -> bool {
     let uncommitted = ("isolation.level".to_owned(), "read_uncommitted".to_owned());
     clients.settings.tuning.push(uncommitted);
+    let wait = clients.limits().silence().wait(&|| false);
+    clients.settings.wait_for_responses(wait.limit().time());
     let from = [(partition, offset)];
     let Ok(mut reader) = Reader::start(&clients.settings, &clients.topic, clients.run, &from)
     else {
         return false;
     };
-    let deadline = Instant::now() + WITHIN * 3;
-    while Instant::now() < deadline {
+    while !wait.is_over() {
         if let Some(first) = reader.poll(POLL).await.records.first() {
             return first.offset == offset && clients.is_foreign(first);
         }

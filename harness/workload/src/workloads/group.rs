@@ -5,8 +5,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use harness_base::history::Proof;
 use checker_history::observation::NOTE;
+use harness_base::history::Proof;
+use harness_base::limits::Limit;
 use harness_base::seed::activity_stream;
 use harness_kafka::secure::claim::Names;
 use rand::Rng as _;
@@ -15,7 +16,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use super::{Activity, Context, GROUP_CHURN, Stage, VERIFIABLE_CONSUMER};
-use crate::traffic::{Clients, committed};
+use crate::traffic::{Clients, committed, members};
 
 const AGAIN: Duration = Duration::from_millis(100);
 /// The group is stopped for at most this many pauses, in which its members have to leave.
@@ -23,6 +24,10 @@ const ATTEMPTS: u32 = 8;
 const PAUSE: Duration = Duration::from_millis(500);
 /// The most offsets by which it is rewound.
 const REWOUND_MAX: i64 = 200;
+
+const CONSUMER_SESSION: &str = "group.consumer.session.timeout.ms";
+/// Its default in Apache Kafka.
+const DEFAULT_CONSUMER_SESSION: Duration = Duration::from_secs(45);
 
 #[derive(Default)]
 pub(super) struct Group {
@@ -65,11 +70,42 @@ impl Context {
         }
     }
 
+    /// Finds out for how long a real cluster leaves a crashed member its partitions. In the
+    /// consumer protocol the brokers decide that (KIP-848).
+    pub async fn learn_session_timeout(&mut self) {
+        if self.spec.uses_consumer_protocol() {
+            let within = self.limits().response().time();
+            let settings = self.brokers.broker_settings(within).await;
+            let millis = settings
+                .get(CONSUMER_SESSION)
+                .and_then(|text| text.parse().ok());
+            self.brokers_session_timeout =
+                millis.map_or(DEFAULT_CONSUMER_SESSION, Duration::from_millis);
+        }
+    }
+
+    /// The limit for a group's progress. None is due until the sessions of the members that were
+    /// disturbed have expired.
+    pub(super) fn limit_of_groups(&self) -> Limit {
+        let absence = members::longest_pause(&self.clients).max(self.brokers_session_timeout);
+        self.limits().recovery().after(absence)
+    }
+
     /// Records a group's offsets, or says why they cannot be fetched.
-    pub(super) async fn read_offsets_back(&self, group: &Clients) -> Option<String> {
-        let deadline = Instant::now() + self.spec.recovery_limit;
-        let give_up = || self.is_interrupted() || Instant::now() >= deadline;
-        committed::read_back(group, &give_up).await.err()
+    pub(super) async fn read_offsets_back(&self, group: &Clients) -> Option<Proof> {
+        self.read_offsets_within(group, self.limits().recovery())
+            .await
+    }
+
+    pub(super) async fn read_offsets_within(&self, group: &Clients, limit: Limit) -> Option<Proof> {
+        let wait = self.wait(limit);
+        let why = committed::read_back(group, &|| wait.is_over())
+            .await
+            .err()?;
+        match wait.check(&why) {
+            Ok(()) => Some(Proof::Permanent(why)),
+            unmet => Proof::of(unmet),
+        }
     }
 }
 
@@ -79,6 +115,7 @@ async fn churn(clients: Clients, mut rng: ChaCha8Rng) {
     while !clients
         .wait(Duration::from_millis(rng.random_range(2_000..9_000)))
         .await
+        && clients.may_disturb()
     {
         clients.is_group_stopped.store(true, Ordering::Relaxed);
         let by = rng
@@ -111,15 +148,17 @@ async fn churn(clients: Clients, mut rng: ChaCha8Rng) {
 
 /// Waits until the members have polled what was acknowledged, and says where they stay if they do
 /// not. The final reads bypass the group, so only this shows that it still works.
-async fn catch_up(context: &Context) -> Option<String> {
-    let (clients, limit) = (&context.consumers, context.spec.recovery_limit);
+async fn catch_up(context: &Context) -> Option<Proof> {
+    let clients = &context.consumers;
+    let mut wait = context.wait(context.limit_of_groups());
+    let limit = wait.limit().time();
     let is_verifiable = context.spec.flags.text(&VERIFIABLE_CONSUMER).is_some();
     let (mut ends, began) = (clients.acknowledged_to(), Instant::now());
     let (mut seen, mut moved_at) = (clients.group_seen_to(), began);
     // Slow members that keep moving need not hold up the run.
     while !context.is_interrupted()
         && !context.has_library_failed()
-        && (is_verifiable || moved_at < began + limit)
+        && (is_verifiable || moved_at < began + context.limits().recovery().time())
     {
         let mut each = (0..).zip(seen.iter().zip(&mut ends));
         let (partition, (&at, end)) = each.find(|(_, (at, end))| **at < **end)?;
@@ -130,7 +169,8 @@ async fn catch_up(context: &Context) -> Option<String> {
             );
             clients.recorder.observe(NOTE, note);
             *end = at;
-        } else if moved_at.elapsed() >= limit {
+        } else if let Err(unmet) = wait.check(&key) {
+            let expired = unmet.expired()?;
             // Those records may be lost or removed, which is for the checker to judge.
             if crate::traffic::reread::count(&context.clients, partition, at..*end)
                 .await
@@ -142,13 +182,16 @@ async fn catch_up(context: &Context) -> Option<String> {
                     false => format!("the members of group {}", clients.group_name()),
                 };
                 let what = format!("{who} stayed at offset {at} of {key} for {limit:?}");
-                return context.attribute_stall(clients, what).await;
+                return context
+                    .attribute_stall(clients, expired.described(what))
+                    .await;
             }
             *end = at;
         }
         sleep(AGAIN).await;
         if seen != clients.group_seen_to() {
             (seen, moved_at) = (clients.group_seen_to(), Instant::now());
+            wait.restart();
         }
     }
     None

@@ -6,10 +6,10 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use harness_base::history::Proof;
 use checker_history::observation::NOTE;
 use harness_base::flag::{Flag, Need, Theme};
 use harness_base::history::Kind;
+use harness_base::history::Proof;
 use harness_kafka::kafka::{Membership, TransactionCoordinator};
 use harness_kafka::secure::claim::Names;
 use tokio::time::Instant;
@@ -199,6 +199,7 @@ fn fill_internal_topics(context: &Context, clients: Clients) {
             &clients.topic,
             WITHIN,
         )
+        .in_run(clients.limits())
     });
     let mut group = committed::coordinator(&clients).with_metadata(filler);
     let offsets = Vec::from_iter((0..clients.partitions.min(6)).map(|it| (it, 0)));

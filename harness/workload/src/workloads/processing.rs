@@ -8,10 +8,11 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use async_trait::async_trait;
 use harness_base::history::Proof;
+use harness_base::limits::Limit;
 use harness_base::seed::{self, Use};
 use harness_kafka::secure::claim::Names;
 use nemesis_core::Client;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::{Activity, Context, PROCESSORS, Stage, Workers, compaction};
 use crate::clients::{Feature, Library, expect_ready};
@@ -56,9 +57,7 @@ impl Activity for Processing {
                 }
             }
             Stage::ReadBack => {
-                let deadline = Instant::now() + patience(context);
-                let give_up = || context.is_interrupted() || Instant::now() >= deadline;
-                return Ok(committed::read_back(&input, &give_up).await.err());
+                return Ok(context.read_offsets_within(&input, limit(context)).await);
             }
             _ => {}
         }
@@ -72,8 +71,10 @@ impl Activity for Processing {
 }
 
 /// The offsets of a transaction that was left open are pending until it times out.
-fn patience(context: &Context) -> Duration {
-    context.spec.recovery_limit + context.spec.transaction_timeout()
+fn limit(context: &Context) -> Limit {
+    context
+        .limit_of_groups()
+        .after(context.spec.transaction_timeout())
 }
 
 impl Processing {
@@ -124,9 +125,10 @@ impl Processing {
 
     /// Waits until the group has committed all acknowledged input. Says what is missing if its
     /// offsets stop moving before that.
-    async fn catch_up(&self, input: &Clients, context: &Context) -> Option<String> {
-        let (mut ends, limit) = (input.acknowledged_to(), patience(context));
-        let (mut committed, mut moved_at) = (Vec::new(), Instant::now());
+    async fn catch_up(&self, input: &Clients, context: &Context) -> Option<Proof> {
+        let mut ends = input.acknowledged_to();
+        let mut committed = Vec::new();
+        let mut wait = context.wait(limit(context));
         while !context.is_interrupted()
             && !context.has_library_failed()
             && !self.is_overtaken.load(Ordering::Relaxed)
@@ -134,7 +136,8 @@ impl Processing {
             if let Ok(now) = committed::peek(input).await
                 && now != committed
             {
-                (committed, moved_at) = (now, Instant::now());
+                committed = now;
+                wait.restart();
             }
             let position = |partition: i32| {
                 let found = committed.iter().find(|(one, _)| *one == partition);
@@ -142,19 +145,21 @@ impl Processing {
             };
             let mut behind = (0..).zip(&mut ends);
             let (partition, end) = behind.find(|(one, end)| position(*one) < Some(**end))?;
-            if moved_at.elapsed() >= limit {
+            let what = format!(
+                "the processors committed nothing for {:?} after the last fault, and have not \
+                 reached offset {end} of {}",
+                wait.limit().time(),
+                input.key(partition)
+            );
+            if let Err(unmet) = wait.check(what) {
+                let expired = unmet.expired()?;
                 if let Some(from) = position(partition)
                     && compaction::has_removed(context, partition, from..*end).await
                 {
                     *end = from;
                     continue;
                 }
-                let what = format!(
-                    "the processors committed nothing for {limit:?} after the last fault, and \
-                     have not reached offset {end} of {}",
-                    input.key(partition)
-                );
-                return context.attribute_stall(input, what).await;
+                return context.attribute_stall(input, expired).await;
             }
             sleep(AGAIN).await;
         }

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use harness_base::history::Proof;
 use harness_base::flag::{Flag, Need};
+use harness_base::history::Proof;
 use harness_base::seed::activity_stream;
 use tokio::task::JoinHandle;
 

@@ -10,15 +10,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use harness_base::history::Proof;
 use checker_history::TopicState;
 use checker_history::observation::NOTE;
 use harness_base::flag::{Flag, Need, Optional};
+use harness_base::history::Proof;
+use harness_base::limits::Wait;
 use harness_base::rng::Rng;
 use harness_base::seed::activity_stream;
 use harness_kafka::kafka::{Alteration, Brokers, Conn, RequestError};
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::administration::ADMINISTER;
 use super::context::InterruptCheck;
@@ -99,15 +100,22 @@ impl Activity for SettingChanges {
             Stage::Stop => {
                 if let Some(task) = self.running.take() {
                     let changer = self.changer.insert(task.await?);
-                    changer.restore(context.spec.recovery_limit).await;
+                    changer
+                        .restore(context.wait(context.limits().recovery()))
+                        .await;
                     changer.note_doubts();
                 }
             }
             Stage::ReadBack => {
                 let changed = self.changer.as_ref().map(Changer::changed);
                 let changed = changed.unwrap_or_default();
-                let inspected = topics::inspect(&context.clients, &context.brokers, &changed);
-                return Ok(inspected.await.err());
+                let agreement = topics::await_agreement(
+                    &context.clients,
+                    &context.brokers,
+                    &changed,
+                    &*context.interrupted,
+                );
+                return Ok(Proof::of(agreement.await));
             }
             _ => {}
         }
@@ -292,8 +300,7 @@ impl Changer {
         result.is_ok()
     }
 
-    async fn restore(&mut self, limit: Duration) {
-        let deadline = Instant::now() + limit;
+    async fn restore(&mut self, wait: Wait<'_>) {
         // The minimum compaction lag comes last, and must be lowered before the maximum is.
         for number in (0..self.settings.len()).rev() {
             let setting = &self.settings[number];
@@ -306,7 +313,7 @@ impl Changer {
             self.settings[number].is_refused = false;
             while !self.alter(number, Alteration::Set(&first), &first).await {
                 let is_refused = self.settings[number].is_refused;
-                if is_refused || Instant::now() >= deadline || (self.is_interrupted)() {
+                if is_refused || wait.is_over() {
                     let note = format!("The topic's {name} could not be set back to {first}.");
                     self.clients.recorder.observe(NOTE, note);
                     break;

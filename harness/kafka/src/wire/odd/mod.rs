@@ -16,6 +16,7 @@ mod codes;
 mod diskless;
 mod ends;
 mod gaps;
+mod latency;
 mod oddity;
 mod past;
 mod stored;
@@ -40,6 +41,7 @@ use harness_base::seed::{self, Use};
 use harness_base::threads::lock;
 
 pub use gaps::is_filler;
+pub use latency::Latency;
 pub use oddity::Oddity;
 
 /// The share of responses that are delayed, truncated or duplicated.
@@ -55,6 +57,7 @@ type PartitionKey = (String, i32);
 /// The oddities of a cluster's brokers, and their state.
 pub struct Odd {
     ways: Vec<Oddity>,
+    latency: Option<Latency>,
     state: Mutex<State>,
 }
 
@@ -113,6 +116,12 @@ impl Odd {
     /// Returns `None` if `ways` is empty.
     #[must_use]
     pub fn new(ways: &[Oddity], seed: u64) -> Option<Arc<Self>> {
+        Self::with_latency(ways, seed, None)
+    }
+
+    /// The same, for brokers that may also be slow.
+    #[must_use]
+    pub fn with_latency(ways: &[Oddity], seed: u64, latency: Option<Latency>) -> Option<Arc<Self>> {
         let mut rng = seed::stream(seed, Use::Odd, 0);
         let state = State {
             ends: ends::Ends::draw(&mut rng),
@@ -122,9 +131,10 @@ impl Odd {
             directory: Directory::default(),
             rng,
         };
-        (!ways.is_empty()).then(|| {
+        (!ways.is_empty() || latency.is_some()).then(|| {
             Arc::new(Self {
                 ways: ways.to_vec(),
+                latency,
                 state: Mutex::new(state),
             })
         })
@@ -199,6 +209,9 @@ impl Odd {
         let mut state = self.state();
         let changed = self.changed(&mut state, head, info, &response);
         let mut delivery = Delivery::plain(changed.unwrap_or(response));
+        if let Some(latency) = &self.latency {
+            delivery.late = latency.of_response(head);
+        }
         let rng = &mut state.rng;
         // A client that cannot negotiate versions does nothing that could be checked.
         if head.api() == Some(ApiKey::ApiVersions) {

@@ -20,7 +20,6 @@ use harness_kafka::kafka::{ConsumerAssignment, Coordinator, GroupError, Membersh
 
 const HEARTBEAT: Duration = Duration::from_millis(500);
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(2500);
-const SLOW_RESPONSES_PER_SESSION: u32 = 2;
 
 enum State {
     Joining,
@@ -140,15 +139,9 @@ impl OwnMember {
         (received, moved)
     }
 
-    /// It sends no heartbeat while it awaits a response, so its session must outlast slow ones.
-    fn session_timeout(&self) -> Duration {
-        let slowest = self.settings.manners.limits.slowest_overdue_response();
-        self.settings.session_timeout() + slowest * SLOW_RESPONSES_PER_SESSION
-    }
-
     /// Returns its assignment. It owns no partition at this point.
     async fn join(&mut self) -> Result<Vec<i32>, GroupError> {
-        let session = self.session_timeout();
+        let session = self.settings.session_timeout();
         let membership = &mut self.membership;
         let Some(target) = &mut self.target else {
             let joining = self.coordinator.join(membership, self.partitions, session);
@@ -161,7 +154,7 @@ impl OwnMember {
     }
 
     async fn heartbeat(&mut self) {
-        let session = self.session_timeout();
+        let session = self.settings.session_timeout();
         let membership = &mut self.membership;
         let result = match &mut self.target {
             Some(target) => {
@@ -236,7 +229,7 @@ impl OwnMember {
             };
             self.unanswered += usize::from(matches!(error, GroupError::Request(_)));
             let code = code(&error);
-            let is_late = began.elapsed() > self.session_timeout();
+            let is_late = began.elapsed() > self.settings.session_timeout();
             if WriteKind::Commit.is_refused_by(code) || is_late || error.is_unsendable() {
                 self.state = State::Revoked;
                 return Err(NotCommitted::after(tries, code));

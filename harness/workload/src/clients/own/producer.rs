@@ -512,7 +512,11 @@ fn produce_request(
         Acks::One => 1,
         Acks::All => -1,
     };
-    let timeout = how.arguments.choose(REQUEST_TIMEOUT, 10, &SHORT_TIMEOUTS);
+    let limits = &how.options.limits;
+    let usual = limits
+        .current_timeout(REQUEST_TIMEOUT)
+        .max(limits.least_client_timeout());
+    let timeout = how.arguments.choose(usual, 10, &SHORT_TIMEOUTS);
     ProduceRequest::default()
         .with_transactional_id(how.transactional.as_ref().map(|(id, _)| id.clone()))
         .with_acks(acks)
