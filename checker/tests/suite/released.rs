@@ -210,3 +210,25 @@ fn deprecated_names_of_the_report_still_compile() {
         facts::Facts::bitten,
     );
 }
+
+#[test]
+fn the_search_below_elle_names_the_shortest_cycle_and_the_violated_model() {
+    use checker::analysis::cycles::elle;
+    use checker::analysis::cycles::graph::{GraphBuilder, Rels};
+
+    let mut graph = GraphBuilder::new(4);
+    for (from, to) in [(0, 1), (1, 2), (2, 3), (3, 0)] {
+        graph.link(from, to, Rels::WW);
+    }
+    graph.link(2, 1, Rels::WW);
+    let untimed = None::<std::iter::Empty<_>>;
+    let cycles = elle::search(&[], &graph.finish(), list_append::ALL_CLASSES, untimed);
+    let [named] = &cycles.named[..] else {
+        panic!("{cycles:?}");
+    };
+    assert_eq!(named.kind, Kind::G0);
+    assert_eq!(named.steps, [(1, Rels::WW), (2, Rels::WW)]);
+    let models = cycles.exist.iter();
+    let models = Vec::from_iter(models.map(|cycle| elle::exists::model_of(cycle.kind)));
+    assert_eq!(models, [Some("read-uncommitted")]);
+}

@@ -1,4 +1,7 @@
 //! The consistency models. The sources are listed in the parent module.
+//!
+//! The papers define the models and their phenomena. The spellings of the names, and the anomalies
+//! that only a checker knows, such as `duplicate-elements`, are those of released verdicts.
 
 use crate::kind::Kind;
 
