@@ -23,6 +23,8 @@ pub enum LimitKind {
     Response,
     /// For a read that receives nothing new.
     Silence,
+    /// For acknowledged records to come below the high watermark in a final read.
+    Visibility,
     /// For progress after the last fault.
     Recovery,
     /// For the start of a broker or of a user's program.
@@ -40,6 +42,7 @@ impl LimitKind {
     pub const ALL: &[Self] = &[
         Self::Response,
         Self::Silence,
+        Self::Visibility,
         Self::Recovery,
         Self::Start,
         Self::Stop,
@@ -53,6 +56,7 @@ impl LimitKind {
         match self {
             Self::Response => "response",
             Self::Silence => "silence",
+            Self::Visibility => "visibility",
             Self::Recovery => "recovery",
             Self::Start => "start",
             Self::Stop => "stop",
@@ -67,6 +71,7 @@ impl LimitKind {
         match self {
             Self::Response => "response-limit",
             Self::Silence | Self::Recovery | Self::Stop => "recovery-limit",
+            Self::Visibility => crate::declarations::VISIBILITY_DELAY,
             Self::Start => "start-limit",
             Self::Failover => "failover-limit",
             Self::Exit => "exit-within",

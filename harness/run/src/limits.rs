@@ -10,6 +10,7 @@ use harness_workload::workloads::{EXIT_WITHIN, REQUEST_TIMEOUT};
 use nemesis_core::Schedule;
 
 use crate::config::Config;
+use crate::declarations::VISIBILITY_DELAY;
 
 /// librdkafka accepts no longer timeout.
 const RESPONSE_LIMITS: duration::Limits = duration::Limits::seconds(1, 300);
@@ -57,6 +58,7 @@ impl Config {
         given.recovery = self.workload.recovery_limit;
         given.response = flags.get(&RESPONSE_LIMIT);
         given.start = flags.get(&START_LIMIT);
+        given.visibility_delay = flags.get(&VISIBILITY_DELAY);
         given.failover = flags.get(&FAILOVER_LIMIT);
         given.exit = flags.get(&EXIT_WITHIN);
         given.is_real_time = !self.is_simulated();

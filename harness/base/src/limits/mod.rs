@@ -82,6 +82,11 @@ impl Limits {
     }
 
     #[must_use]
+    pub fn visibility(&self) -> Limit {
+        self.state().limit(LimitKind::Visibility)
+    }
+
+    #[must_use]
     pub fn recovery(&self) -> Limit {
         self.state().limit(LimitKind::Recovery)
     }

@@ -10,6 +10,7 @@ const DEFAULT_EXIT: Duration = Duration::from_secs(300);
 // A user who asks for a quick recovery does not thereby ask for a quick read, start or stop.
 const LEAST_RESPONSE: Duration = Duration::from_secs(15);
 const LEAST_SILENCE: Duration = Duration::from_secs(15);
+const LEAST_VISIBILITY: Duration = Duration::from_secs(10);
 const LEAST_START: Duration = Duration::from_secs(120);
 const LEAST_STOP: Duration = Duration::from_secs(30);
 /// A client needs about this many requests in a row to find a leader and write to it.
@@ -26,6 +27,8 @@ pub struct Given {
     pub response: Option<Duration>,
     /// `--start-limit`.
     pub start: Option<Duration>,
+    /// `--visibility-delay`.
+    pub visibility_delay: Duration,
     /// `--failover-limit`.
     pub failover: Duration,
     /// `--exit-within`.
@@ -41,6 +44,7 @@ impl Default for Given {
             recovery: DEFAULT_RECOVERY,
             response: None,
             start: None,
+            visibility_delay: Duration::ZERO,
             failover: Duration::ZERO,
             exit: DEFAULT_EXIT,
             is_real_time: false,
@@ -58,6 +62,7 @@ impl Given {
         match kind {
             LimitKind::Response => response,
             LimitKind::Silence => LEAST_SILENCE.max(recovery).max(response),
+            LimitKind::Visibility => LEAST_VISIBILITY + self.visibility_delay,
             LimitKind::Start => self.start.unwrap_or(usual_start.max(self.start_of_cluster)),
             LimitKind::Stop => LEAST_STOP.max(recovery),
             LimitKind::Failover => self.failover,
@@ -71,6 +76,7 @@ fn purpose(kind: LimitKind) -> &'static str {
     match kind {
         LimitKind::Response => "one response, before the first fault and after the last",
         LimitKind::Silence => "the next record of a read after the faults",
+        LimitKind::Visibility => "acknowledged records to become visible to a final read",
         LimitKind::Start => "the start of a cluster, a broker, an application or an adapter",
         LimitKind::Stop => "a graceful stop, after which a broker is killed",
         LimitKind::Failover => "an acknowledgement while one broker is down",
@@ -89,6 +95,7 @@ fn rule(kind: LimitKind) -> String {
             "the recovery limit, and at least the response limit and {}",
             with_unit(LEAST_SILENCE)
         ),
+        LimitKind::Visibility => format!("the flag plus {}", with_unit(LEAST_VISIBILITY)),
         LimitKind::Start => format!(
             "the flag; otherwise {RECOVERIES_PER_START} recovery limits, and at least {} and twice \
              a target file's `start-timeout-seconds`",
@@ -135,6 +142,7 @@ mod tests {
                 "response-limit" => given.response = Some(HOUR),
                 "recovery-limit" => given.recovery = HOUR,
                 "start-limit" => given.start = Some(HOUR),
+                "visibility-delay" => given.visibility_delay = HOUR - LEAST_VISIBILITY,
                 "failover-limit" => given.failover = HOUR,
                 "exit-within" => given.exit = HOUR,
                 other => panic!("--{other} is no flag of a limit"),

@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use harness_base::history::{Proof, Stall};
+use harness_base::limits::{Unmet, Wait};
 use harness_kafka::kafka::newest;
 use harness_workload::clients::Library;
 use harness_workload::traffic::Clients;
-use harness_workload::traffic::drain::{Waits, drain_sampled};
+use harness_workload::traffic::drain::{Ranges, Waits, drain_sampled};
 use harness_workload::workloads::{Context, Stage};
 use nemesis_core::FaultKind;
 use serde_json::json;
@@ -29,10 +30,7 @@ use crate::testbed::NotReady;
 const SHORT_TIMEOUT: Duration = Duration::from_secs(4);
 /// Brokers report their high watermarks within this time, or consumers find the ends themselves.
 const OFFSETS_WITHIN: Duration = Duration::from_secs(10);
-/// Acknowledged messages must be readable this long after a final read began. Nothing is written
-/// meanwhile, so all topics share this time. `--visibility-delay` adds to it.
-const READABLE_WITHIN: Duration = Duration::from_secs(10);
-/// The least of that time that each topic gets.
+/// The least part of the visibility limit that each topic gets.
 const READABLE_AT_LEAST: Duration = Duration::from_secs(2);
 const METADATA_WITHIN: Duration = Duration::from_secs(2);
 
@@ -102,6 +100,8 @@ impl Run<'_> {
     /// Reads every topic from its beginning with new consumers.
     async fn drain(&mut self, phase: &str, workload: &Context) -> anyhow::Result<()> {
         workload.wait_for_foreign_transactions().await?;
+        // Nothing is written during the final reads, so all topics share this wait.
+        let visibility = self.wait(self.limits().visibility());
         let visibility_delay = self.config.workload.flags.get(&VISIBILITY_DELAY);
         if !visibility_delay.is_zero() {
             tokio::time::sleep(visibility_delay).await;
@@ -117,7 +117,10 @@ impl Run<'_> {
             let (sampler, clients) = (self.sampler(topic), self.topics[topic].group());
             let ranges = sampler.ranges(OFFSETS_WITHIN).await;
             self.emit(Event::Clients(&clients, &self.high_watermarks));
-            let left = READABLE_WITHIN.saturating_sub(began.elapsed());
+            let left = visibility
+                .limit()
+                .time()
+                .saturating_sub(visibility.elapsed());
             let acknowledged = left.max(READABLE_AT_LEAST).min(named);
             let waits = Waits {
                 named,
@@ -136,7 +139,10 @@ impl Run<'_> {
                 never = abandon => never,
             };
             // A tail that is still missing from the high watermarks now is lost, not late.
-            sampler.ranges(OFFSETS_WITHIN).await;
+            let ranges = sampler.ranges(OFFSETS_WITHIN).await;
+            if drained.short.is_empty() {
+                record_invisible_tail(&clients, &ranges, &visibility);
+            }
             (records, bytes) = (records + drained.records, bytes + drained.bytes);
             if !drained.short.is_empty() {
                 let short = Vec::from_iter(drained.short.keys());
@@ -277,5 +283,20 @@ impl Run<'_> {
         let note = json!({"failures": failures, "seconds": began.elapsed().as_secs_f64()});
         self.summary.note("audit", note);
         Ok(())
+    }
+}
+
+/// Records that the `visibility` limit has expired, if a final read has ended without acknowledged
+/// records that no high watermark covers. The checker judges whether they are lost or only unseen.
+fn record_invisible_tail(clients: &Clients, ranges: &Ranges, visibility: &Wait<'_>) {
+    for (partition, acknowledged_to) in (0..).zip(clients.acknowledged_to()) {
+        let high_watermark = ranges.get(&partition).map_or(0, |&(_, end)| end);
+        if high_watermark < acknowledged_to {
+            let key = clients.key(partition);
+            let what = format!("no high watermark of {key} reached offset {acknowledged_to}");
+            if let Err(Unmet::Expired(expired)) = visibility.check(what) {
+                return clients.recorder.limit_expired(&expired);
+            }
+        }
     }
 }
