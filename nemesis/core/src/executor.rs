@@ -404,7 +404,7 @@ impl FaultTask {
             let why = format!(
                 "no {} within {} s",
                 self.fault.describe(),
-                RESOLVE_TIMEOUT.as_secs()
+                self.context.effect_timeout(RESOLVE_TIMEOUT).as_secs()
             );
             self.report_skipped(&why);
             return (Some(self.executed(Vec::new(), Some(why))), None);
@@ -461,7 +461,7 @@ impl FaultTask {
     }
 
     async fn resolve(&mut self, context: &Context) -> Option<Resolved> {
-        let deadline = Instant::now() + RESOLVE_TIMEOUT;
+        let deadline = Instant::now() + context.effect_timeout(RESOLVE_TIMEOUT);
         loop {
             if let Some(mut resolved) = self.fault.resolve(context, &self.tag).await {
                 if !self.order.is_alone() {

@@ -42,4 +42,6 @@ pub struct TimeLimits {
     pub probe: Duration,
     /// The probes that verify healing lengthen up to this time.
     pub response: Duration,
+    /// For a fault to find its target, and to show its effect. After that it is skipped.
+    pub effect: Duration,
 }

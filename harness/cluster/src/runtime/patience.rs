@@ -16,6 +16,7 @@ pub fn for_nemesis(limits: &Limits) -> TimeLimits {
     times.recovery = named(limits.recovery());
     times.probe = limits.probe_timeout(Duration::ZERO);
     times.response = limits.response().time();
+    times.effect = limits.least_client_timeout();
     times
 }
 

@@ -218,6 +218,11 @@ impl Context {
         short.max(usual).max(self.lengthened_timeout)
     }
 
+    /// How long a fault waits for its target or its effect: `short`, or more on a slow cluster.
+    pub fn effect_timeout(&self, short: Duration) -> Duration {
+        short.max(self.cluster.time_limits().effect)
+    }
+
     /// The time that a client takes to reach a broker; `None` if it cannot.
     pub async fn reach(&self, node: NodeId) -> Result<Option<Duration>, Failure> {
         let limit = self.probe_timeout(PROBE_TIMEOUT);

@@ -93,7 +93,8 @@ impl ManualFaults {
             return Err("the run was interrupted, and injects no more faults".to_owned());
         }
         let Some(mut resolved) = resolved else {
-            let (what, seconds) = (fault.describe(), RESOLVE_TIMEOUT.as_secs());
+            let what = fault.describe();
+            let seconds = context.effect_timeout(RESOLVE_TIMEOUT).as_secs();
             return Err(format!(
                 "no broker had this role within {seconds} s ({what}); check that it exists"
             ));

@@ -243,7 +243,7 @@ impl Effect for HalfOpenEffect {
             .rules
             .is_empty()
         {
-            if began.elapsed() > TRAFFIC_TIMEOUT {
+            if began.elapsed() > context.effect_timeout(TRAFFIC_TIMEOUT) {
                 let node = self.0.node;
                 return Err(Failure::NoTarget(format!(
                     "{node:#} has no connection there"
@@ -259,7 +259,7 @@ impl Effect for HalfOpenEffect {
         let mut blocked_at = began;
         let mut packets = 0;
         while packets == 0 {
-            if began.elapsed() > TRAFFIC_TIMEOUT {
+            if began.elapsed() > context.effect_timeout(TRAFFIC_TIMEOUT) {
                 let why = "no packet arrived on the established connections".to_owned();
                 // The reference broker's connections are never idle.
                 return Err(if context.is_reference(self.0.node) {

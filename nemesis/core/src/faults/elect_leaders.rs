@@ -251,7 +251,7 @@ impl Effect for ElectionEffect {
     }
 
     async fn verify_active(&self, context: &Context) -> Measured {
-        let deadline = Instant::now() + VISIBLE_WITHIN;
+        let deadline = Instant::now() + context.effect_timeout(VISIBLE_WITHIN);
         while Instant::now() < deadline {
             sleep(POLL_INTERVAL).await;
             self.look(context).await;

@@ -225,7 +225,7 @@ impl ReassignEffect {
                 let is_taken_back = context.halt.now() && state.replicas == self.before;
                 let is_final = self.is_final(&state.replicas)
                     || is_taken_back
-                    || listed_at.elapsed() > VISIBLE_WITHIN;
+                    || listed_at.elapsed() > context.effect_timeout(VISIBLE_WITHIN);
                 if is_over && is_final && state.replicas.len() != self.before.len() {
                     // A late or overlapping request has had the last word, or ours was refused
                     // while a broker was down.
@@ -248,7 +248,7 @@ impl ReassignEffect {
     async fn elect(&self, context: &Context, node: NodeId) -> bool {
         let admin = admin(context);
         let began = Instant::now();
-        while began.elapsed() < VISIBLE_WITHIN {
+        while began.elapsed() < context.effect_timeout(VISIBLE_WITHIN) {
             let state = admin.state(self.partition).await;
             if context.halt.now() {
                 break;
@@ -295,7 +295,9 @@ impl Effect for ReassignEffect {
                     self.is_unsupported.store(true, Ordering::Relaxed);
                     return Err(Failure::NoTarget(why));
                 }
-                Err(AdminError::Indeterminate(why)) if began.elapsed() > VISIBLE_WITHIN => {
+                Err(AdminError::Indeterminate(why))
+                    if began.elapsed() > context.effect_timeout(VISIBLE_WITHIN) =>
+                {
                     return Err(Failure::NoTarget(format!("it was not acknowledged: {why}")));
                 }
                 Err(_) => sleep(POLL_INTERVAL).await,
@@ -307,7 +309,7 @@ impl Effect for ReassignEffect {
     async fn verify_active(&self, context: &Context) -> Measured {
         let (admin, began, wanted) = (admin(context), Instant::now(), &self.asked.during);
         let is_subset = wanted.iter().all(|it| self.before.contains(it));
-        while began.elapsed() < VISIBLE_WITHIN {
+        while began.elapsed() < context.effect_timeout(VISIBLE_WITHIN) {
             let is_listed = is_subset && admin.is_reassigning(self.partition).await == Some(true);
             let shows_it = |it: &PartitionState| match is_subset {
                 true => it.replicas == *wanted || is_listed,

@@ -413,8 +413,9 @@ impl Effect for WireEffect {
             if counts.hit > 0 {
                 return Ok(to_json(&counts));
             }
-            if began.elapsed() > TRAFFIC_TIMEOUT {
-                let (seen, seconds) = (counts.seen, TRAFFIC_TIMEOUT.as_secs());
+            let timeout = context.effect_timeout(TRAFFIC_TIMEOUT);
+            if began.elapsed() > timeout {
+                let (seen, seconds) = (counts.seen, timeout.as_secs());
                 let why = format!("none of {seen} requests in {seconds} s was affected");
                 return Err(Failure::NoTarget(why));
             }

@@ -16,6 +16,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use bollard::Docker;
 use bollard::models::{ContainerCreateBody, Mount, MountType};
 use bollard::query_parameters::ContainerArchiveInfoOptionsBuilder;
+use harness_base::limits::Limits;
 use harness_security::Connector;
 use nemesis_core::{ClockReading, ClusterError, NodeId, Skew};
 use tokio::time::{Instant, sleep};
@@ -141,36 +142,46 @@ pub async fn read(
     brokers: Vec<i32>,
     node: NodeId,
 ) -> Result<ClockReading, ClusterError> {
-    read_secured(address, None, brokers, node).await
+    read_in_run(address, None, &Limits::default(), brokers, node).await
 }
 
-/// [`read`] with optional TLS and SASL.
-pub(super) async fn read_secured(
+/// [`read`] with optional TLS and SASL, and the limits of a run.
+pub(super) async fn read_in_run(
     address: SocketAddr,
     connector: Option<&Connector>,
+    limits: &Limits,
     brokers: Vec<i32>,
     node: NodeId,
 ) -> Result<ClockReading, ClusterError> {
-    let reading = query(&address.to_string(), connector, &brokers, node.0 as i32).await;
+    let reading = query(
+        &address.to_string(),
+        connector,
+        limits,
+        &brokers,
+        node.0 as i32,
+    )
+    .await;
     reading.map_err(|error| refused(node, error.to_string()))
 }
 
 async fn query(
     address: &str,
     connector: Option<&Connector>,
+    limits: &Limits,
     brokers: &[i32],
     broker: i32,
 ) -> Result<ClockReading, RequestError> {
-    let mut conn = Conn::secured(address, connector, REQUEST_TIMEOUT).await?;
-    if time_of_day(&mut conn, brokers, broker, REQUEST_TIMEOUT)
+    let within = REQUEST_TIMEOUT.max(limits.least_client_timeout());
+    let mut conn = Conn::in_run(address, connector, within, limits).await?;
+    if time_of_day(&mut conn, brokers, broker, within)
         .await
         .is_err()
     {
         // The topic that the query needs does not exist the first time.
-        create_clocks(&mut conn, brokers, REQUEST_TIMEOUT).await?;
+        create_clocks(&mut conn, brokers, within).await?;
     }
     let (began, before) = (Instant::now(), unix_ms());
-    let reported = time_of_day(&mut conn, brokers, broker, REQUEST_TIMEOUT).await?;
+    let reported = time_of_day(&mut conn, brokers, broker, within).await?;
     let half = began.elapsed() / 2;
     let half_ms = i64::try_from(half.as_millis()).unwrap_or(i64::MAX);
     Ok(ClockReading {

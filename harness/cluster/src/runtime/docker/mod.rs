@@ -422,7 +422,8 @@ impl Cluster for Containers {
     async fn read_clock(&self, node: NodeId) -> Result<ClockReading, ClusterError> {
         let ids = self.nodes().into_iter().map(|node| node.0 as i32);
         let connector = self.layout.spec.connector.as_deref();
-        clocks::read_secured(self.direct_address(node)?, connector, ids.collect(), node).await
+        let address = self.direct_address(node)?;
+        clocks::read_in_run(address, connector, &self.layout.limits, ids.collect(), node).await
     }
 
     async fn change(&self, change: ClusterChange) -> Result<(), ClusterError> {
