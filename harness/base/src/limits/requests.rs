@@ -20,6 +20,10 @@ pub(super) const HEADROOM: u32 = 3;
 const SAMPLES: usize = 7;
 /// These stand for the cluster's response time, because they wait for no other party.
 const IMMEDIATE_APIS: [&str; 3] = ["ApiVersions", "Metadata", "ListOffsets"];
+/// A broker holds these back on purpose, for a time that their callers allow for.
+const WAITING_APIS: [&str; 3] = ["Fetch", "JoinGroup", "SyncGroup"];
+/// Any other response is overdue after this time, even if the user's limit lets its caller wait on.
+const SLOW_RESPONSE: Duration = Duration::from_millis(2_500);
 /// How often an overdue request looks whether a fault or an interrupt has ended its wait.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -60,6 +64,12 @@ impl Requests {
     fn enter(&mut self, stage: FaultStage) {
         if self.stage == FaultStage::During && stage != FaultStage::During {
             self.period.0 += 1;
+        }
+        if self.stage == FaultStage::Before && stage == FaultStage::During {
+            // One slow response, as to CreateTopics, must not lengthen the sessions of a whole run.
+            let repeated = self.times.iter().filter(|(_, times)| times.len() > 2);
+            let slowest_usual = repeated.map(|(api, _)| self.usual_time(api)).max();
+            self.slowest_overdue = self.slowest_overdue.min(slowest_usual.unwrap_or_default());
         }
         self.stage = stage;
     }
@@ -142,7 +152,7 @@ impl Limits {
         self.state().requests.unanswered.take()
     }
 
-    /// The longest wait for a response that came only after its caller's short timeout.
+    /// The longest wait for an overdue response, while no fault was in effect.
     #[must_use]
     pub fn slowest_overdue_response(&self) -> Duration {
         self.state().requests.slowest_overdue
@@ -204,8 +214,14 @@ impl RequestTimer {
                 if result.is_ok() {
                     requests.note_response(api, began.elapsed());
                     self.worked_in = sent_in;
-                    if waited > short && requests.stage != FaultStage::During {
-                        requests.slowest_overdue = requests.slowest_overdue.max(waited);
+                    let usual_at_most = match WAITING_APIS.contains(&api) {
+                        true => short,
+                        false => short.min(SLOW_RESPONSE),
+                    };
+                    let had_no_fault =
+                        requests.stage != FaultStage::During && sent_in == requests.period;
+                    if had_no_fault && began.elapsed() > usual_at_most {
+                        requests.slowest_overdue = requests.slowest_overdue.max(began.elapsed());
                     }
                 }
                 return Ok(result);
@@ -263,6 +279,19 @@ mod tests {
         assert!(is_answered(timer, 5).await);
         assert!(!is_answered(timer, 7).await);
         assert_eq!(limits.unanswered_request(), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_usual_slowness_is_remembered_when_the_faults_begin() {
+        for (responses, remembered) in [([0, 5, 0], 0), ([5, 5, 0], 5)] {
+            let limits = Limits::new(Given::default());
+            for seconds in responses {
+                assert!(is_answered(&mut limits.request_timer(), seconds).await);
+            }
+            assert_eq!(limits.slowest_overdue_response().as_secs(), 5);
+            limits.begin_faults();
+            assert_eq!(limits.slowest_overdue_response().as_secs(), remembered);
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -26,6 +26,7 @@ use crate::schema::Message;
 /// Longer responses are rejected; no legitimate one comes close.
 const FRAME_BYTES_MAX: usize = 64 << 20;
 const CLIENT_ID: &str = "harness";
+const CONNECT: &str = "an attempt to connect";
 const API_VERSIONS: i16 = 18;
 
 /// `HOST:PORT`, with or without the brackets of an IPv6 address.
@@ -93,14 +94,21 @@ impl Conn {
         within: Duration,
         limits: &Limits,
     ) -> Result<Conn, RequestError> {
-        let timer = limits.request_timer();
+        let mut timer = limits.request_timer();
         let unreachable = |why: String| RequestError::Unreachable {
             address: address.to_owned(),
             why,
         };
         let endpoint = endpoint(address)
             .ok_or_else(|| unreachable("the address is not HOST:PORT".to_owned()))?;
-        let connected = net::connect(&endpoint, limits.probe_timeout(within)).await;
+        // The lookup of a name and TCP's handshake can be slow while all responses are quick.
+        let connecting = net::connect(&endpoint, Duration::MAX);
+        let short = limits.probe_timeout(within);
+        let connected = timer.await_response(CONNECT, address, short, connecting);
+        let connected = connected.await.map_err(|waited| {
+            let (host, port) = (&endpoint.host, endpoint.port);
+            unreachable(format!("{host}:{port}: no connection within {waited:?}"))
+        })?;
         let stream = Box::new(connected.map_err(|e| unreachable(e.to_string()))?);
         let (stream, session, offered): (Box<dyn Stream>, _, _) = match connector {
             Some(connector) => {

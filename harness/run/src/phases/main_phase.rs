@@ -185,6 +185,10 @@ impl Run<'_> {
             // The checker counts the recovery limit from here on.
             if healed && faults_end_with_schedule {
                 self.limits().end_faults();
+                // Without faults, the members' churn is all that the main phase tests.
+                if faults > 0 {
+                    clients.end_disturbances();
+                }
             }
             let is_due = start.elapsed() >= spec.time;
             // With no send outstanding, silence only means that the rate is low.

@@ -203,12 +203,17 @@ pub(crate) async fn await_agreement(
                 Ok(state) => event(Kind::Ok, json!(state)),
                 Err(error) => event(Kind::Fail, Json::Null).with_error(Some(error_json(error))),
             });
+            let is_silent = response.is_err();
             let agrees = |is: TopicState| match wanted.exists {
                 Some(_) => is.exists == wanted.exists,
                 None => is.settings == wanted.settings,
             };
             if !response.is_ok_and(agrees) {
                 open.push((broker, wanted));
+                // A broker that hangs would cost the response limit for each remaining topic.
+                if wait.is_over() && is_silent {
+                    break;
+                }
             }
         }
         let Some(((id, _), wanted)) = open.first() else {

@@ -27,9 +27,6 @@ const AGAIN: Duration = Duration::from_millis(100);
 const NOTICEABLE_SILENCE: Duration = Duration::from_secs(6);
 /// With so many errors in a row, a client is not merely slow to start.
 const ERRORS_AT_START: u32 = 5;
-/// In the consumer protocol the brokers decide how long a killed member keeps its partitions. This
-/// is the default of `group.consumer.max.session.timeout.ms`.
-const LONGEST_SESSION: Duration = Duration::from_secs(60);
 
 impl Context {
     /// A copy of `clients` for one client that the program `command` runs.
@@ -121,7 +118,7 @@ impl Context {
     pub async fn await_library_recovery(&self) {
         let limit = self.limits().recovery();
         let usual_wait = self.wait(limit);
-        let wait_with_session = self.wait(limit.after(LONGEST_SESSION));
+        let wait_with_session = self.wait(self.limit_of_groups());
         let starved_before = starvation::total();
         let mut cluster = ClusterProgress::from_now(self, limit);
         let mut waiting = self.watched_clients(self.assigns_to_every_member());
@@ -139,8 +136,7 @@ impl Context {
             let has_had_time = cluster.has_left_time(&self.clients, limit.time());
             let starved = starvation::total().saturating_sub(starved_before);
             for client in &waiting {
-                let needs_assignment = client.health().needs_assignment;
-                let wait = match needs_assignment && self.spec.uses_consumer_protocol() {
+                let wait = match client.health().needs_assignment {
                     true => &wait_with_session,
                     false => &usual_wait,
                 };

@@ -179,7 +179,9 @@ impl Attached {
         let for_each = SCHEDULING_TIME.max(limit.time());
         let for_all: Duration = std::iter::repeat_n(for_each, pods).sum();
         let started = member.until(for_all, found).await;
-        started.map_err(|why| format!("{why}; {limit} has expired"))
+        let flag = limit.named().kind.flag();
+        let seconds = for_each.as_secs();
+        started.map_err(|why| format!("{why}; to give each pod over {seconds} s, raise --{flag}"))
     }
 
     async fn delete(&self, member: &Member, pod: &Pod, grace: &str) -> Result<(), String> {
