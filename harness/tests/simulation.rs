@@ -31,6 +31,8 @@ mod faults;
 mod flags;
 #[path = "simulation/incidents.rs"]
 mod incidents;
+#[path = "simulation/limits.rs"]
+mod limits;
 #[path = "simulation/reassignments.rs"]
 mod reassignments;
 #[path = "simulation/released/mod.rs"]
