@@ -309,6 +309,8 @@ fn a_crash_between_the_creation_of_a_file_and_its_header_shows_a_bug_of_recovery
     let (code, errors) = run(dir.path(), &at_point(bug, "kill-at-point", "fsync /log"));
     assert_ne!(code, 0, "{errors}");
     assert!(errors.contains("header is not right"), "{errors}");
+    let history = read(dir.path(), "out/latest/history.jsonl");
+    assert!(!history.contains("limit-expired"), "an exit ends the wait");
 }
 
 #[test]

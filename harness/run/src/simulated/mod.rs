@@ -182,6 +182,7 @@ impl<'a> Simulation<'a> {
             testbed = Testbed::at(Brokers::new(advertised).in_run(&limits));
             testbed.direct = direct;
         }
+        testbed.simulated = Some(cluster.clone());
         testbed.is_leaderless = config.is_leaderless();
         cluster.set_proxies(proxies);
         cluster.start_all();

@@ -90,6 +90,8 @@ pub struct Testbed {
     claim_dir: PathBuf,
     /// What request faults act on, for an external cluster without a driver.
     pub(crate) proxied: Option<Arc<dyn Cluster>>,
+    /// The cluster of a simulation, which has no runtime.
+    pub(crate) simulated: Option<Arc<dyn Cluster>>,
     /// The user has declared that any broker serves any partition.
     pub(crate) is_leaderless: bool,
 }
@@ -109,6 +111,7 @@ impl Testbed {
             claim: None,
             claim_dir: PathBuf::new(),
             proxied: None,
+            simulated: None,
             is_leaderless: false,
         }
     }

@@ -9,7 +9,7 @@ use harness_base::limits::Wait;
 use harness_cluster::runtime::RuntimeKind;
 use harness_kafka::kafka::{ClusterView, RequestError};
 use harness_kafka::secure::admission;
-use nemesis_core::NodeState;
+use nemesis_core::{Cluster, NodeState};
 use tokio::time::Instant;
 
 use super::{NotReady, Testbed, WITHIN};
@@ -205,12 +205,13 @@ impl Testbed {
 
     /// A broker that has exited by itself. Nobody but the harness would start it again.
     pub(crate) async fn exited(&self) -> Option<(u32, String)> {
-        let runtime = self
-            .runtime
-            .as_ref()
-            .filter(|it| it.kind() != RuntimeKind::External)?;
-        for node in runtime.nodes() {
-            if let Ok(NodeState::Stopped { code: Some(code) }) = runtime.state(node).await {
+        let cluster: &dyn Cluster = match self.runtime.as_deref() {
+            Some(runtime) if runtime.kind() == RuntimeKind::External => return None,
+            Some(runtime) => runtime,
+            None => self.simulated.as_deref()?,
+        };
+        for node in cluster.nodes() {
+            if let Ok(NodeState::Stopped { code: Some(code) }) = cluster.state(node).await {
                 return Some((node.0, format!("{node:#} exited with code {code}")));
             }
         }
