@@ -178,7 +178,7 @@ fn fitting_profile(
     };
     let may_have_one_copy = acknowledges_one_copy(history) && !history.has_shared_storage();
     let suggestion = if may_have_one_copy && may_allow_any("one-copy", Allowed::LeaderChanged) {
-        "min.insync.replicas is 1, so the lost messages may have been on only one broker. \
+        "min.insync.replicas is 1, so a missing message may have been on only one broker. \
          `--profile one-copy` allows losses that a failed disk explains."
     } else if profile::before_kip_890(history) && may_allow_any("txn", Allowed::BeforeKip890) {
         "transaction-version is below 2, where a late EndTxn request may tear transactions. \

@@ -281,6 +281,7 @@ impl Run<'_> {
         self.limits().end_faults();
         self.topics[0].end_disturbances();
         if let Some(note) = lock(&nemesis.failover).note() {
+            notice!("note: {note}");
             self.session.recorder.observe(NOTE, note);
         }
         let (faults, error) = match execution {

@@ -115,7 +115,7 @@ impl Run<'_> {
         let (mut records, mut bytes) = (0, 0);
         for topic in 0..self.topics.len() {
             let (sampler, clients) = (self.sampler(topic), self.topics[topic].group());
-            let ranges = sampler.ranges(OFFSETS_WITHIN).await;
+            let ranges = sampler.ranges(self.time_for_offsets()).await;
             self.emit(Event::Clients(&clients, &self.high_watermarks));
             let left = visibility
                 .limit()
@@ -139,7 +139,7 @@ impl Run<'_> {
                 never = abandon => never,
             };
             // A tail that is still missing from the high watermarks now is lost, not late.
-            let ranges = sampler.ranges(OFFSETS_WITHIN).await;
+            let ranges = sampler.ranges(self.time_for_offsets()).await;
             if drained.short.is_empty() {
                 record_invisible_tail(&clients, &ranges, &visibility);
             }
@@ -167,6 +167,14 @@ impl Run<'_> {
         }
         self.restart_exited().await;
         Ok(())
+    }
+
+    /// An interrupted run asks each broker only once.
+    fn time_for_offsets(&self) -> Duration {
+        match self.is_interrupted() {
+            true => Duration::ZERO,
+            false => OFFSETS_WITHIN,
+        }
     }
 
     /// Returns when the run is aborted, or is interrupted while its final read gets nothing new.
