@@ -27,6 +27,9 @@ use crate::testbed::{Testbed, Topic};
 
 /// The settings of a topic that let a broker delete records.
 pub const RETENTION: [&str; 3] = ["retention.ms", "retention.bytes", "cleanup.policy"];
+/// The field for a `min.insync.replicas` that the cluster has accepted for the topic, but does not
+/// report. The checker would take a name with `min-isr` in it for a misspelling of that field.
+pub(crate) const ACCEPTED_MIN_ISR: &str = "accepted-min-insync-replicas";
 const RESPONSE_WITHIN: Duration = Duration::from_secs(5);
 
 /// The settings that are known before the cluster starts.
@@ -239,6 +242,16 @@ fn set_aside_unreported(settings: &mut Json, reported: &BTreeMap<String, String>
     warnings
 }
 
+/// The `min.insync.replicas` with which this run has created the topic, if it has.
+fn accepted_min_isr(topic: &Topic) -> Option<u64> {
+    if topic.auto_created || topic.was_found {
+        return None;
+    }
+    let (_, settings) = &topic.created_with;
+    let (_, value) = settings.iter().rfind(|(name, _)| name == MIN_ISR)?;
+    value.parse().ok()
+}
+
 fn in_force(
     settings: &mut Json,
     config: &Config,
@@ -249,6 +262,9 @@ fn in_force(
     settings["partitions"] = json!(topic.partitions);
     settings["replication-factor"] = json!(topic.replicas);
     settings["min-isr"] = json!(min_isr);
+    if let (None, Some(accepted)) = (min_isr, accepted_min_isr(topic)) {
+        settings[ACCEPTED_MIN_ISR] = json!(accepted);
+    }
     let mut ignored = Vec::new();
     let mut compare = |flag: String, asked: &str, actual: Option<String>| match actual {
         Some(actual) if actual != asked => {
@@ -376,6 +392,25 @@ mod tests {
         assert_eq!(config["replication-factor"], 1);
         assert!(config["min-isr"].is_null() && config["durability"].is_null());
         assert_eq!(ignored, [""; 0]);
+    }
+
+    #[test]
+    fn an_accepted_minimum_is_recorded_apart_unless_the_cluster_reports_one() {
+        let recorded_minimums = |auto_created, reported| {
+            let config = Config::default();
+            let topic = Topic {
+                auto_created,
+                created_with: (3, pairs("min.insync.replicas=2").collect()),
+                ..Topic::default()
+            };
+            let mut settings = planned(&config, None, 0);
+            in_force(&mut settings, &config, &topic, pairs(reported).collect());
+            ["min-isr", ACCEPTED_MIN_ISR].map(|name| settings[name].as_u64())
+        };
+        assert_eq!(recorded_minimums(false, ""), [None, Some(2)]);
+        assert_eq!(recorded_minimums(true, ""), [None, None]);
+        let reported = "min.insync.replicas=1";
+        assert_eq!(recorded_minimums(false, reported), [Some(1), None]);
     }
 
     #[test]
