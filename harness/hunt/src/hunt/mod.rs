@@ -218,7 +218,17 @@ impl Hunt {
         let Some(ran) = executor.run_one(&self.setup.subject, trial)? else {
             return Ok(());
         };
+        let was_limit_drawn = !self
+            .capabilities
+            .fixed
+            .contains(&flags::FAILOVER_LIMIT.name);
         self.summary.speed = survey::adopt_speed(&ran, &mut self.capabilities);
+        if was_limit_drawn && self.capabilities.has_constant_isr {
+            let what = &Exclusion::of_flag(&flags::FAILOVER_LIMIT);
+            let why = "the ISR did not shrink while a follower was cut off, so the harness cannot \
+                       tell how long writes may wait; give the flag to have it checked";
+            self.report(Event::Excluded { what, why });
+        }
         survey::adopt_replicas(&ran, &mut self.setup.subject, &mut self.capabilities);
         self.take_in_trial(ran)?;
         self.report_plan(None)?;

@@ -10,6 +10,7 @@ use nemesis_core::{Action, Replica, Shape, Step, StepKind, Target};
 use serde_json::Value as Json;
 
 use crate::config::Config;
+use crate::settings::ACCEPTED_MIN_ISR;
 
 /// Watches the acknowledgements during such faults.
 #[derive(Default)]
@@ -41,7 +42,8 @@ fn obstacle(config: &Config, settings: &Json) -> Option<&'static str> {
     if config.has_shared_storage() && number("brokers") >= Some(2) {
         return None;
     }
-    match (number("replication-factor"), number("min-isr")) {
+    let min_isr = number("min-isr").or(number(ACCEPTED_MIN_ISR));
+    match (number("replication-factor"), min_isr) {
         (None, _) => Some("the cluster does not report the topic's replicas"),
         // Of two brokers, one is no majority for the metadata quorum.
         (Some(..3), _) => Some("the topic has fewer than three replicas"),
@@ -145,5 +147,24 @@ impl FailoverWatch {
         Some(format!(
             "{extent} not checked against {limit}, because {why}."
         ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_minimum_that_the_cluster_has_only_accepted_decides_whether_the_limit_applies() {
+        let obstacle_with = |accepted: Option<u64>| {
+            let mut settings = json!({"replication-factor": 3, "min-isr": null});
+            settings[ACCEPTED_MIN_ISR] = json!(accepted);
+            obstacle(&Config::default(), &settings)
+        };
+        assert_eq!(obstacle_with(Some(2)), None);
+        assert!(obstacle_with(Some(3)).is_some_and(|why| why.contains("no replica to spare")));
+        assert!(obstacle_with(None).is_some_and(|why| why.contains("does not report")));
     }
 }
