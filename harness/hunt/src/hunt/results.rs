@@ -10,7 +10,7 @@ use harness_base::folder::Folder;
 use harness_options::flags;
 use harness_options::store::Stored;
 use harness_run::Summary;
-use nemesis_core::{Capability, FaultKind};
+use nemesis_core::FaultKind;
 
 use super::record::Known;
 use super::{Group, Hunt, Suspected, application, client_library, suspicions, unsupported};
@@ -92,9 +92,8 @@ impl Hunt {
             self.capabilities.kinds.retain(|kind| !kind.is_of_http());
             self.exclude(Exclusion::of_values(&flags::NEMESIS, "http-*"), why);
         }
-        let reassigns = |kind: FaultKind| kind.needs(Capability::Reassignments);
-        if let Some(why) = unsupported::faults(run, reassigns) {
-            self.exclude_kinds(reassigns, why);
+        if let Some((kinds, why)) = unsupported::admin_faults(run) {
+            self.exclude_kinds(kinds, why);
         }
         self.has_held |= unsupported::had_effect(run, FaultKind::is_hold);
         if let Some(why) = unsupported::holds(run).filter(|_| !self.has_held) {

@@ -4,8 +4,8 @@ use checker_verdict::Conclusion;
 use harness_base::flag::Settings;
 use harness_options::flags::{COMPACTION, COMPRESSION, TOPIC_CONFIG};
 use harness_run::Summary;
-use nemesis_core::FaultKind;
 use nemesis_core::executor::ExecutedFault;
+use nemesis_core::{Capability, FaultKind};
 
 use crate::Ran;
 use crate::draw::Exclusion;
@@ -84,6 +84,22 @@ pub(super) fn faults(run: &Summary, is_wanted: impl Fn(FaultKind) -> bool) -> Op
     unsupported.skipped.as_deref()
 }
 
+/// Selects some kinds of faults.
+type Kinds = fn(FaultKind) -> bool;
+
+/// The reassignments or elections that a run has shown to be impossible, and why. An election
+/// begins with a reassignment, but a reassignment can do without ElectLeaders.
+pub(super) fn admin_faults(run: &Summary) -> Option<(Kinds, &str)> {
+    let needs_reassignments: Kinds = |kind| kind.needs(Capability::Reassignments);
+    let is_election: Kinds = |kind| kind == FaultKind::ElectLeaders;
+    let only_reassigns = |kind| needs_reassignments(kind) && !is_election(kind);
+    if let Some(why) = faults(run, only_reassigns) {
+        return Some((needs_reassignments, why));
+    }
+    let why = faults(run, is_election)?;
+    Some((is_election, why))
+}
+
 /// Why nothing can be held, if a run has waited in vain for requests that followers always send.
 pub(super) fn holds(run: &Summary) -> Option<&str> {
     let is_of_fetch =
@@ -104,4 +120,35 @@ fn executed(
 ) -> impl Iterator<Item = &ExecutedFault> {
     let all = run.executed.iter().flatten();
     all.filter(move |executed| is_wanted(executed.fault.action.kind()))
+}
+
+#[cfg(test)]
+mod tests {
+    use nemesis_core::Fault;
+    use serde_json::json;
+
+    use super::*;
+
+    /// The kinds that a hunt gives up after a fault of this kind has turned out to be unsupported.
+    fn given_up_after(kind: FaultKind) -> Vec<FaultKind> {
+        let mut record = json!(Fault::new(1, 0, 0, kind.draw_action(0, 3, 1)));
+        record["targets"] = json!([]);
+        record["skipped"] = json!("the broker lacks the API");
+        record["unsupported"] = json!(true);
+        record["measured"] = json!({});
+        let mut run = Summary::default();
+        run.executed = Some(vec![serde_json::from_value(record).unwrap()]);
+        let (is_given_up, _) = admin_faults(&run).unwrap();
+        let kinds = FaultKind::every().filter(|kind| is_given_up(*kind));
+        kinds.collect()
+    }
+
+    #[test]
+    fn a_cluster_without_elections_keeps_its_reassignments() {
+        use FaultKind::{ElectLeaders, Reassign};
+        assert_eq!(given_up_after(ElectLeaders), [ElectLeaders]);
+        let without_reassignments = given_up_after(Reassign);
+        assert!(without_reassignments.contains(&Reassign));
+        assert!(without_reassignments.contains(&ElectLeaders));
+    }
 }
