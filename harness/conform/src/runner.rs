@@ -335,7 +335,12 @@ fn instances(suite: &Suite, case: &'static Case) -> Vec<Instance> {
     }
 }
 
-async fn attempt(suite: &Rc<Suite>, (case, version): Instance) -> Option<Problem> {
+async fn attempt(suite: &Rc<Suite>, instance: Instance) -> Option<Problem> {
+    let once = async || attempt_once(suite, instance).await;
+    suite.with_room(once).await
+}
+
+async fn attempt_once(suite: &Rc<Suite>, (case, version): Instance) -> Option<Problem> {
     let transient = |status, why: &str| Problem {
         may_be_transient: true,
         ..Problem::new(status, why)

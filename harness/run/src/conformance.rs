@@ -46,6 +46,7 @@ impl Testbed {
         );
         let flags = &config.workload.flags;
         let cluster = cluster
+            .keeping_topics(config.keep)
             .with_topic_settings(config.topic.settings.clone())
             .with_visibility_delay(flags.get(&VISIBILITY_DELAY))
             .with_search_tolerance(flags.get(&SEARCH_TOLERANCE));

@@ -12,6 +12,7 @@ mod patience;
 mod problem;
 mod producer;
 mod response;
+mod room;
 mod script;
 mod settings;
 mod suite;
@@ -123,6 +124,8 @@ pub struct Client {
     idle: RefCell<Vec<Connection>>,
     /// The requests that leave its groups empty, and end its transactions.
     deferred: RefCell<Vec<(To, ApiKey, Json)>>,
+    /// The names under which it may have created topics.
+    topics: RefCell<Vec<String>>,
     /// A leader has moved, so a write may have been repeated, or an epoch be out of date.
     was_disturbed: Cell<bool>,
     /// It has repeated a Produce request that some partitions had accepted.
@@ -141,6 +144,7 @@ impl Client {
             addresses: RefCell::default(),
             idle: RefCell::default(),
             deferred: RefCell::default(),
+            topics: RefCell::default(),
             was_disturbed: Cell::default(),
             has_written_twice: Cell::default(),
             has_joined_a_group: Cell::default(),
@@ -471,6 +475,8 @@ impl Client {
             // Otherwise sessions and transactions expire.
             let _ = timeout(within, self.send(to, api, body)).await;
         }
+        let topics = self.topics.take();
+        self.suite.finished_topics.lock().await.extend(topics);
         problem
     }
 }

@@ -42,6 +42,7 @@ pub struct Cluster {
     pub(crate) topic_settings: RefCell<Vec<(String, String)>>,
     pub(super) visibility_delay: Duration,
     pub(super) search_tolerance: Duration,
+    pub(super) keeps_topics: bool,
 }
 
 impl Cluster {
@@ -64,6 +65,7 @@ impl Cluster {
             topic_settings: RefCell::default(),
             visibility_delay: Duration::ZERO,
             search_tolerance: Duration::ZERO,
+            keeps_topics: false,
         }
     }
 
@@ -90,6 +92,15 @@ impl Cluster {
     pub fn with_topic_settings(self, settings: Vec<(String, String)>) -> Self {
         Self {
             topic_settings: settings.into(),
+            ..self
+        }
+    }
+
+    /// With `true`, the topics of finished cases stay even if the cluster has no room for more.
+    #[must_use]
+    pub fn keeping_topics(self, keeps_topics: bool) -> Self {
+        Self {
+            keeps_topics,
             ..self
         }
     }
@@ -142,6 +153,8 @@ pub struct Suite {
     pub(super) empty_topic: Fixture,
     pub(super) sample_topic: Fixture,
     pub(super) creations: Semaphore,
+    /// The topics of the cases that have ended. The shared topics are not among them.
+    pub(super) finished_topics: Mutex<Vec<String>>,
     /// The longest transaction timeout, in ms, that the cluster has not refused.
     pub(super) transaction_timeout: Cell<i32>,
     /// Why the last probe of the brokers has failed.
@@ -180,6 +193,7 @@ impl Suite {
             empty_topic: Fixture::default(),
             sample_topic: Fixture::default(),
             creations: Semaphore::new(CONCURRENT_CREATIONS),
+            finished_topics: Mutex::default(),
             outage: RefCell::default(),
             avoided: RefCell::default(),
             broken: RefCell::default(),

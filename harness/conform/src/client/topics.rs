@@ -62,8 +62,9 @@ impl Client {
         self.claim(&Names {
             topics: vec![name.clone()],
             groups: Vec::new(),
-        })
-        .map(|()| name)
+        })?;
+        self.topics.borrow_mut().push(name.clone());
+        Ok(name)
     }
 
     /// A topic of a CreateTopics request.

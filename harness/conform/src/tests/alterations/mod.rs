@@ -23,7 +23,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
 
 use crate::cases::{self, Case};
-use crate::client::{Client, Cluster, NO_RULE, Suite};
+use crate::client::{Client, Cluster, NO_RULE, Problem, Suite};
 pub use edits::Alteration;
 
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 1);
@@ -150,6 +150,46 @@ fn duplicates_fail_a_case_unless_the_harness_has_repeated_an_accepted_write() {
     on_simulated_broker(async |suite| {
         assert_eq!(status_after_refusals(suite, 1).await, Some(Status::Skipped));
         assert_eq!(status_after_refusals(suite, 2).await, Some(Status::Fails));
+    });
+}
+
+/// The problem of a case that creates a topic, if the broker refuses its first attempts.
+async fn problem_without_room(suite: &Rc<Suite>, refusals: u32) -> Option<Problem> {
+    let mut attempts = 0;
+    let attempt = async || {
+        let client = Client::new(suite, None);
+        attempts += 1;
+        if attempts <= refusals {
+            let error = ResponseError::InvalidPartitions;
+            client.alter(edits::refuse(ApiKey::CreateTopics, error));
+        }
+        let ended = client.topic().await.map(drop);
+        client.finish(ended).await
+    };
+    suite.with_room(attempt).await
+}
+
+#[test]
+fn the_topics_of_finished_cases_are_deleted_when_the_cluster_has_no_room() {
+    on_simulated_broker(async |suite| {
+        let (finished, running) = (Client::new(suite, None), Client::new(suite, None));
+        let old = finished.topic().await.unwrap();
+        let shared = finished.empty_topic().await.unwrap();
+        let in_use = running.topic().await.unwrap();
+        assert!(finished.finish(Ok(())).await.is_none());
+
+        assert!(problem_without_room(suite, 0).await.is_none());
+        assert_eq!(running.describe(&old.name).await.unwrap().error(), None);
+
+        assert!(problem_without_room(suite, 1).await.is_none());
+        running.await_deletion(&old).await.unwrap();
+        for kept in [shared, in_use] {
+            assert_eq!(running.describe(&kept.name).await.unwrap().error(), None);
+        }
+
+        let problem = problem_without_room(suite, 2).await.unwrap();
+        assert_eq!(problem.status, Status::Fails);
+        assert!(problem.message.ends_with("its limit on partitions"));
     });
 }
 
