@@ -46,8 +46,9 @@ impl Removed {
     }
 
     pub fn criterion(self) -> Criterion {
-        let none = "compaction removed no message; run longer, or make the brokers' cleaner run \
-                    more often (log.cleaner.backoff.ms)";
+        let none = "compaction removed no message; run longer, make the brokers' cleaner run more \
+                    often (log.cleaner.backoff.ms), or lower any minimum that they impose on \
+                    segment.ms";
         Criterion {
             name: "compaction".to_owned(),
             achieved: self.messages as f64,

@@ -45,6 +45,7 @@ fn a_run_in_which_nothing_is_cleaned_is_vacuous() {
     let verdict = verdict(flags);
     assert_eq!(verdict.verdict, Conclusion::Vacuous, "{}", verdict.sentence);
     assert!(verdict.sentence.contains("compaction removed no message"));
+    assert!(verdict.sentence.contains("segment.ms"));
 }
 
 #[test]
