@@ -4,9 +4,10 @@
 use harness_base::exit::Exit;
 use harness_base::flag::{AnyFlag, Settings};
 use harness_base::threads::block_on;
+use harness_cluster::runtime::docker::clocks;
 use harness_cluster::runtime::{self, RuntimeChoice, RuntimeKind};
 use harness_run::OpenDriver;
-use nemesis_core::{FaultKind, Platform};
+use nemesis_core::{Capability, FaultKind, Platform};
 
 use super::driven;
 use crate::{Choice, RunOptions, RuntimeName, flags};
@@ -86,6 +87,11 @@ pub fn examine(settings: Settings, try_agents: bool) -> Result<Vec<Availability>
     let examined = FaultKind::every().map(|kind| {
         let why_not = why_not(&args, open.as_ref(), kind);
         let why_not = why_not.or_else(|| agents.clone().filter(|_| kind.needs_agent()));
+        let tries_clocks = try_agents && kind.needs(Capability::Clocks);
+        let why_not = match why_not {
+            None if tries_clocks => clocks_fail(&args),
+            why_not => why_not,
+        };
         Availability {
             kind,
             in_all: why_not.is_none() && all.contains(&kind),
@@ -137,6 +143,16 @@ pub fn find_cluster(args: &mut RunOptions) -> Result<(), String> {
 fn agents_fail(open: &OpenDriver) -> Option<String> {
     match block_on(open.driver.try_agents()) {
         Ok(tried) => tried.err(),
+        Err(error) => Some(error.to_string()),
+    }
+}
+
+/// Why the image of a target file's brokers cannot have clock faults, if it cannot.
+fn clocks_fail(args: &RunOptions) -> Option<String> {
+    let target = args.resolve(0).target().ok().flatten()?;
+    let (brokers, image) = (args.get(&flags::BROKERS), args.get(&flags::IMAGE));
+    match block_on(clocks::examine_target(&target, brokers, image.as_deref())) {
+        Ok(examined) => examined.err(),
         Err(error) => Some(error.to_string()),
     }
 }

@@ -5,7 +5,7 @@
 //! long a process sleeps, so drift is done by rewriting the file every second. The kernel's clock
 //! belongs to the host, and is never changed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::fs;
 use std::io;
 use std::net::SocketAddr;
@@ -21,8 +21,9 @@ use harness_security::Connector;
 use nemesis_core::{ClockReading, ClusterError, NodeId, Skew};
 use tokio::time::{Instant, sleep};
 
-use super::{engine, heal};
+use super::{check_image, engine, heal};
 use crate::runtime::{KAFKA_IMAGE, lock};
+use crate::target_file::TargetCluster;
 use harness_kafka::kafka::{Conn, RequestError, create_clocks, time_of_day};
 
 /// Under the run's data directory.
@@ -33,27 +34,42 @@ const FILE: &str = "ahead";
 /// The interval at which the library reads the file.
 const STEP: Duration = Duration::from_secs(1);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+/// The variant of libfaketime for programs with threads.
+const LIBRARY: &str = "libfaketimeMT.so.1";
+/// Where the packages of Alpine, Red Hat and SUSE, and a build from source, put the library.
+const OTHER_LIBRARY_DIRS: [&str; 5] = [
+    "/usr/lib/faketime",
+    "/usr/lib64",
+    "/usr/lib64/faketime",
+    "/usr/lib64/libfaketime",
+    "/usr/local/lib/faketime",
+];
 
 /// The offset files of a cluster's clocks.
 pub struct Clocks {
     dir: PathBuf,
     last: Arc<LastSet>,
+    /// The library's path in each image that has been searched.
+    libraries: tokio::sync::Mutex<BTreeMap<String, String>>,
 }
 
 /// When each clock was last set. Writers hold the lock, so a drift task cannot overwrite a newer
 /// setting.
 type LastSet = Mutex<BTreeMap<NodeId, Instant>>;
 
-/// The path in Debian's package.
-fn library() -> String {
+fn debian_library_dir() -> String {
     let machine = std::env::consts::ARCH;
-    format!("/usr/lib/{machine}-linux-gnu/faketime/libfaketimeMT.so.1")
+    format!("/usr/lib/{machine}-linux-gnu/faketime")
 }
 
-/// The environment that makes a process use the fake clock.
+/// The environment that makes a process use the fake clock in an image that is based on Debian.
 pub fn environment() -> Vec<String> {
+    environment_with(&format!("{}/{LIBRARY}", debian_library_dir()))
+}
+
+fn environment_with(library: &str) -> Vec<String> {
     vec![
-        format!("LD_PRELOAD={}", library()),
+        format!("LD_PRELOAD={library}"),
         format!("FAKETIME_TIMESTAMP_FILE={MOUNT_POINT}/{FILE}"),
         // Cache the offset only for the second in which it was read.
         "FAKETIME_CACHE_DURATION=0".to_owned(),
@@ -72,6 +88,7 @@ impl Clocks {
             // The engine needs an absolute path.
             dir: std::path::absolute(data)?.join(DIR),
             last: Arc::default(),
+            libraries: tokio::sync::Mutex::default(),
         };
         for node in nodes {
             fs::create_dir_all(clocks.of(node))?;
@@ -93,6 +110,23 @@ impl Clocks {
             read_only: Some(true),
             ..Mount::default()
         }
+    }
+
+    /// The environment that makes a process in `image` use the fake clock. `labels` are the run's.
+    pub(super) async fn environment_in(
+        &self,
+        docker: &Docker,
+        image: &str,
+        labels: &HashMap<String, String>,
+    ) -> Result<Vec<String>, String> {
+        let mut libraries = self.libraries.lock().await;
+        if let Some(library) = libraries.get(image) {
+            return Ok(environment_with(library));
+        }
+        let library = library_in_image(docker, image, labels.clone()).await?;
+        let environment = environment_with(&library);
+        libraries.insert(image.to_owned(), library);
+        Ok(environment)
     }
 
     /// Sets or clears a clock's skew.
@@ -203,9 +237,27 @@ pub fn refused(node: NodeId, why: String) -> ClusterError {
     crate::runtime::refused("a clock fault", node, why)
 }
 
-/// Checks that a container of `image` has libfaketime.
-pub async fn possible(docker: &Docker, container: &str, image: &str) -> Result<(), String> {
-    let path = library();
+/// The path of libfaketime in `image`. `exists` tells whether that image has a file.
+async fn find_library<F>(image: &str, exists: impl Fn(String) -> F) -> Result<String, String>
+where
+    F: Future<Output = Result<bool, String>>,
+{
+    let mut dirs = vec![debian_library_dir()];
+    dirs.extend(OTHER_LIBRARY_DIRS.map(str::to_owned));
+    for dir in &dirs {
+        let path = format!("{dir}/{LIBRARY}");
+        if exists(path.clone()).await? {
+            return Ok(path);
+        }
+    }
+    Err(format!(
+        "the image {image} has no {LIBRARY} in any of {}; add the package libfaketime to the \
+         image, or for --target kafka run targets/kafka/build-image.sh --force",
+        dirs.join(", ")
+    ))
+}
+
+async fn has_file(docker: &Docker, container: &str, path: String) -> Result<bool, String> {
     let options = ContainerArchiveInfoOptionsBuilder::new()
         .path(&path)
         .build();
@@ -213,41 +265,113 @@ pub async fn possible(docker: &Docker, container: &str, image: &str) -> Result<(
         .get_container_archive_info(container, Some(options))
         .await
     {
-        Ok(_) => Ok(()),
-        Err(error) if engine::is_missing(&error) => Err(format!(
-            "the image {image} has no libfaketime at {path}; for Apache Kafka, run \
-             targets/kafka/build-image.sh --force; in other images, install Debian's package \
-             libfaketime"
-        )),
+        Ok(_) => Ok(true),
+        Err(error) if engine::is_missing(&error) => Ok(false),
         Err(error) => Err(engine::message(&error)),
     }
 }
 
-/// Checks that Apache Kafka's image on this machine supports clock faults.
-pub async fn examine() -> Result<String, String> {
-    let docker = engine::connect().await?;
-    let image = KAFKA_IMAGE;
+/// The engine shows only the files of containers, so this creates one that is never started.
+async fn library_in_image(
+    docker: &Docker,
+    image: &str,
+    labels: HashMap<String, String>,
+) -> Result<String, String> {
+    check_image(image).await?;
     let body = ContainerCreateBody {
         image: Some(image.to_owned()),
         cmd: Some(vec!["never started".to_owned()]),
-        // Labelled as a dead run, so that healing removes it if this process is killed.
-        labels: Some(engine::labels("doctor", Path::new("none"))),
+        labels: Some(labels),
         ..ContainerCreateBody::default()
     };
     let created = docker.create_container(None, body).await;
-    let created = created.map_err(|error| match engine::is_missing(&error) {
-        true => format!("there is no image {image}; targets/kafka/build-image.sh builds it"),
-        false => engine::message(&error),
-    })?;
-    let found = possible(&docker, &created.id, image).await;
-    let removed = heal::remove_container(&docker, &created.id).await;
+    let container = created.map_err(|error| engine::message(&error))?.id;
+    let found = find_library(image, |path| has_file(docker, &container, path)).await;
+    let removed = heal::remove_container(docker, &container).await;
     removed.map_err(|error| engine::message(&error))?;
-    found.map(|()| format!("libfaketime is in {image}"))
+    found
+}
+
+/// Checks that a container of `image` has libfaketime.
+pub async fn possible(docker: &Docker, container: &str, image: &str) -> Result<(), String> {
+    let found = find_library(image, |path| has_file(docker, container, path)).await;
+    found.map(drop)
+}
+
+/// Checks that Apache Kafka's image on this machine supports clock faults.
+pub async fn examine() -> Result<String, String> {
+    examine_image(KAFKA_IMAGE).await?;
+    Ok(format!("libfaketime is in {KAFKA_IMAGE}"))
+}
+
+/// Checks that the image of a target file's brokers supports clock faults. `image` is `--image`.
+pub async fn examine_target(
+    target: &TargetCluster,
+    brokers: u32,
+    image: Option<&str>,
+) -> Result<(), String> {
+    let image = image_of_brokers(target, brokers, image)?;
+    examine_image(&image).await
+}
+
+fn image_of_brokers(
+    target: &TargetCluster,
+    brokers: u32,
+    image: Option<&str>,
+) -> Result<String, String> {
+    let launches = target.rehearse(brokers, true, image, &[]);
+    let launches = launches.map_err(|error| error.to_string())?;
+    // The brokers come before the services.
+    let image = launches.into_iter().next().and_then(|broker| broker.image);
+    image.ok_or_else(|| "the target file names no image".to_owned())
+}
+
+async fn examine_image(image: &str) -> Result<(), String> {
+    let docker = engine::connect().await?;
+    // It is labelled as a dead run, so that healing removes it if this process is killed.
+    let labels = engine::labels("doctor", Path::new("none"));
+    library_in_image(&docker, image, labels).await.map(drop)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::future::ready;
+
     use super::*;
+    use crate::target_file::TargetFile;
+
+    #[tokio::test]
+    async fn the_library_is_found_where_each_distribution_puts_it() {
+        let debian = format!("{}/{LIBRARY}", debian_library_dir());
+        let alpine = "/usr/lib/faketime/libfaketimeMT.so.1";
+        let red_hat = "/usr/lib64/libfaketimeMT.so.1";
+        for installed in [debian.as_str(), alpine, red_hat] {
+            let found = find_library("mine", |path| ready(Ok(path == installed))).await;
+            let environment = environment_with(&found.unwrap());
+            assert!(environment.contains(&format!("LD_PRELOAD={installed}")));
+        }
+        let found = find_library("mine", |_| ready(Ok(false))).await;
+        let why = found.unwrap_err();
+        assert!(
+            why.starts_with("the image mine has no libfaketime"),
+            "{why}"
+        );
+    }
+
+    #[test]
+    fn the_examined_image_is_that_of_the_brokers() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("target.toml");
+        let broker = "image = 'my-broker'\nports.client = 9092\n";
+        let service = "[[service]]\nname = 'etcd'\nimage = 'my-etcd'\n";
+        fs::write(&path, [broker, service].concat()).unwrap();
+        let target = TargetCluster::new(TargetFile::read(&path).unwrap());
+        assert_eq!(image_of_brokers(&target, 3, None).unwrap(), "my-broker");
+        assert_eq!(
+            image_of_brokers(&target, 3, Some("other")).unwrap(),
+            "other"
+        );
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_file_says_how_far_ahead_its_clock_is() {

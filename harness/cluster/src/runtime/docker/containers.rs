@@ -84,11 +84,6 @@ impl Containers {
         if let (true, [dir]) = (self.has_disk(id), &self.data_dirs(id)[..]) {
             self.check_disk_is_seen(id, dir).await?;
         }
-        if self.clocks.is_some() && self.layout.is_broker(id) {
-            let image = launch.image.unwrap_or_default();
-            let possible = clocks::possible(&self.docker, &name, &image).await;
-            possible.map_err(|why| clocks::refused(id, why))?;
-        }
         Ok(())
     }
 
@@ -98,7 +93,11 @@ impl Containers {
         let is_skewed = self.layout.is_broker(id) && !self.is_detached();
         if let Some(clocks) = self.clocks.as_ref().filter(|_| is_skewed) {
             mounts.push(clocks.mount(id));
-            env.extend(clocks::environment());
+            let image = launch.image.as_deref().unwrap_or_default();
+            let faked = clocks
+                .environment_in(&self.docker, image, &self.labels)
+                .await;
+            env.extend(faked.map_err(|why| clocks::refused(id, why))?);
         }
         let mut security = vec!["no-new-privileges".to_owned()];
         if mounts.iter().any(|it| it.typ == Some(MountType::BIND)) {
