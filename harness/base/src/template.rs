@@ -227,6 +227,7 @@ fn new_environment(is_script: bool) -> Environment<'static> {
             Ok(items.join(&separator.to_string()))
         });
     }
+    jinja.add_filter("env_arguments", env_arguments);
     jinja.set_formatter(move |out, state, value| {
         let is_plain = |c: char| c.is_alphanumeric() || "_.,:/@=+%-".contains(c);
         if is_script && !value.to_string().chars().all(is_plain) {
@@ -237,6 +238,21 @@ fn new_environment(is_script: bool) -> Environment<'static> {
         minijinja::escape_formatter(out, state, value)
     });
     jinja
+}
+
+/// Turns each setting into an argument for the program `env`. The variables are named as the images
+/// of Apache Kafka and Confluent expect, so `a.b-c_d` becomes `A_B___C__D` after the prefix.
+fn env_arguments(settings: Value, prefix: &str) -> Result<String, Error> {
+    if settings.is_undefined() {
+        return Err(Error::from(ErrorKind::UndefinedError));
+    }
+    let mut arguments = Vec::new();
+    for setting in settings.try_iter()? {
+        let (key, value) = (fill("{key}", &setting)?, fill("{value}", &setting)?);
+        let name = key.replace('_', "__").replace('-', "___").replace('.', "_");
+        arguments.push(format!("{prefix}{}={value}", name.to_ascii_uppercase()));
+    }
+    Ok(arguments.join(&NEXT_ARGUMENT.to_string()))
 }
 
 /// Replaces each `{member}` in `pattern` with that member of `item`. Other braces stay.
@@ -259,4 +275,29 @@ fn fill(pattern: &str, item: &Value) -> Result<String, Error> {
         filled += &format!("{value}{rest}");
     }
     Ok(filled)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn as_env_arguments(settings: serde_json::Value) -> String {
+        let variables = Value::from_serialize(json!({"settings": settings}));
+        let source = "{{ settings | env_arguments('KAFKA_') }}";
+        environment(false).render_str(source, variables).unwrap()
+    }
+
+    #[test]
+    fn settings_become_the_variables_of_the_official_images() {
+        let rendered = as_env_arguments(json!([
+            {"key": "log.cleaner.backoff.ms", "value": "200"},
+            {"key": "a.b-c_d", "value": "x.y z"},
+        ]));
+        let arguments = Vec::from_iter(rendered.split(NEXT_ARGUMENT));
+        let expected = ["KAFKA_LOG_CLEANER_BACKOFF_MS=200", "KAFKA_A_B___C__D=x.y z"];
+        assert_eq!(arguments, expected);
+        assert_eq!(as_env_arguments(json!([])), "");
+    }
 }
