@@ -272,6 +272,13 @@ impl Config {
         self.nemesis.split(',').any(|it| it == kind.name())
     }
 
+    /// Whether a fault of the run may destroy writes that a broker has not synced.
+    pub(crate) fn may_lose_unsynced(&self) -> bool {
+        let leaves_kinds_open = matches!(self.nemesis.as_str(), "all" | "random");
+        let is_named = |kind: FaultKind| kind.loses_unsynced() && self.has_fault(kind);
+        leaves_kinds_open || FaultKind::every().any(is_named)
+    }
+
     pub(crate) fn moves_replicas(&self) -> bool {
         self.has_fault(FaultKind::Reassign) || self.has_fault(FaultKind::AddBroker)
     }

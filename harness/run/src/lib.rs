@@ -24,6 +24,7 @@ mod driver;
 pub mod environment;
 mod event;
 pub mod footprint;
+mod hints;
 mod leftovers;
 mod limits;
 mod locks;

@@ -22,6 +22,7 @@ use harness_workload::workloads::{
 };
 
 use crate::config::{Config, MIN_ISR, NO_RESTART};
+use crate::hints::{self, WRITE_CACHING};
 use crate::source::ClusterSource;
 use crate::testbed::{Testbed, Topic};
 
@@ -203,6 +204,14 @@ pub async fn query(
     {
         let of_broker = testbed.direct.broker_settings(RESPONSE_WITHIN).await;
         notes.extend(set_aside_unreported(settings, &of_broker));
+    }
+    if !config.is_reference_broker() && config.may_lose_unsynced() {
+        // A broker may refuse a whole request for one name that it does not know.
+        let caching = testbed
+            .direct
+            .topic_settings(&topic.name, &[WRITE_CACHING], RESPONSE_WITHIN)
+            .await;
+        notes.extend(hints::of_write_caching(&caching));
     }
     notes.extend(in_force(settings, config, topic, reported));
     notes

@@ -13,6 +13,7 @@ use serde_json::json;
 
 use super::Run;
 use crate::event::Event;
+use crate::hints;
 
 /// The name of a failed recovery among the summary's violations.
 pub(super) const NOT_RECOVERED: &str = "not-whole";
@@ -92,16 +93,27 @@ impl Run<'_> {
     /// Records that a broker did not come back, and reports the end of its log.
     pub(super) async fn broker_unavailable(&mut self, broker: Option<u32>, proof: Proof) {
         self.emit(Event::BrokerFailed(&proof.to_string()));
-        if let (Some(driven), Some(id)) = (&self.testbed.driven, broker) {
-            notice!("broker {id}: {}", driven.log_tail(NodeId(id)).await);
-        } else if let (Some(runtime), Some(id)) = (&self.testbed.runtime, broker) {
-            notice!("broker {id}: {}", runtime.log_tail_of(NodeId(id)));
+        if let Some(id) = broker {
+            self.report_log_tail(id).await;
         }
         let recorder = &self.session.recorder;
         recorder.stall(Stall::Broker, proof, json!({"broker": broker}));
         self.unavailable = true;
         let views = self.testbed.brokers.views(None, RESPONSE_WITHIN).await;
         self.nothing_to_read |= views.is_empty();
+    }
+
+    /// Prints the end of a broker's log, and notes the cause of its absence if that shows one.
+    async fn report_log_tail(&self, id: u32) {
+        let tail = match (&self.testbed.driven, &self.testbed.runtime) {
+            (Some(driven), _) => driven.log_tail(NodeId(id)).await,
+            (None, Some(runtime)) => runtime.log_tail_of(NodeId(id)),
+            (None, None) => return,
+        };
+        notice!("broker {id}: {tail}");
+        if let Some(note) = hints::of_failed_start(id, &tail) {
+            self.session.recorder.observe(NOTE, note);
+        }
     }
 
     /// Records brokers that are down when all should run, and starts them again, so that the run
