@@ -21,7 +21,7 @@ use harness_security::Connector;
 use nemesis_core::{ClockReading, ClusterError, NodeId, Skew};
 use tokio::time::{Instant, sleep};
 
-use super::{check_image, engine, heal};
+use super::{engine, heal};
 use crate::runtime::{KAFKA_IMAGE, lock};
 use crate::target_file::TargetCluster;
 use harness_kafka::kafka::{Conn, RequestError, create_clocks, time_of_day};
@@ -277,7 +277,6 @@ async fn library_in_image(
     image: &str,
     labels: HashMap<String, String>,
 ) -> Result<String, String> {
-    check_image(image).await?;
     let body = ContainerCreateBody {
         image: Some(image.to_owned()),
         cmd: Some(vec!["never started".to_owned()]),
@@ -285,7 +284,14 @@ async fn library_in_image(
         ..ContainerCreateBody::default()
     };
     let created = docker.create_container(None, body).await;
-    let container = created.map_err(|error| engine::message(&error))?.id;
+    let created = created.map_err(|error| match engine::is_missing(&error) {
+        true if image == KAFKA_IMAGE => {
+            format!("there is no image {image}; targets/kafka/build-image.sh builds it")
+        }
+        true => format!("there is no image {image}; build it, or fetch it with `docker pull`"),
+        false => engine::message(&error),
+    })?;
+    let container = created.id;
     let found = find_library(image, |path| has_file(docker, &container, path)).await;
     let removed = heal::remove_container(docker, &container).await;
     removed.map_err(|error| engine::message(&error))?;
