@@ -4,6 +4,7 @@
 //! requests that pass while the fault is active.
 
 mod aim;
+mod errors;
 mod request;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};

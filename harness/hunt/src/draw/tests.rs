@@ -8,7 +8,7 @@ use harness_base::flag::{Need, Setting, Settings, Shrink, Theme, Timer};
 use harness_kafka::wire::odd::Oddity;
 use harness_workload::clients::Acks;
 use nemesis_core::wire::Request;
-use nemesis_core::{Action, FaultKind, Platform, Target, Trigger};
+use nemesis_core::{Action, FaultKind, Platform, Target, Trigger, WireFault};
 
 use harness_options::flags::*;
 use harness_options::{DurabilityName, RunOptions};
@@ -69,6 +69,20 @@ fn every_plan_is_one_that_the_cluster_must_survive() {
             assert!(fault.action.kind().can_be_chained());
         }
     }
+}
+
+#[test]
+fn every_error_code_is_one_that_kafka_returns_for_its_request() {
+    let mut of_fetches = 0;
+    for fault in plans(&simulated()).iter().flat_map(|plan| &plan.faults) {
+        if let Action::Wire { wire, .. } = fault.action
+            && let WireFault::ErrorCode { request, lie, .. } = wire
+        {
+            assert!(request.can_fail_with(lie), "{fault:?}");
+            of_fetches += usize::from(request == Request::Fetch);
+        }
+    }
+    assert!(of_fetches > 10, "{of_fetches}");
 }
 
 #[test]

@@ -17,7 +17,7 @@ impl FaultKind {
             | Self::DelayResponse
             | Self::DuplicateRequest
             | Self::DelayRequest => true,
-            Self::ErrorCode => request.error_code(InjectedError::NotLeader).is_some(),
+            Self::ErrorCode => request.can_fail_with(InjectedError::NotLeader),
             _ => false,
         }
     }
@@ -51,15 +51,42 @@ impl Action {
             && wire.fault_kind().can_affect(request)
         {
             *wire = aimed(*wire, request, rng);
-            *target = receiver(request, target.take());
+            *target = receiver(request, *wire, target.take());
         }
     }
 }
 
 /// Only records go to every leader. Anything else may go to any broker, such as the coordinator of
 /// one producer, so all brokers get the fault.
-fn receiver(request: Request, drawn: Option<Target>) -> Option<Target> {
-    drawn.filter(|_| matches!(request, Request::Produce | Request::Fetch))
+fn receiver(request: Request, fault: WireFault, drawn: Option<Target>) -> Option<Target> {
+    let drawn = drawn.filter(|_| matches!(request, Request::Produce | Request::Fetch))?;
+    match fault {
+        // No other broker gets requests for that partition.
+        WireFault::ErrorCode {
+            partition: Some(partition),
+            ..
+        } => Some(Target::Leader { partition }),
+        _ => Some(drawn),
+    }
+}
+
+/// The errors that Kafka returns for this request, each with the only partition that is to get it.
+fn errors(request: Request, drawn_partition: Option<u32>) -> Vec<(InjectedError, Option<u32>)> {
+    use InjectedError::{NotLeader, TimedOut, TooFewReplicas};
+    let partition =
+        drawn_partition.filter(|_| matches!(request, Request::Produce | Request::Fetch));
+    let mut errors = Vec::new();
+    for error in [NotLeader, TimedOut, TooFewReplicas] {
+        if request.can_fail_with(error) {
+            errors.push((error, partition));
+        }
+    }
+    // A fetch has only one error, so its second choice fails a single partition. The other faults
+    // of a hunt's seed depend on there being two choices.
+    if matches!(request, Request::Fetch | Request::ReplicaFetch) {
+        errors.push((NotLeader, Some(partition.unwrap_or(0))));
+    }
+    errors
 }
 
 fn aimed(drawn: WireFault, request: Request, rng: &mut impl Rng) -> WireFault {
@@ -94,19 +121,13 @@ fn aimed(drawn: WireFault, request: Request, rng: &mut impl Rng) -> WireFault {
             WireFault::delay_request(request, percent, rng.random_range(400..=1_500))
         }
         WireFault::ErrorCode { partition, .. } => {
-            let mut errors = vec![InjectedError::NotLeader];
-            if request.error_code(InjectedError::TimedOut).is_some() {
-                errors.push(InjectedError::TimedOut);
-            }
-            if request == Request::Produce {
-                errors.push(InjectedError::TooFewReplicas);
-            }
+            let errors = errors(request, partition);
+            let (lie, partition) = errors[rng.random_range(0..errors.len())];
             WireFault::ErrorCode {
                 request,
                 percent,
-                partition: partition
-                    .filter(|_| matches!(request, Request::Produce | Request::Fetch)),
-                lie: errors[rng.random_range(0..errors.len())],
+                partition,
+                lie,
             }
         }
         other => other,

@@ -6,7 +6,6 @@ use std::str::FromStr;
 use rand::Rng;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::InjectedError;
 use crate::node::Listener;
 
 macro_rules! requests {
@@ -145,13 +144,6 @@ requests! {
     ReplicaOffsetForLeaderEpoch = 23, "replica-offset-for-leader-epoch", Replication;
 }
 
-const NOT_LEADER_OR_FOLLOWER: i16 = 6;
-const REQUEST_TIMED_OUT: i16 = 7;
-const COORDINATOR_NOT_AVAILABLE: i16 = 15;
-const NOT_COORDINATOR: i16 = 16;
-const NOT_ENOUGH_REPLICAS_AFTER_APPEND: i16 = 20;
-const NOT_CONTROLLER: i16 = 41;
-
 impl Request {
     /// Prefers produce requests, because they have side effects.
     pub(crate) fn draw(rng: &mut impl Rng) -> Self {
@@ -166,47 +158,6 @@ impl Request {
     #[must_use]
     pub fn is_between_brokers(self) -> bool {
         self.listener() != Listener::Client
-    }
-
-    /// The retriable code with which Kafka reports this error in this API; `None` if the proxy
-    /// cannot inject it. No code here proves that the request had no effect.
-    #[must_use]
-    pub fn error_code(self, error: InjectedError) -> Option<i16> {
-        let (refused, timed_out) = match self {
-            Self::Produce | Self::Fetch if error == InjectedError::TooFewReplicas => {
-                return Some(NOT_ENOUGH_REPLICAS_AFTER_APPEND);
-            }
-            Self::Produce | Self::Fetch | Self::ReplicaFetch | Self::DeleteRecords => {
-                (NOT_LEADER_OR_FOLLOWER, Some(REQUEST_TIMED_OUT))
-            }
-            Self::ListOffsets | Self::OffsetForLeaderEpoch | Self::ReplicaOffsetForLeaderEpoch => {
-                (NOT_LEADER_OR_FOLLOWER, None)
-            }
-            Self::FindCoordinator => (COORDINATOR_NOT_AVAILABLE, None),
-            Self::OffsetFetch => (NOT_COORDINATOR, None),
-            // This is how a coordinator reports that a write to its log timed out.
-            Self::OffsetCommit
-            | Self::JoinGroup
-            | Self::SyncGroup
-            | Self::Heartbeat
-            | Self::LeaveGroup
-            | Self::ConsumerGroupHeartbeat
-            | Self::InitProducerId
-            | Self::AddPartitionsToTxn
-            | Self::AddOffsetsToTxn
-            | Self::TxnOffsetCommit
-            | Self::EndTxn => (NOT_COORDINATOR, Some(COORDINATOR_NOT_AVAILABLE)),
-            Self::AlterPartition
-            | Self::BrokerHeartbeat
-            | Self::BrokerRegistration
-            | Self::AllocateProducerIds => (NOT_CONTROLLER, Some(REQUEST_TIMED_OUT)),
-            _ => return None,
-        };
-        match error {
-            InjectedError::NotLeader => Some(refused),
-            InjectedError::TimedOut => timed_out,
-            InjectedError::TooFewReplicas => None,
-        }
     }
 }
 

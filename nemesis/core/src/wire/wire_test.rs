@@ -69,6 +69,64 @@ fn an_error_that_does_not_fit_its_request_is_refused() {
     assert_eq!(invalid("end-txn", "not-leader", Some(1)), Some("partition"));
 }
 
+/// Every pair of a request and an error that the proxy can inject.
+fn injectable() -> Vec<(Request, InjectedError)> {
+    use InjectedError::{NotLeader, TimedOut, TooFewReplicas};
+    let mut pairs = Vec::new();
+    for &request in Request::ALL {
+        for error in [NotLeader, TimedOut, TooFewReplicas] {
+            if request.error_code(error).is_some() {
+                pairs.push((request, error));
+            }
+        }
+    }
+    pairs
+}
+
+#[test]
+fn only_three_released_pairs_have_a_code_that_kafka_does_not_send() {
+    let mut unreal = Vec::new();
+    for (request, error) in injectable() {
+        // A hunt may turn any error into a refusal.
+        assert!(request.can_fail_with(InjectedError::NotLeader), "{request}");
+        if !request.can_fail_with(error) {
+            unreal.push((request, error, request.error_code(error)));
+        }
+    }
+    let released = [
+        (Request::Fetch, InjectedError::TimedOut, Some(7)),
+        (Request::Fetch, InjectedError::TooFewReplicas, Some(20)),
+        (Request::ReplicaFetch, InjectedError::TimedOut, Some(7)),
+    ];
+    assert_eq!(unreal, released);
+}
+
+#[test]
+fn exactly_the_errors_of_kafka_are_drawn() {
+    let spec = ScheduleSpec::new(vec![FaultKind::ErrorCode], 3, 3, 600_000);
+    let mut drawn = BTreeSet::new();
+    for seed in 0..20 {
+        let unaimed = Schedule::generate(seed, &spec).unwrap();
+        let mut aimed = unaimed.clone();
+        aimed.aim_at(Request::ALL);
+        for fault in unaimed.faults.iter().chain(&aimed.faults) {
+            assert_eq!(fault.action.invalid_field(), None);
+            if let Action::Wire { wire, .. } = fault.action
+                && let WireFault::ErrorCode { request, lie, .. } = wire
+            {
+                drawn.insert((request.name(), lie.name()));
+            }
+        }
+    }
+    let mut of_kafka = BTreeSet::new();
+    for (request, error) in injectable() {
+        if request.can_fail_with(error) {
+            of_kafka.insert((request.name(), error.name()));
+        }
+    }
+    assert_eq!(drawn, of_kafka);
+}
+
 #[test]
 fn aiming_a_schedule_changes_only_its_request_faults() {
     let spec = ScheduleSpec::new(KINDS.to_vec(), 3, 3, 300_000);
