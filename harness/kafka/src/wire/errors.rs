@@ -24,7 +24,8 @@ fn finish<M: Message + Encodable>(head: RequestHead, response: &M) -> Option<Byt
     )
 }
 
-/// The response that fails this request with `code`; `None` for an unknown API or version.
+/// The response that fails this request with `code`; `None` for an unknown API or version, and for
+/// a request that Kafka never fails in this way.
 pub fn response(head: RequestHead, frame: &Bytes, code: i16) -> Option<Bytes> {
     let body = frame.slice(head.body_at(frame)?..);
     macro_rules! top_level {
@@ -57,7 +58,14 @@ pub fn response(head: RequestHead, frame: &Bytes, code: i16) -> Option<Bytes> {
         ApiKey::Heartbeat => top_level!(HeartbeatResponse),
         ApiKey::LeaveGroup => top_level!(LeaveGroupResponse),
         ApiKey::ConsumerGroupHeartbeat => top_level!(ConsumerGroupHeartbeatResponse),
-        ApiKey::InitProducerId => top_level!(InitProducerIdResponse),
+        ApiKey::InitProducerId => {
+            let request: kafka::InitProducerIdRequest = decode(head.version, &body)?;
+            // A producer that is only idempotent has no coordinator that could fail.
+            match request.transactional_id {
+                Some(_) => top_level!(InitProducerIdResponse),
+                None => None,
+            }
+        }
         ApiKey::AddOffsetsToTxn => top_level!(AddOffsetsToTxnResponse),
         ApiKey::EndTxn => top_level!(EndTxnResponse),
         ApiKey::AlterPartition => top_level!(AlterPartitionResponse),

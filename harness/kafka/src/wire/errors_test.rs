@@ -91,6 +91,18 @@ fn every_request_with_an_error_code_gets_a_valid_response() {
 }
 
 #[test]
+fn a_producer_without_a_transactional_id_gets_no_error_of_a_coordinator() {
+    let header = kafka::RequestHeader::default()
+        .with_request_api_key(ApiKey::InitProducerId as i16)
+        .with_request_api_version(4);
+    let header = encode(2, &[], &header).unwrap();
+    let body = kafka::InitProducerIdRequest::default().with_transactional_id(None);
+    let frame = encode(4, &header, &body).unwrap();
+    let head = RequestHead::of(&frame).unwrap();
+    assert_eq!(response(head, &frame, CODE), None);
+}
+
+#[test]
 fn every_api_has_its_name_and_key() {
     for api in ApiKey::iter() {
         let request: Request = format!("{api:?}").parse().unwrap();

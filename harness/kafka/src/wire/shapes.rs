@@ -35,6 +35,7 @@ shaped! {
     DescribeCluster: DescribeClusterRequest, DescribeClusterResponse;
     Fetch: FetchRequest, FetchResponse;
     FindCoordinator: FindCoordinatorRequest, FindCoordinatorResponse;
+    InitProducerId: InitProducerIdRequest, InitProducerIdResponse;
     ListOffsets: ListOffsetsRequest, ListOffsetsResponse;
     Metadata: MetadataRequest, MetadataResponse;
     OffsetCommit: OffsetCommitRequest, OffsetCommitResponse;
