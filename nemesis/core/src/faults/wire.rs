@@ -294,6 +294,9 @@ impl Behavior for Wire {
 
     async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
         resolution.record("wire", self.wire);
+        if let Some(code) = self.wire.injected_code() {
+            resolution.record("injected-code", code);
+        }
         let request = self.wire.share().map(|(request, _)| request);
         if let Some(request) = request.filter(|request| request.is_between_brokers()) {
             if self.target.is_none() {

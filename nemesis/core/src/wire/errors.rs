@@ -3,10 +3,13 @@
 //! A client need not survive a code that Kafka never sends for a request, so only the codes of
 //! [`Request::code_of_kafka`] are drawn. Citations name a method and a line of Kafka 4.3.1.
 
-use super::{InjectedError, Request};
+use serde::Serialize;
 
-/// An error code of Kafka's protocol.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+use super::{InjectedError, Request, WireFault};
+
+/// An error code of Kafka's protocol. It is serialised as its name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 enum Code {
     NotLeaderOrFollower = 6,
     RequestTimedOut = 7,
@@ -140,5 +143,29 @@ impl Request {
             }
             _ => None,
         }
+    }
+}
+
+/// What a history says about the code of an `error-code` fault.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) struct InjectedCode {
+    number: i16,
+    name: Code,
+    sent_by_kafka: bool,
+}
+
+impl WireFault {
+    /// The code that it injects, if it is an `error-code` fault.
+    pub(crate) fn injected_code(self) -> Option<InjectedCode> {
+        let Self::ErrorCode { request, lie, .. } = self else {
+            return None;
+        };
+        let code = request.code(lie)?;
+        Some(InjectedCode {
+            number: code as i16,
+            name: code,
+            sent_by_kafka: request.can_fail_with(lie),
+        })
     }
 }
