@@ -13,7 +13,7 @@ use checker_analysis::{Evidence, Findings, Kind, coverage};
 use checker_base::Options;
 use checker_history::History;
 
-use crate::faults::{Fault, faults};
+use crate::faults::{Fault, error_codes, faults};
 use crate::messages::{Explained, Messages, Missing};
 use crate::sentence::{self, Summary};
 use crate::{Conclusion, Counts, Incident, Verdict, application, client_library, incident, story};
@@ -135,7 +135,19 @@ impl CheckedHistory<'_> {
         })
     }
 
+    /// The notes without which the conclusion could mislead.
+    fn warnings(&self) -> Vec<String> {
+        error_codes::warnings(self.history(), &self.faults)
+    }
+
+    /// It ends with the warnings, because a run prints no notes.
     fn sentence(&self, decision: &Decision, incidents: &[Incident]) -> String {
+        let mut sentences = vec![self.conclusion_in_words(decision, incidents)];
+        sentences.extend(self.warnings());
+        sentences.join(" ")
+    }
+
+    fn conclusion_in_words(&self, decision: &Decision, incidents: &[Incident]) -> String {
         let conclusion = decision.conclusion;
         if conclusion == Conclusion::Valid
             && let Some(subject) = self.subject_of_excerpt()

@@ -5,6 +5,7 @@
 //! the order of events is used for decisions; times are for display.
 
 mod elections;
+pub(crate) mod error_codes;
 mod refusals;
 
 use checker_analysis::Watermarks;

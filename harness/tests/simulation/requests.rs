@@ -4,6 +4,39 @@ use checker::verdict::Conclusion;
 use serde_json::Value as Json;
 
 use super::{RunOptions, run};
+use crate::binary::{assert_exit, run_in};
+use crate::ci::read;
+
+/// Earlier releases drew the first fault, although Kafka has that error only for Produce.
+const TIMEOUTS: &str = r#"
+[run]
+runtime = "sim"
+partitions = 1
+producers = 1
+trickles = 0
+batch = 1
+rate = 20
+messages = 1
+time = 4
+
+[[fault]]
+at-ms = 500
+for-ms = 500
+kind = "wire"
+wire = "error-code"
+request = "fetch"
+lie = "timed-out"
+percent = 100
+
+[[fault]]
+at-ms = 2_000
+for-ms = 500
+kind = "wire"
+wire = "error-code"
+request = "produce"
+lie = "timed-out"
+percent = 100
+"#;
 
 /// Runs a short valid seed, and returns its history and the values of its steps of this kind.
 fn steps(flags: &str, kind: &str) -> (Vec<u8>, Vec<Json>) {
@@ -40,4 +73,32 @@ fn a_fault_that_meets_no_request_is_skipped() {
     let flags = "--members 0 --nemesis delay-request --requests end-txn";
     let (_, skipped) = steps(flags, "skipped");
     assert_eq!(skipped[0]["why"], "no end-txn request arrived");
+}
+
+#[test]
+fn a_code_that_kafka_does_not_send_is_injected_with_a_warning() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let dir = dir.path();
+    std::fs::write(dir.join("plan.toml"), TIMEOUTS).expect("a schedule file");
+    let output = run_in(dir, "--schedule plan.toml --seed 1 --fail-on none");
+
+    let warning = "Warning: fault 1 (injected error code) answered fetch requests with \
+                   REQUEST_TIMED_OUT. Kafka does not send that code for that request";
+    assert_exit(&output, 0, warning);
+    for file in ["verdict.json", "report.html"] {
+        let text = read(dir, &format!("results/latest/{file}"));
+        assert!(text.contains(warning), "{file}");
+        assert!(!text.contains("Warning: fault 2"), "{file}");
+    }
+
+    let mut sent_by_kafka = Vec::new();
+    for line in read(dir, "results/latest/history.jsonl").lines() {
+        let event: Json = serde_json::from_str(line).expect("JSON");
+        if event["value"]["step"] == "effective" {
+            let code = &event["value"]["injected-code"];
+            assert_eq!(code["number"], 7);
+            sent_by_kafka.push(code["sent-by-kafka"].as_bool());
+        }
+    }
+    assert_eq!(sent_by_kafka, [Some(false), Some(true)]);
 }

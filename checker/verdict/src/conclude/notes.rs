@@ -24,7 +24,8 @@ const CUT_OFF: &str = "The history is truncated: its last line is incomplete.";
 /// All notes, in the order in which they are shown.
 pub(super) fn all(checked: &CheckedHistory, testbed_failures: &[String]) -> Vec<String> {
     let history = checked.history();
-    let mut notes = on_history(history);
+    let mut notes = checked.warnings();
+    notes.extend(on_history(history));
     notes.extend_from_slice(testbed_failures);
     notes.extend(observed_notes(history));
     notes.extend(on_declarations(history));
