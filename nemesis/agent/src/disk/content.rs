@@ -1,8 +1,11 @@
-//! The contents of one file, with an undo log of unsynced changes.
+//! The contents of one file, with an undo log of the changes that are not durable.
 //!
 //! Each change is applied immediately and logs the old bytes. An fsync discards the earlier
-//! entries, and so does periodic writeback. A power loss undoes the remaining entries, newest
-//! first. A torn one then restores some of the written sectors, and perhaps the length.
+//! entries, and so does periodic writeback. [`power_loss`] undoes the remaining entries.
+
+mod power_loss;
+#[cfg(test)]
+mod tests;
 
 use std::fs::File;
 use std::io;
@@ -10,52 +13,52 @@ use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use rand::Rng;
+pub use power_loss::Lost;
 
-/// The sector size. Each sector of a write reaches the disk entirely or not at all.
-const SECTOR: u64 = 512;
-/// The probability that a sector of a torn write survives. One is drawn for each write, so that
-/// whole writes survive and vanish often enough.
-const ODDS: [f64; 4] = [0.0, 0.5, 0.9, 1.0];
-/// The probability that a file's new length reaches the disk before its data. File systems that do
-/// not order the two then show zeros (Pillai et al., "All File Systems Are Not Created Equal",
-/// OSDI 2014). Without this, a file of one sector could never be torn.
-const LENGTH_SURVIVES: f64 = 0.25;
+/// The sector size. A sector reaches the disk entirely or not at all.
+pub const SECTOR: u64 = 512;
 
-/// The undo log is filled in blocks of this size.
+/// Files are scanned in blocks of this size.
 static ZEROS: [u8; 1 << 16] = [0; 1 << 16];
+const BLOCK: u64 = ZEROS.len() as u64;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum ChangeKind {
+    Write,
+    /// A write with `O_DSYNC`. Its entry stays only because earlier ones would undo its sectors.
+    SyncedWrite,
+    Length,
+}
 
 /// An undo log entry: the state before one change.
 #[derive(Debug)]
-struct Note {
+struct Change {
+    kind: ChangeKind,
+    /// The position of a write, or the new length.
     at: u64,
-    /// The number of bytes written; 0 if only the length changed.
+    /// The number of bytes written.
     wrote: u64,
-    /// How many bytes from `at` on it has replaced or cut.
-    replaced: u64,
-    /// Those of them that were not zero, with their positions. Kafka cuts megabytes of holes from
-    /// each of its index files.
+    /// The bytes that it has replaced or cut and that were not zero, with their positions. Kafka
+    /// cuts megabytes of holes from each of its index files.
     old: Vec<(u64, Vec<u8>)>,
     old_len: u64,
     made: Instant,
 }
 
-/// The effect of a power loss on one file or on all.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Lost {
-    /// The number of unsynced changes.
-    pub writes: u64,
-    /// The number of unsynced bytes.
-    pub bytes: u64,
-    /// The number of unsynced bytes that survived.
-    pub kept: u64,
-}
+impl Change {
+    fn end(&self) -> u64 {
+        self.at + self.wrote
+    }
 
-impl Lost {
-    pub fn add(&mut self, other: Self) {
-        self.writes += other.writes;
-        self.bytes += other.bytes;
-        self.kept += other.kept;
+    /// Forgets all beyond `len`, because a later truncation has become durable.
+    fn clip(&mut self, len: u64) {
+        self.old_len = self.old_len.min(len);
+        self.at = self.at.min(len);
+        self.wrote = self.wrote.min(len - self.at);
+        self.old.retain(|(at, _)| *at < len);
+        for (at, bytes) in &mut self.old {
+            bytes.truncate(usize::try_from(len - *at).unwrap_or(usize::MAX));
+        }
     }
 }
 
@@ -64,13 +67,15 @@ impl Lost {
 pub struct Content {
     file: Arc<File>,
     len: u64,
-    notes: Vec<Note>,
+    /// The end of the space that `fallocate` has reserved, which may be beyond the length.
+    reserved: u64,
+    changes: Vec<Change>,
     /// The number of undo entries discarded so far.
-    voided: u64,
+    discarded: u64,
     pub changed: SystemTime,
 }
 
-/// The position in the undo log at which an fsync began.
+/// The position in the undo log at which a sync began.
 #[derive(Clone, Copy, Debug)]
 pub struct Mark(u64);
 
@@ -80,8 +85,9 @@ impl Content {
         Self {
             file: Arc::new(file),
             len: 0,
-            notes: Vec::new(),
-            voided: 0,
+            reserved: 0,
+            changes: Vec::new(),
+            discarded: 0,
             changed: SystemTime::now(),
         }
     }
@@ -90,14 +96,28 @@ impl Content {
         self.len
     }
 
+    /// Up to here, a write needs no further space.
+    pub fn allocated(&self) -> u64 {
+        self.len.max(self.reserved)
+    }
+
+    pub fn reserve(&mut self, end: u64) {
+        self.reserved = self.reserved.max(end);
+    }
+
     /// The backing file.
     pub fn file(&self) -> Arc<File> {
         self.file.clone()
     }
 
+    fn unsynced_writes(&self) -> impl Iterator<Item = &Change> {
+        let changes = self.changes.iter();
+        changes.filter(|change| change.kind == ChangeKind::Write)
+    }
+
     /// The number of bytes written but not yet durable.
     pub fn unsynced(&self) -> u64 {
-        self.notes.iter().map(|note| note.wrote).sum()
+        self.unsynced_writes().map(|change| change.wrote).sum()
     }
 
     pub fn read(&self, at: u64, size: u64) -> io::Result<Vec<u8>> {
@@ -107,123 +127,132 @@ impl Content {
         Ok(bytes)
     }
 
+    /// The position after the last byte that is not zero.
+    pub fn end_of_data(&self) -> io::Result<u64> {
+        for number in (0..self.len.div_ceil(BLOCK)).rev() {
+            let block = without_trailing_zeros(self.read(number * BLOCK, BLOCK)?);
+            if !block.is_empty() {
+                return Ok(number * BLOCK + block.len() as u64);
+            }
+        }
+        Ok(0)
+    }
+
     pub fn write(&mut self, at: u64, bytes: &[u8]) -> io::Result<()> {
         let wrote = bytes.len() as u64;
-        self.note(at, wrote, wrote)?;
+        self.log(ChangeKind::Write, at, wrote)?;
         self.file.write_all_at(bytes, at)?;
         self.len = self.len.max(at + wrote);
         Ok(())
     }
 
+    /// Overwrites the bytes from `at` to `end` with zeros, and keeps the length.
+    pub fn zero(&mut self, at: u64, end: u64) -> io::Result<()> {
+        let end = end.min(self.len);
+        for from in (at..end).step_by(ZEROS.len()) {
+            let data = without_trailing_zeros(self.read(from, BLOCK.min(end - from))?);
+            if !data.is_empty() {
+                self.write(from, &ZEROS[..data.len()])?;
+            }
+        }
+        Ok(())
+    }
+
     pub fn set_len(&mut self, len: u64) -> io::Result<()> {
-        self.note(len, 0, u64::MAX)?;
+        self.log(ChangeKind::Length, len, 0)?;
         self.file.set_len(len)?;
+        if len <= self.len {
+            self.reserved = 0;
+        }
         self.len = len;
         Ok(())
     }
 
-    /// Logs up to `size` bytes from `at` on.
-    fn note(&mut self, at: u64, wrote: u64, size: u64) -> io::Result<()> {
-        let (old_len, mut old) = (self.len, Vec::new());
-        let replaced = size.min(old_len.saturating_sub(at));
-        for from in (at..at + replaced).step_by(ZEROS.len()) {
-            let mut block = self.read(from, (at + replaced - from).min(ZEROS.len() as u64))?;
-            if block != ZEROS[..block.len()] {
-                block.truncate(block.iter().rposition(|it| *it != 0).map_or(0, |it| it + 1));
-                block.shrink_to_fit();
-                old.push((from, block));
+    fn log(&mut self, kind: ChangeKind, at: u64, wrote: u64) -> io::Result<()> {
+        let end = match kind {
+            ChangeKind::Length => self.len,
+            ChangeKind::Write | ChangeKind::SyncedWrite => self.len.min(at + wrote),
+        };
+        let mut old = Vec::new();
+        for from in (at..end).step_by(ZEROS.len()) {
+            let data = without_trailing_zeros(self.read(from, BLOCK.min(end - from))?);
+            if !data.is_empty() {
+                old.push((from, data));
             }
         }
-        self.notes.push(Note {
+        self.changes.push(Change {
+            kind,
             at,
             wrote,
-            replaced,
             old,
-            old_len,
+            old_len: self.len,
             made: Instant::now(),
         });
         self.changed = SystemTime::now();
         Ok(())
     }
 
-    /// Returns the mark for an fsync that begins now.
+    /// Returns the mark for a sync that begins now.
     pub fn mark(&self) -> Mark {
-        Mark(self.voided + self.notes.len() as u64)
+        Mark(self.discarded + self.changes.len() as u64)
+    }
+
+    /// The number of undo entries before a mark.
+    fn count_before(&self, mark: Mark) -> usize {
+        let count = mark.0.saturating_sub(self.discarded);
+        count.min(self.changes.len() as u64) as usize
+    }
+
+    fn discard(&mut self, count: usize) {
+        self.changes.drain(..count);
+        self.discarded += count as u64;
     }
 
     /// Completes the fsync that began at `mark`.
     pub fn synced(&mut self, mark: Mark) {
-        let void = mark.0.saturating_sub(self.voided);
-        let void = void.min(self.notes.len() as u64);
-        self.notes.drain(..void as usize);
-        self.voided += void;
+        self.discard(self.count_before(mark));
+    }
+
+    /// Completes the synchronous write just before `mark`. As on ext4 and XFS, earlier writes to
+    /// other sectors stay at risk.
+    pub fn write_synced(&mut self, mark: Mark) {
+        if let Some(position) = self.count_before(mark).checked_sub(1) {
+            self.changes[position].kind = ChangeKind::SyncedWrite;
+            self.commit_lengths(mark);
+        }
+    }
+
+    /// Makes the truncations before `mark` durable, as the commit of a journal does. An extension
+    /// becomes durable too, unless it follows a write that is not.
+    pub fn commit_lengths(&mut self, mark: Mark) {
+        let count = self.count_before(mark);
+        let mut shortest = u64::MAX;
+        for change in self.changes[..count].iter_mut().rev() {
+            if change.kind == ChangeKind::Length && change.at < change.old_len {
+                shortest = shortest.min(change.at);
+            }
+            change.clip(shortest);
+        }
+        let first_write = self.changes[..count]
+            .iter()
+            .position(|change| change.kind == ChangeKind::Write);
+        self.discard(first_write.unwrap_or(count));
+    }
+
+    /// Whether a truncation from before that time is still not durable.
+    pub fn has_truncation_before(&self, time: Instant) -> bool {
+        self.changes.iter().any(|change| {
+            change.kind == ChangeKind::Length && change.at < change.old_len && change.made < time
+        })
     }
 
     /// Periodic writeback. As in Linux, the whole file is written once its oldest change is at
     /// least `expire` old.
     pub fn write_back(&mut self, now: Instant, expire: Duration) {
-        let oldest = self.notes.first().map(|note| note.made);
+        let oldest = self.changes.first().map(|change| change.made);
         if oldest.is_some_and(|made| now.saturating_duration_since(made) >= expire) {
             self.synced(self.mark());
         }
-    }
-
-    /// Simulates a power loss: reverts to the synced contents, plus some sectors if `tear` is set.
-    pub fn lose(&mut self, tear: Option<&mut impl Rng>) -> io::Result<Lost> {
-        let notes = std::mem::take(&mut self.notes);
-        self.voided += notes.len() as u64;
-        let mut lost = Lost {
-            writes: notes.len() as u64,
-            bytes: notes.iter().map(|note| note.wrote).sum(),
-            kept: 0,
-        };
-        let mut kept = Vec::new();
-        let mut kept_len = 0;
-        if let Some(rng) = tear {
-            kept = self.survivors(&notes, rng)?;
-            if lost.bytes > 0 && rng.random_bool(LENGTH_SURVIVES) {
-                kept_len = self.len;
-            }
-        }
-        for note in notes.iter().rev() {
-            // What a truncation has cut comes back as a hole.
-            let overwritten = note.replaced.min(note.wrote) as usize;
-            self.file.write_all_at(&vec![0; overwritten], note.at)?;
-            for (at, bytes) in &note.old {
-                self.file.write_all_at(bytes, *at)?;
-            }
-            self.file.set_len(note.old_len)?;
-            self.len = note.old_len;
-        }
-        for (at, bytes) in kept {
-            self.file.write_all_at(&bytes, at)?;
-            self.len = self.len.max(at + bytes.len() as u64);
-            lost.kept += bytes.len() as u64;
-        }
-        if self.len < kept_len {
-            self.file.set_len(kept_len)?;
-            self.len = kept_len;
-        }
-        Ok(lost)
-    }
-
-    /// Draws the written sectors, or parts of sectors, that reached the disk.
-    fn survivors(&self, notes: &[Note], rng: &mut impl Rng) -> io::Result<Vec<(u64, Vec<u8>)>> {
-        let mut kept = Vec::new();
-        for note in notes {
-            let odds = ODDS[rng.random_range(0..ODDS.len())];
-            let (mut at, end) = (note.at, note.at + note.wrote);
-            while at < end {
-                let next = ((at / SECTOR + 1) * SECTOR).min(end);
-                let has_reached_disk = rng.random_bool(odds);
-                // A later truncation may have cut the sector off, and left nothing to keep.
-                if has_reached_disk && at < self.len {
-                    kept.push((at, self.read(at, next - at)?));
-                }
-                at = next;
-            }
-        }
-        Ok(kept)
     }
 
     /// Silently flips one bit, without an undo entry.
@@ -236,147 +265,14 @@ impl Content {
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use rand::SeedableRng;
-    use rand_chacha::ChaCha8Rng;
-
-    use super::*;
-
-    const WHOLE: Option<&mut ChaCha8Rng> = None;
-
-    fn content() -> Content {
-        Content::new(tempfile::tempfile().unwrap())
+/// `block` must not be longer than [`ZEROS`].
+fn without_trailing_zeros(mut block: Vec<u8>) -> Vec<u8> {
+    // Comparing a whole block is much quicker than searching it.
+    if block == ZEROS[..block.len()] {
+        return Vec::new();
     }
-
-    fn all(content: &Content) -> Vec<u8> {
-        content.read(0, u64::MAX).unwrap()
-    }
-
-    #[test]
-    fn what_was_synced_stays_and_the_rest_goes_in_order() {
-        let mut content = content();
-        content.write(0, b"abcdef").unwrap();
-        let mark = content.mark();
-        content.write(2, b"XY").unwrap();
-        content.synced(mark);
-        content.set_len(3).unwrap();
-        content.write(5, b"tail").unwrap();
-        assert_eq!(all(&content), b"abX\0\0tail");
-        assert_eq!(content.unsynced(), 6);
-        let lost = content.lose(WHOLE).unwrap();
-        let told = Lost {
-            writes: 3,
-            bytes: 6,
-            kept: 0,
-        };
-        assert_eq!((all(&content).as_slice(), lost), (&b"abcdef"[..], told));
-        // An fsync that was in progress no longer makes anything durable.
-        content.write(0, b"Z").unwrap();
-        content.synced(mark);
-        content.lose(WHOLE).unwrap();
-        assert_eq!(
-            (all(&content).as_slice(), content.len()),
-            (&b"abcdef"[..], 6)
-        );
-    }
-
-    #[test]
-    fn holes_take_no_memory_and_come_back_as_zeros() {
-        let mut content = content();
-        content.write(0, b"head").unwrap();
-        content.write(3 << 20, b"a\0b").unwrap();
-        content.set_len(10 << 20).unwrap();
-        content.synced(content.mark());
-        let before = all(&content);
-        content.write(1 << 20, b"in a hole").unwrap();
-        content.set_len(2).unwrap();
-        content.write(5 << 20, b"beyond").unwrap();
-        let logged = content.notes.iter().flat_map(|it| &it.old);
-        assert!(logged.map(|it| it.1.capacity()).sum::<usize>() < 3 * ZEROS.len());
-        content.lose(WHOLE).unwrap();
-        assert!(all(&content) == before);
-    }
-
-    #[test]
-    fn a_file_is_written_back_whole_once_its_oldest_change_is_old_enough() {
-        let expire = Duration::from_secs(30);
-        let mut content = content();
-        content.write(0, b"old").unwrap();
-        let now = Instant::now();
-        content.write_back(now + expire / 2, expire);
-        assert_eq!(content.unsynced(), 3);
-        content.write(3, b"new").unwrap();
-        content.write_back(now + expire, expire);
-        assert_eq!(content.unsynced(), 0);
-        // The next change waits for the full time again.
-        content.write(6, b"next").unwrap();
-        content.write_back(now + expire / 2, expire);
-        content.lose(WHOLE).unwrap();
-        assert_eq!(all(&content), b"oldnew");
-    }
-
-    #[test]
-    fn of_a_torn_write_some_sectors_are_there_and_nothing_that_nobody_wrote() {
-        let mut rng = ChaCha8Rng::seed_from_u64(3);
-        let (mut whole, mut partly, mut none) = (0, 0, 0);
-        for _ in 0..100 {
-            let mut content = content();
-            content.write(0, &[1; 1_000]).unwrap();
-            content.synced(content.mark());
-            content.write(700, &[2; 2_000]).unwrap();
-            let lost = content.lose(Some(&mut rng)).unwrap();
-            let found = all(&content);
-            assert_eq!(found[..700], [1; 700]);
-            let known = |byte: &u8| [0, 1, 2].contains(byte);
-            assert!(found.len() >= 1_000 && found.len() <= 2_700 && found.iter().all(known));
-            let kept = found.iter().filter(|byte| **byte == 2).count() as u64;
-            assert_eq!((lost.writes, lost.bytes, lost.kept), (1, 2_000, kept));
-            match kept {
-                0 => none += 1,
-                2_000 => whole += 1,
-                _ => partly += 1,
-            }
-        }
-        assert!(
-            whole > 5 && partly > 5 && none > 5,
-            "{whole} {partly} {none}"
-        );
-    }
-
-    /// Kafka writes to a preallocated index, and trims it when the segment rolls.
-    #[test]
-    fn a_torn_file_that_was_truncated_can_be_read_to_its_end() {
-        let mut rng = ChaCha8Rng::seed_from_u64(3);
-        for _ in 0..100 {
-            let mut content = content();
-            content.write(0, &[1; 4_096]).unwrap();
-            content.set_len(24).unwrap();
-            content.lose(Some(&mut rng)).unwrap();
-            assert_eq!(all(&content).len() as u64, content.len());
-            assert!(content.len() <= 24);
-        }
-    }
-
-    #[test]
-    fn a_torn_file_of_one_sector_is_whole_or_empty_or_has_only_its_length() {
-        let mut rng = ChaCha8Rng::seed_from_u64(4);
-        let outcomes = std::collections::BTreeSet::from_iter((0..100).map(|_| {
-            let mut content = content();
-            content.write(0, b"ab").unwrap();
-            content.lose(Some(&mut rng)).unwrap();
-            all(&content)
-        }));
-        assert_eq!(Vec::from_iter(outcomes), [&b""[..], b"\0\0", b"ab"]);
-    }
-
-    #[test]
-    fn one_bit_changes_and_stays_changed() {
-        let mut content = content();
-        content.write(0, &[0; 9]).unwrap();
-        content.synced(content.mark());
-        content.flip(4, 3).unwrap();
-        content.lose(WHOLE).unwrap();
-        assert_eq!(all(&content), [0, 0, 0, 0, 8, 0, 0, 0, 0]);
-    }
+    let last = block.iter().rposition(|byte| *byte != 0);
+    block.truncate(last.map_or(0, |position| position + 1));
+    block.shrink_to_fit();
+    block
 }

@@ -9,6 +9,7 @@
 
 mod breakpoints;
 mod content;
+mod corruption;
 mod lock;
 mod mount;
 #[doc(hidden)]
@@ -34,13 +35,17 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use serde::{Deserialize, Serialize};
 
 use self::lock::locked;
-use self::mount::Mounted;
+use self::mount::{Caching, Mounted};
 pub use self::point::{Operation, PointReport, PointRequest, covers_point};
-pub use self::protocol::{DiskOrder, DiskReport, NO_RECORDS};
+pub use self::protocol::{DiskOrder, DiskReport, DiskUsage, Harshness, NO_RECORDS, UsageRequest};
 use self::volume::{Volume, WRITE_BACK_EVERY};
 
 /// The mount's source name, by which stale mounts are found.
 pub const SOURCE: &str = "nemesis-disk";
+/// With this variable, the disk works as it does on kernels before Linux 6.6, so that tests can
+/// try that anywhere.
+#[doc(hidden)]
+pub const WRITE_THROUGH: &str = "NEMESIS_DISK_WRITE_THROUGH";
 /// The number of requests served concurrently.
 const THREADS: usize = 4;
 /// The tick of a kernel with HZ=100.
@@ -95,7 +100,12 @@ pub fn run(spec: &DiskSpec) -> io::Result<()> {
     // The broker does not run as the user who mounts.
     config.acl = SessionACL::All;
     config.n_threads = Some(THREADS);
-    let session = Session::new(Mounted(volume.clone()), &spec.at, &config)?.spawn()?;
+    let caching = match std::env::var_os(WRITE_THROUGH) {
+        Some(_) => Caching::WriteThrough,
+        None => Caching::None,
+    };
+    let mounted = Mounted::new(volume.clone(), caching);
+    let session = Session::new(mounted, &spec.at, &config)?.spawn()?;
     let notifier = session.notifier();
     let kernel = volume.clone();
     thread::spawn(move || {
@@ -112,14 +122,20 @@ pub fn run(spec: &DiskSpec) -> io::Result<()> {
             print_line(&report)?;
             continue;
         }
+        if let Ok(request) = serde_json::from_str::<UsageRequest>(&line) {
+            print_line(&volume.usage(request))?;
+            continue;
+        }
         let done = match serde_json::from_str(&line) {
             Ok(DiskRequest::Order(order)) => {
                 let done = volume.execute(&order);
-                // The kernel caches pages only of mapped files. It writes the dirty ones back to
-                // this process first, so no lock may be held during invalidation.
-                let numbers = locked(&volume.tree).numbers();
-                for number in numbers {
-                    let _ = notifier.inval_inode(INodeNo(number), 0, 0);
+                if changes_reads(order) {
+                    // The kernel first writes the dirty pages of mapped files back to this process,
+                    // so no lock may be held during invalidation.
+                    let numbers = locked(&volume.tree).numbers();
+                    for number in numbers {
+                        let _ = notifier.inval_inode(INodeNo(number), 0, 0);
+                    }
                 }
                 if matches!(order, DiskOrder::LosePower { .. }) {
                     // The kernel may still have names that are gone, and rounds their time up.
@@ -135,6 +151,15 @@ pub fn run(spec: &DiskSpec) -> io::Result<()> {
     unmount(&spec.at)?;
     // Requests in flight no longer need a response.
     std::process::exit(0)
+}
+
+/// Whether the pages that the kernel has cached would hide the command.
+fn changes_reads(order: DiskOrder) -> bool {
+    match order {
+        DiskOrder::LosePower { .. } | DiskOrder::FlipBit | DiskOrder::CutTail => true,
+        DiskOrder::FailReads(fails) => fails,
+        DiskOrder::Full(_) | DiskOrder::FailSync(_) | DiskOrder::Slow(_) => false,
+    }
 }
 
 fn answer(done: &io::Result<()>, volume: &Volume) -> io::Result<()> {

@@ -1,141 +1,65 @@
 //! The FUSE interface of the disk.
 //!
-//! The kernel caches no data, and names and attributes only briefly, so that a power loss is
-//! visible to the next reader. Permissions are not checked.
+//! The kernel delays no write, and caches names and attributes only briefly, so that a power loss
+//! is visible to the next reader. Permissions are not checked.
+
+mod replies;
+mod waiting;
 
 use std::ffi::OsStr;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io;
-use std::path::PathBuf;
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::Path;
 use std::sync::Arc;
 use std::thread;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use fuser::{
-    BsdFileFlags, Errno, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation,
-    INodeNo, InitFlags, KernelConfig, LockOwner, OpenFlags, RenameFlags, ReplyAttr, ReplyCreate,
-    ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request,
-    TimeOrNow, WriteFlags,
+    BsdFileFlags, Errno, FileHandle, FileType, Filesystem, FopenFlags, INodeNo, InitFlags,
+    KernelConfig, LockOwner, OpenFlags, RenameFlags, ReplyAttr, ReplyCreate, ReplyData,
+    ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request, TimeOrNow,
+    WriteFlags,
 };
 
+pub(super) use self::replies::TTL;
+use self::replies::{BLOCK, GENERATION, attributes, reply_with_entry, reply_with_result};
 use super::lock::locked;
 use super::point::{Access, Operation};
-use super::tree::{Kind, Node, ROOT, Tree};
+use super::tree::{Kind, Node, ROOT};
 use super::volume::Volume;
 
-/// How long the kernel caches names and attributes. Without that, each operation asks for every
-/// directory of its path, and a broker takes several times as long to load its logs.
-pub(super) const TTL: Duration = Duration::from_millis(200);
-const GENERATION: Generation = Generation(0);
 const NO_HANDLE: FileHandle = FileHandle(0);
-const DIRECT: FopenFlags = FopenFlags::FOPEN_DIRECT_IO;
-/// For `statfs`.
-const BLOCK: u32 = 4096;
 const NAME_MAX: u32 = 255;
 
 /// Serves a volume to the kernel.
-pub struct Mounted(pub Arc<Volume>);
-
-fn attributes(number: u64, node: &Node) -> FileAttr {
-    let (kind, size, changed) = match &node.kind {
-        Kind::Dir { .. } => (FileType::Directory, 0, node.made),
-        Kind::File(content) => {
-            let content = locked(content);
-            (FileType::RegularFile, content.len(), content.changed)
-        }
-    };
-    FileAttr {
-        ino: INodeNo(number),
-        size,
-        blocks: size.div_ceil(512),
-        atime: changed,
-        mtime: changed,
-        ctime: changed,
-        crtime: node.made,
-        kind,
-        perm: node.mode,
-        nlink: 1 + u32::from(node.is_dir()),
-        uid: node.owner.0,
-        gid: node.owner.1,
-        rdev: 0,
-        blksize: BLOCK,
-        flags: 0,
-    }
+pub struct Mounted {
+    volume: Arc<Volume>,
+    caching: Caching,
 }
-
-/// The work of an operation. It gets an error if the operation is to fail instead.
-trait Work: FnOnce(&Arc<Volume>, Result<(), Errno>) + Send + 'static {}
-
-impl<F: FnOnce(&Arc<Volume>, Result<(), Errno>) + Send + 'static> Work for F {}
 
 impl Mounted {
-    fn path(&self, inode: INodeNo) -> PathBuf {
-        locked(&self.0.tree).path(inode.0)
-    }
-
-    /// Does the work of an operation on a path, at once unless a fault waits at its point.
-    fn at_point(&self, request: &Request, operation: Operation, path: PathBuf, work: impl Work) {
-        let access = Access {
-            operation,
-            path,
-            renamed_to: None,
-            thread: request.pid(),
-        };
-        self.after_wait(&access, work);
-    }
-
-    fn after_wait(&self, access: &Access, work: impl Work) {
-        let wait = locked(&self.0.breakpoints).reach(access);
-        let Some(wait) = wait else {
-            return work(&self.0, Ok(()));
-        };
-        let volume = self.0.clone();
-        let caller = access.thread;
-        let operation = access.operation;
-        // The few threads that serve requests must stay free for the others.
-        thread::spawn(move || {
-            let allowed = wait.block(caller).and_then(|()| {
-                let stop = locked(&volume.breakpoints).resume(operation);
-                stop.map_or(Ok(()), |stop| stop.block(caller))
-            });
-            work(&volume, allowed);
-        });
-    }
-
-    fn remove(&self, request: &Request, entry: (INodeNo, &OsStr), is_dir: bool, reply: ReplyEmpty) {
-        let (parent, name) = entry;
-        let operation = match is_dir {
-            true => Operation::Rmdir,
-            false => Operation::Unlink,
-        };
-        let name = name.to_owned();
-        let path = self.path(parent).join(&name);
-        self.at_point(request, operation, path, move |volume, allowed| {
-            let remove =
-                |tree: &mut Tree| allowed.and_then(|()| tree.remove(parent.0, &name, is_dir));
-            change_names(volume, remove, reply);
-        });
+    /// `caching` holds unless the kernel needs [`Caching::WriteThrough`].
+    pub fn new(volume: Arc<Volume>, caching: Caching) -> Self {
+        Self { volume, caching }
     }
 }
 
-fn reply_with_entry(volume: &Volume, number: Result<u64, Errno>, reply: ReplyEntry) {
-    let tree = locked(&volume.tree);
-    let found = number.and_then(|number| Ok(attributes(number, tree.node(number)?)));
-    match found {
-        Ok(attributes) => reply.entry(&TTL, &attributes, GENERATION),
-        Err(error) => reply.error(error),
-    }
+/// Whether the kernel caches the contents of files. Either way each write arrives here at once.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Caching {
+    /// Every read arrives here too. Only Linux 6.6 and later can share mappings of such files.
+    None,
+    /// A read of a page that the kernel has does not arrive, so no fault can affect it.
+    WriteThrough,
 }
 
-/// Changes directory entries.
-fn change_names(
-    volume: &Volume,
-    change: impl FnOnce(&mut Tree) -> Result<(), Errno>,
-    reply: ReplyEmpty,
-) {
-    let done = change(&mut locked(&volume.tree));
-    match done {
-        Ok(()) => reply.ok(),
-        Err(error) => reply.error(error),
+impl Caching {
+    fn open_flags(self) -> FopenFlags {
+        match self {
+            Self::None => FopenFlags::FOPEN_DIRECT_IO,
+            Self::WriteThrough => FopenFlags::empty(),
+        }
     }
 }
 
@@ -147,22 +71,32 @@ fn permissions(mode: u32) -> u16 {
     (mode & 0o7777) as u16
 }
 
+/// A hash of the name, as on ext4. It comes after the places of `.` and `..`, and fits an `off_t`.
+fn place_in_listing(name: &OsStr) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    name.hash(&mut hasher);
+    2 + (hasher.finish() >> 2)
+}
+
 impl Filesystem for Mounted {
     fn init(&mut self, _: &Request, config: &mut KernelConfig) -> io::Result<()> {
-        // For brokers that map their index files. Older kernels lack this, and reject the mapping.
-        let _ = config.add_capabilities(InitFlags::FUSE_DIRECT_IO_ALLOW_MMAP);
+        // Kafka maps its index files.
+        let can_map = config.add_capabilities(InitFlags::FUSE_DIRECT_IO_ALLOW_MMAP);
+        if can_map.is_err() {
+            self.caching = Caching::WriteThrough;
+        }
         Ok(())
     }
 
     fn lookup(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
-        let found = locked(&self.0.tree).find(parent.0, name);
-        reply_with_entry(&self.0, found, reply);
+        let found = locked(&self.volume.tree).find(parent.0, name);
+        reply_with_entry(&self.volume, found, reply);
     }
 
     fn getattr(&self, _: &Request, ino: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
-        let tree = locked(&self.0.tree);
-        match tree.node(ino.0) {
-            Ok(node) => reply.attr(&TTL, &attributes(ino.0, node)),
+        let found = attributes(&locked(&self.volume.tree), ino.0);
+        match found {
+            Ok(attributes) => reply.attr(&TTL, &attributes),
             Err(error) => reply.error(error),
         }
     }
@@ -187,8 +121,7 @@ impl Filesystem for Mounted {
     ) {
         let set = move |volume: &Volume| {
             if let Some(size) = size {
-                let content = locked(&volume.tree).content(ino.0)?;
-                volume.set_len(&content, size)?;
+                volume.set_len(ino.0, size)?;
             }
             let mut tree = locked(&volume.tree);
             if let (Some(time), Ok(content)) = (mtime, tree.content(ino.0)) {
@@ -201,7 +134,7 @@ impl Filesystem for Mounted {
             node.mode = mode.map_or(node.mode, permissions);
             node.owner.0 = uid.unwrap_or(node.owner.0);
             node.owner.1 = gid.unwrap_or(node.owner.1);
-            Ok(attributes(ino.0, node))
+            attributes(&tree, ino.0)
         };
         let work = move |volume: &Arc<Volume>, allowed: Result<(), Errno>| match allowed
             .and_then(|()| set(volume))
@@ -211,7 +144,7 @@ impl Filesystem for Mounted {
         };
         match size {
             Some(_) => self.at_point(request, Operation::Truncate, self.path(ino), work),
-            None => work(&self.0, Ok(())),
+            None => work(&self.volume, Ok(())),
         }
     }
 
@@ -225,20 +158,83 @@ impl Filesystem for Mounted {
         reply: ReplyEntry,
     ) {
         let node = Node::dir(permissions(mode), owner(request));
-        let name = name.to_owned();
-        let path = self.path(parent).join(&name);
-        self.at_point(request, Operation::Mkdir, path, move |volume, allowed| {
-            let made = allowed.and_then(|()| locked(&volume.tree).add(parent.0, &name, node));
-            reply_with_entry(volume, made, reply);
-        });
+        let add =
+            move |volume: &Volume, name: &OsStr| locked(&volume.tree).add(parent.0, name, node);
+        self.add_entry(request, Operation::Mkdir, (parent, name), add, reply);
+    }
+
+    fn mknod(
+        &self,
+        request: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        mode: u32,
+        _: u32,
+        _: u32,
+        reply: ReplyEntry,
+    ) {
+        let owner = owner(request);
+        let add = move |volume: &Volume, name: &OsStr| {
+            let kind = match mode & libc::S_IFMT {
+                libc::S_IFIFO => FileType::NamedPipe,
+                libc::S_IFSOCK => FileType::Socket,
+                libc::S_IFREG => {
+                    let number = volume.create(parent.0, name, permissions(mode), owner)?;
+                    locked(&volume.tree).closed(number);
+                    return Ok(number);
+                }
+                _ => return Err(volume.refuse("mknod for a device")),
+            };
+            let node = Node::new(Kind::Special(kind), permissions(mode), owner);
+            locked(&volume.tree).add(parent.0, name, node)
+        };
+        self.add_entry(request, Operation::Create, (parent, name), add, reply);
+    }
+
+    fn symlink(
+        &self,
+        request: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        target: &Path,
+        reply: ReplyEntry,
+    ) {
+        let node = Node::new(Kind::Symlink(target.to_owned()), 0o777, owner(request));
+        let add =
+            move |volume: &Volume, name: &OsStr| locked(&volume.tree).add(parent.0, name, node);
+        self.add_entry(request, Operation::Create, (parent, name), add, reply);
+    }
+
+    fn readlink(&self, _: &Request, ino: INodeNo, reply: ReplyData) {
+        let tree = locked(&self.volume.tree);
+        match tree.node(ino.0).map(|node| &node.kind) {
+            Ok(Kind::Symlink(target)) => reply.data(target.as_os_str().as_bytes()),
+            Ok(_) => reply.error(Errno::EINVAL),
+            Err(error) => reply.error(error),
+        }
+    }
+
+    fn link(
+        &self,
+        request: &Request,
+        ino: INodeNo,
+        parent: INodeNo,
+        name: &OsStr,
+        reply: ReplyEntry,
+    ) {
+        let add = move |volume: &Volume, name: &OsStr| {
+            locked(&volume.tree).link(ino.0, parent.0, name)?;
+            Ok(ino.0)
+        };
+        self.add_entry(request, Operation::Create, (parent, name), add, reply);
     }
 
     fn unlink(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        self.remove(request, (parent, name), false, reply);
+        self.remove_entry(request, Operation::Unlink, (parent, name), reply);
     }
 
     fn rmdir(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        self.remove(request, (parent, name), true, reply);
+        self.remove_entry(request, Operation::Rmdir, (parent, name), reply);
     }
 
     fn rename(
@@ -251,8 +247,8 @@ impl Filesystem for Mounted {
         flags: RenameFlags,
         reply: ReplyEmpty,
     ) {
-        if flags.contains(RenameFlags::RENAME_EXCHANGE) {
-            return reply.error(Errno::EINVAL);
+        if flags.contains(RenameFlags::RENAME_WHITEOUT) {
+            return reply.error(self.volume.refuse("renameat2 with RENAME_WHITEOUT"));
         }
         let replace = !flags.contains(RenameFlags::RENAME_NOREPLACE);
         let access = Access {
@@ -266,21 +262,28 @@ impl Filesystem for Mounted {
         self.after_wait(&access, move |volume, allowed| {
             let from = (parent.0, name.as_os_str());
             let to = (newparent.0, newname.as_os_str());
-            let rename = |tree: &mut Tree| allowed.and_then(|()| tree.rename(from, to, replace));
-            change_names(volume, rename, reply);
+            let renamed = allowed.and_then(|()| {
+                let mut tree = locked(&volume.tree);
+                match flags.contains(RenameFlags::RENAME_EXCHANGE) {
+                    true => tree.exchange(from, to),
+                    false => tree.rename(from, to, replace),
+                }
+            });
+            reply_with_result(renamed, reply);
         });
     }
 
     fn open(&self, request: &Request, ino: INodeNo, _: OpenFlags, reply: ReplyOpen) {
         // The name has been looked up, so the file must outlive a deletion during the wait.
-        locked(&self.0.tree).opened(ino.0);
+        locked(&self.volume.tree).opened(ino.0);
         let path = self.path(ino);
+        let flags = self.caching.open_flags();
         self.at_point(request, Operation::Open, path, move |volume, allowed| {
             if let Err(error) = allowed {
                 locked(&volume.tree).closed(ino.0);
                 return reply.error(error);
             }
-            reply.opened(NO_HANDLE, DIRECT);
+            reply.opened(NO_HANDLE, flags);
         });
     }
 
@@ -297,14 +300,14 @@ impl Filesystem for Mounted {
         let owner = owner(request);
         let name = name.to_owned();
         let path = self.path(parent).join(&name);
+        let flags = self.caching.open_flags();
         self.at_point(request, Operation::Create, path, move |volume, allowed| {
             let created = allowed.and_then(|()| {
                 let number = volume.create(parent.0, &name, permissions(mode), owner)?;
-                let tree = locked(&volume.tree);
-                Ok(attributes(number, tree.node(number)?))
+                attributes(&locked(&volume.tree), number)
             });
             match created {
-                Ok(found) => reply.created(&TTL, &found, GENERATION, NO_HANDLE, DIRECT),
+                Ok(found) => reply.created(&TTL, &found, GENERATION, NO_HANDLE, flags),
                 Err(error) => reply.error(error),
             }
         });
@@ -339,23 +342,69 @@ impl Filesystem for Mounted {
         offset: u64,
         data: &[u8],
         flags: WriteFlags,
-        _: OpenFlags,
+        open_flags: OpenFlags,
         _: Option<LockOwner>,
         reply: ReplyWrite,
     ) {
         let data = data.to_vec();
+        let size = data.len() as u32;
+        // O_SYNC and RWF_DSYNC set this bit too. A kernel that caches follows such a write with an
+        // fsync of its own.
+        let is_synchronous = open_flags.0 & libc::O_DSYNC != 0 && self.caching == Caching::None;
         let work = move |volume: &Arc<Volume>, allowed: Result<(), Errno>| {
-            let content = allowed.and_then(|()| locked(&volume.tree).content(ino.0));
-            match content.and_then(|content| volume.write(&content, offset, &data)) {
-                Ok(()) => reply.written(data.len() as u32),
+            let written = allowed.and_then(|()| {
+                let content = locked(&volume.tree).content(ino.0)?;
+                let mark = volume.write(&content, offset, &data)?;
+                Ok((content, mark))
+            });
+            match written {
+                Ok((content, mark)) if is_synchronous => {
+                    let volume = volume.clone();
+                    thread::spawn(move || match volume.sync_write(&content, mark) {
+                        Ok(()) => reply.written(size),
+                        Err(error) => reply.error(error),
+                    });
+                }
+                Ok(_) => reply.written(size),
                 Err(error) => reply.error(error),
             }
         };
         // The kernel writes mapped pages back whenever it likes, even after a kill.
         match flags.contains(WriteFlags::FUSE_WRITE_CACHE) {
-            true => work(&self.0, Ok(())),
+            true => work(&self.volume, Ok(())),
             false => self.at_point(request, Operation::Write, self.path(ino), work),
         }
+    }
+
+    fn fallocate(
+        &self,
+        request: &Request,
+        ino: INodeNo,
+        _: FileHandle,
+        offset: u64,
+        length: u64,
+        mode: i32,
+        reply: ReplyEmpty,
+    ) {
+        let path = self.path(ino);
+        self.at_point(request, Operation::Write, path, move |volume, allowed| {
+            let range = offset..offset.saturating_add(length);
+            let allocated = allowed.and_then(|()| volume.allocate(ino.0, range, mode));
+            reply_with_result(allocated, reply);
+        });
+    }
+
+    fn setxattr(
+        &self,
+        _: &Request,
+        _: INodeNo,
+        _: &OsStr,
+        _: &[u8],
+        _: i32,
+        _: u32,
+        reply: ReplyEmpty,
+    ) {
+        reply.error(self.volume.refuse("setxattr"));
     }
 
     fn flush(&self, _: &Request, _: INodeNo, _: FileHandle, _: LockOwner, reply: ReplyEmpty) {
@@ -373,11 +422,8 @@ impl Filesystem for Mounted {
         _: bool,
         reply: ReplyEmpty,
     ) {
-        let close = |tree: &mut Tree| {
-            tree.closed(ino.0);
-            Ok(())
-        };
-        change_names(&self.0, close, reply);
+        locked(&self.volume.tree).closed(ino.0);
+        reply.ok();
     }
 
     fn fsync(&self, request: &Request, ino: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
@@ -387,10 +433,7 @@ impl Filesystem for Mounted {
             // An fsync is slow, and must not block other requests.
             thread::spawn(move || {
                 let content = allowed.and_then(|()| locked(&volume.tree).content(ino.0));
-                match content.and_then(|content| volume.sync(&content)) {
-                    Ok(()) => reply.ok(),
-                    Err(error) => reply.error(error),
-                }
+                reply_with_result(content.and_then(|content| volume.sync(&content)), reply);
             });
         });
     }
@@ -398,8 +441,7 @@ impl Filesystem for Mounted {
     fn fsyncdir(&self, request: &Request, ino: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
         let path = self.path(ino);
         self.at_point(request, Operation::Fsync, path, move |volume, allowed| {
-            let sync = |tree: &mut Tree| allowed.and_then(|()| tree.dir_synced(ino.0));
-            change_names(volume, sync, reply);
+            reply_with_result(allowed.and_then(|()| volume.sync_dir(ino.0)), reply);
         });
     }
 
@@ -411,25 +453,24 @@ impl Filesystem for Mounted {
         offset: u64,
         mut reply: ReplyDirectory,
     ) {
-        let tree = locked(&self.0.tree);
+        let tree = locked(&self.volume.tree);
         let names = match tree.names(ino.0) {
             Ok(names) => names,
             Err(error) => return reply.error(error),
         };
-        let directory = |number| tree.node(number).is_ok_and(Node::is_dir);
-        // An entry's offset is its inode number, so it is stable if others are removed during a
+        // An entry's offset follows from its name, so it is stable if others are removed during a
         // listing. The kernel resolves `..` itself, including above the root.
         let dots = [(0, ino.0, OsStr::new(".")), (1, ROOT, OsStr::new(".."))];
-        let named = names.iter().map(|(name, n)| (*n + 1, *n, name.as_os_str()));
+        let named = names
+            .iter()
+            .map(|(name, number)| (place_in_listing(name), *number, name.as_os_str()));
         let mut entries: Vec<_> = dots.into_iter().chain(named).collect();
         entries.retain(|(place, ..)| *place >= offset);
         entries.sort_unstable();
         for (place, number, name) in entries {
-            let kind = if directory(number) {
-                FileType::Directory
-            } else {
-                FileType::RegularFile
-            };
+            let kind = tree
+                .node(number)
+                .map_or(FileType::RegularFile, Node::file_type);
             if reply.add(INodeNo(number), place + 1, kind, name) {
                 break;
             }
@@ -438,7 +479,7 @@ impl Filesystem for Mounted {
     }
 
     fn statfs(&self, _: &Request, _: INodeNo, reply: ReplyStatfs) {
-        let (all, free) = match self.0.room() {
+        let (all, free) = match self.volume.room() {
             Ok(room) => room,
             Err(error) => return reply.error(error.into()),
         };

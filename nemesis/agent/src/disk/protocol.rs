@@ -1,5 +1,7 @@
 //! The commands that a fault-injecting disk accepts, and the counters that it reports.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -65,4 +67,42 @@ pub struct DiskReport {
     /// The size and file of the last truncation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cut: Option<String>,
+}
+
+/// A request that is answered with a [`DiskUsage`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "usage", rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum UsageRequest {
+    /// Only reports.
+    Report,
+    /// First makes everything durable, as `sync` does.
+    SyncAll,
+}
+
+/// How a fault-injecting disk was used, and where it has differed from a real one.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", default)]
+#[non_exhaustive]
+pub struct DiskUsage {
+    /// Whether a file has ever been created on it.
+    pub is_used: bool,
+    /// The system calls that it has refused, although ext4 and XFS support them.
+    pub refused_calls: BTreeSet<String>,
+    /// What the last power loss did that POSIX allows, and that ext4 and XFS take care to avoid.
+    /// Each comes with the path of one example.
+    pub harsher: BTreeMap<Harshness, PathBuf>,
+}
+
+/// A way in which a power loss is harsher here than on ext4 and XFS.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Harshness {
+    /// A file has grown, and has zeros in place of appended bytes.
+    ZerosInFile,
+    /// A change to a directory was undone, although something else was synced after it.
+    UndoneName,
+    /// A truncation was undone, although something else was synced after it.
+    UndoneTruncation,
 }

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, SystemTime};
 
-use fuser::Errno;
+use fuser::{Errno, FileType};
 
 use super::content::Content;
 
@@ -24,11 +24,17 @@ type Names = BTreeMap<OsString, u64>;
 /// The type and contents of an inode.
 #[derive(Debug)]
 pub enum Kind {
-    Dir { now: Names, durable: Names },
+    Dir {
+        now: Names,
+        durable: Names,
+    },
     File(Arc<Mutex<Content>>),
+    Symlink(PathBuf),
+    /// A named pipe or a socket, which the kernel serves by itself.
+    Special(FileType),
 }
 
-/// A file or a directory.
+/// An inode.
 #[derive(Debug)]
 pub struct Node {
     pub kind: Kind,
@@ -36,6 +42,8 @@ pub struct Node {
     pub owner: (u32, u32),
     pub made: SystemTime,
     opens: u32,
+    /// The number of its current entries.
+    entries: u32,
     /// The directory and the name that it was given last.
     entry: Option<(u64, OsString)>,
     /// For a directory, the time of its oldest change that is not durable.
@@ -52,7 +60,7 @@ impl Node {
         Self::new(Kind::File(Arc::new(Mutex::new(content))), mode, owner)
     }
 
-    fn new(kind: Kind, mode: u16, owner: (u32, u32)) -> Self {
+    pub fn new(kind: Kind, mode: u16, owner: (u32, u32)) -> Self {
         let made = SystemTime::now();
         Self {
             kind,
@@ -60,6 +68,7 @@ impl Node {
             owner,
             made,
             opens: 0,
+            entries: 0,
             entry: None,
             dirty: None,
         }
@@ -67,6 +76,15 @@ impl Node {
 
     pub fn is_dir(&self) -> bool {
         matches!(self.kind, Kind::Dir { .. })
+    }
+
+    pub fn file_type(&self) -> FileType {
+        match self.kind {
+            Kind::Dir { .. } => FileType::Directory,
+            Kind::File(_) => FileType::RegularFile,
+            Kind::Symlink(_) => FileType::Symlink,
+            Kind::Special(kind) => kind,
+        }
     }
 
     /// Makes a directory's current entries durable.
@@ -108,6 +126,21 @@ impl Tree {
         match &self.node(number)?.kind {
             Kind::File(content) => Ok(content.clone()),
             Kind::Dir { .. } => Err(Errno::EISDIR),
+            Kind::Symlink(_) | Kind::Special(_) => Err(Errno::EINVAL),
+        }
+    }
+
+    /// The link count of an inode. A directory is also named by its `.` and its children's `..`.
+    pub fn links(&self, number: u64) -> u32 {
+        let Ok(node) = self.node(number) else {
+            return 0;
+        };
+        match &node.kind {
+            Kind::Dir { now, .. } if node.entries > 0 || number == ROOT => {
+                let is_dir = |child: &&u64| self.node(**child).is_ok_and(Node::is_dir);
+                2 + now.values().filter(is_dir).count() as u32
+            }
+            _ => node.entries,
         }
     }
 
@@ -135,7 +168,7 @@ impl Tree {
     pub fn names(&self, dir: u64) -> Result<&Names, Errno> {
         match &self.node(dir)?.kind {
             Kind::Dir { now, .. } => Ok(now),
-            Kind::File(_) => Err(Errno::ENOTDIR),
+            _ => Err(Errno::ENOTDIR),
         }
     }
 
@@ -146,7 +179,7 @@ impl Tree {
                 node.dirty.get_or_insert_with(Instant::now);
                 Ok(now)
             }
-            Kind::File(_) => Err(Errno::ENOTDIR),
+            _ => Err(Errno::ENOTDIR),
         }
     }
 
@@ -170,29 +203,50 @@ impl Tree {
         self.next
     }
 
-    pub fn add(&mut self, dir: u64, name: &OsStr, mut node: Node) -> Result<u64, Errno> {
-        let number = self.next;
+    /// Sets or removes an entry, and keeps the link counts.
+    fn set_entry(&mut self, dir: u64, name: &OsStr, number: Option<u64>) -> Result<(), Errno> {
         let names = self.names_mut(dir)?;
-        if names.contains_key(name) {
+        let replaced = match number {
+            Some(number) => names.insert(name.to_owned(), number),
+            None => names.remove(name),
+        };
+        if let Some(replaced) = replaced {
+            self.node_mut(replaced)?.entries -= 1;
+        }
+        if let Some(number) = number {
+            let node = self.node_mut(number)?;
+            node.entries += 1;
+            node.entry = Some((dir, name.to_owned()));
+        }
+        Ok(())
+    }
+
+    pub fn add(&mut self, dir: u64, name: &OsStr, node: Node) -> Result<u64, Errno> {
+        let number = self.next;
+        self.next += 1;
+        // If it gets no entry, the next sweep removes it.
+        self.nodes.insert(number, node);
+        self.link(number, dir, name)?;
+        Ok(number)
+    }
+
+    /// Gives an inode a further name.
+    pub fn link(&mut self, number: u64, dir: u64, name: &OsStr) -> Result<(), Errno> {
+        self.node(number)?;
+        if self.names(dir)?.contains_key(name) {
             return Err(Errno::EEXIST);
         }
-        names.insert(name.to_owned(), number);
-        node.entry = Some((dir, name.to_owned()));
-        self.next += 1;
-        self.nodes.insert(number, node);
-        Ok(number)
+        self.set_entry(dir, name, Some(number))
     }
 
     pub fn remove(&mut self, dir: u64, name: &OsStr, is_dir: bool) -> Result<(), Errno> {
         let number = self.find(dir, name)?;
         match (&self.node(number)?.kind, is_dir) {
-            (Kind::Dir { now, .. }, true) if !now.is_empty() => return Err(Errno::ENOTEMPTY),
-            (Kind::Dir { .. }, false) => return Err(Errno::EISDIR),
-            (Kind::File(_), true) => return Err(Errno::ENOTDIR),
-            _ => {}
+            (Kind::Dir { now, .. }, true) if !now.is_empty() => Err(Errno::ENOTEMPTY),
+            (Kind::Dir { .. }, false) => Err(Errno::EISDIR),
+            (Kind::Dir { .. }, true) | (_, false) => self.set_entry(dir, name, None),
+            (_, true) => Err(Errno::ENOTDIR),
         }
-        self.names_mut(dir)?.remove(name);
-        Ok(())
     }
 
     pub fn rename(
@@ -203,21 +257,30 @@ impl Tree {
     ) -> Result<(), Errno> {
         let number = self.find(dir, name)?;
         if let Ok(there) = self.find(to_dir, to_name) {
-            let of_dir =
-                matches!(&self.node(there)?.kind, Kind::Dir { now, .. } if !now.is_empty());
             if !replace {
                 return Err(Errno::EEXIST);
             }
-            if of_dir {
+            if there == number {
+                return Ok(());
+            }
+            if self.names(there).is_ok_and(|names| !names.is_empty()) {
                 return Err(Errno::ENOTEMPTY);
             }
         }
-        self.names_mut(to_dir)?.insert(to_name.to_owned(), number);
-        self.node_mut(number)?.entry = Some((to_dir, to_name.to_owned()));
-        if (dir, name) != (to_dir, to_name) {
-            self.names_mut(dir)?.remove(name);
-        }
-        Ok(())
+        self.set_entry(to_dir, to_name, Some(number))?;
+        self.set_entry(dir, name, None)
+    }
+
+    /// Swaps what two names refer to.
+    pub fn exchange(
+        &mut self,
+        (dir, name): (u64, &OsStr),
+        (other_dir, other_name): (u64, &OsStr),
+    ) -> Result<(), Errno> {
+        let number = self.find(dir, name)?;
+        let other = self.find(other_dir, other_name)?;
+        self.set_entry(dir, name, Some(other))?;
+        self.set_entry(other_dir, other_name, Some(number))
     }
 
     pub fn opened(&mut self, number: u64) {
@@ -249,6 +312,20 @@ impl Tree {
         }
     }
 
+    /// A directory with a change from before that time that is still not durable.
+    pub fn dir_changed_before(&self, time: Instant) -> Option<u64> {
+        let is_such = |node: &Node| match &node.kind {
+            Kind::Dir { now, durable } => now != durable && node.dirty.is_some_and(|at| at < time),
+            _ => false,
+        };
+        let found = self.nodes.iter().find(|(_, node)| is_such(node));
+        found.map(|(number, _)| *number)
+    }
+
+    pub fn is_ordered(&self) -> bool {
+        self.ordered
+    }
+
     fn all_synced(&mut self) {
         self.nodes.values_mut().for_each(Node::names_synced);
     }
@@ -270,7 +347,7 @@ impl Tree {
         let mut lost = 0;
         let mut entries = Vec::new();
         for (&dir, node) in &mut self.nodes {
-            (node.opens, node.dirty) = (0, None);
+            (node.opens, node.entries, node.dirty) = (0, 0, None);
             if let Kind::Dir { now, durable } = &mut node.kind {
                 let (now_set, old): (BTreeSet<_>, BTreeSet<_>) =
                     (now.iter().collect(), durable.iter().collect());
@@ -281,6 +358,7 @@ impl Tree {
         }
         for (child, dir, name) in entries {
             if let Some(node) = self.nodes.get_mut(&child) {
+                node.entries += 1;
                 node.entry = Some((dir, name));
             }
         }
@@ -301,16 +379,21 @@ impl Tree {
                 left.extend(now.values().chain(durable.values()));
             }
         }
-        let gone: Vec<u64> = self.nodes.keys().copied().collect();
-        let gone: Vec<u64> = gone.into_iter().filter(|n| !reached.contains(n)).collect();
+        let mut gone = self.numbers();
+        gone.retain(|number| !reached.contains(number));
         let mut files = Vec::new();
         for number in gone {
-            if self
-                .nodes
-                .remove(&number)
-                .is_some_and(|node| !node.is_dir())
-            {
-                files.push(number);
+            match self.nodes.remove(&number).map(|node| node.kind) {
+                Some(Kind::File(_)) => files.push(number),
+                // After a power loss, a directory that is gone may still name a file that is not.
+                Some(Kind::Dir { now, .. }) => {
+                    for child in now.into_values() {
+                        if let Ok(node) = self.node_mut(child) {
+                            node.entries -= 1;
+                        }
+                    }
+                }
+                _ => {}
             }
         }
         files
@@ -318,109 +401,4 @@ impl Tree {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn file() -> Node {
-        let content = Content::new(tempfile::tempfile().unwrap());
-        Node::file(content, 0o600, (0, 0))
-    }
-
-    fn names(tree: &Tree, dir: u64) -> Vec<&str> {
-        let names = tree.names(dir).unwrap().keys();
-        names.map(|name| name.to_str().unwrap()).collect()
-    }
-
-    #[test]
-    fn names_are_durable_when_their_directory_was_synced() {
-        let mut tree = Tree::new(false, (0, 0));
-        let a = tree.add(ROOT, "a".as_ref(), file()).unwrap();
-        tree.dir_synced(ROOT).unwrap();
-        tree.rename((ROOT, "a".as_ref()), (ROOT, "b".as_ref()), true)
-            .unwrap();
-        let dir = tree
-            .add(ROOT, "d".as_ref(), Node::dir(0o755, (0, 0)))
-            .unwrap();
-        tree.add(dir, "new".as_ref(), file()).unwrap();
-        tree.file_synced();
-        assert_eq!(names(&tree, ROOT), ["b", "d"]);
-        assert!(tree.sweep().is_empty());
-        assert_eq!(tree.path(a), PathBuf::from("/b"));
-        assert_eq!(tree.lose(), 3 + 1);
-        assert_eq!(tree.path(a), PathBuf::from("/a"));
-        assert_eq!(names(&tree, ROOT), ["a"]);
-        assert_eq!(tree.find(ROOT, "a".as_ref()).unwrap(), a);
-        assert_eq!(
-            tree.sweep().len(),
-            1,
-            "the new file; its directory, too, is gone"
-        );
-        assert!(tree.node(dir).is_err());
-    }
-
-    #[test]
-    fn on_a_disk_that_keeps_order_any_sync_makes_all_names_durable() {
-        let mut tree = Tree::new(true, (0, 0));
-        let dir = tree
-            .add(ROOT, "d".as_ref(), Node::dir(0o755, (0, 0)))
-            .unwrap();
-        tree.add(dir, "one".as_ref(), file()).unwrap();
-        tree.file_synced();
-        tree.add(dir, "two".as_ref(), file()).unwrap();
-        tree.lose();
-        assert_eq!(names(&tree, dir), ["one"]);
-    }
-
-    #[test]
-    fn names_that_have_waited_long_enough_are_written_back() {
-        let expire = Duration::from_secs(30);
-        for ordered in [false, true] {
-            let mut tree = Tree::new(ordered, (0, 0));
-            let dir = Node::dir(0o755, (0, 0));
-            let dir = tree.add(ROOT, "d".as_ref(), dir).unwrap();
-            let now = Instant::now();
-            tree.write_back(now + expire / 2, expire);
-            tree.add(dir, "young".as_ref(), file()).unwrap();
-            tree.node_mut(dir).unwrap().dirty = Some(now + expire / 2);
-            tree.write_back(now + expire, expire);
-            tree.lose();
-            assert_eq!(names(&tree, ROOT), ["d"]);
-            assert_eq!(names(&tree, dir).len(), usize::from(ordered));
-        }
-    }
-
-    #[test]
-    fn a_removed_file_lives_while_it_is_open_or_its_name_is_durable() {
-        let mut tree = Tree::new(false, (0, 0));
-        let number = tree.add(ROOT, "a".as_ref(), file()).unwrap();
-        tree.dir_synced(ROOT).unwrap();
-        tree.opened(number);
-        tree.remove(ROOT, "a".as_ref(), false).unwrap();
-        assert_eq!(tree.remove(ROOT, "a".as_ref(), false), Err(Errno::ENOENT));
-        assert!(tree.sweep().is_empty(), "durable");
-        tree.dir_synced(ROOT).unwrap();
-        assert!(tree.sweep().is_empty(), "open");
-        tree.closed(number);
-        assert_eq!(tree.sweep(), [number]);
-    }
-
-    #[test]
-    fn what_is_in_the_way_is_respected() {
-        let mut tree = Tree::new(false, (0, 0));
-        tree.add(ROOT, "a".as_ref(), file()).unwrap();
-        let dir = tree
-            .add(ROOT, "d".as_ref(), Node::dir(0o755, (0, 0)))
-            .unwrap();
-        tree.add(dir, "x".as_ref(), file()).unwrap();
-        assert_eq!(
-            tree.add(ROOT, "a".as_ref(), file()).err(),
-            Some(Errno::EEXIST)
-        );
-        let (a, d) = ((ROOT, "a".as_ref()), (ROOT, "d".as_ref()));
-        assert_eq!(tree.rename(a, d, true), Err(Errno::ENOTEMPTY));
-        assert_eq!(tree.rename(d, a, false), Err(Errno::EEXIST));
-        assert_eq!(tree.remove(ROOT, "d".as_ref(), true), Err(Errno::ENOTEMPTY));
-        assert_eq!(tree.remove(ROOT, "d".as_ref(), false), Err(Errno::EISDIR));
-        assert_eq!(tree.remove(ROOT, "a".as_ref(), true), Err(Errno::ENOTDIR));
-    }
-}
+mod tests;

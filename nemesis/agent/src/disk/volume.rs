@@ -1,31 +1,28 @@
 //! The state of one disk: its files, its active faults and its counters.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::OpenOptions;
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use fuser::Errno;
-use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 
 use super::breakpoints::Breakpoints;
-use super::content::{Content, Lost};
+use super::content::{Content, Lost, Mark};
+use super::corruption::{cut_tail, flip_bit, record_files};
 use super::lock::locked;
-use super::protocol::{DiskOrder, DiskReport, NO_RECORDS};
+use super::protocol::{DiskOrder, DiskReport, DiskUsage, Harshness, UsageRequest};
 use super::tree::{Node, Tree};
 
-/// The extensions of record files. Metadata files are never corrupted, because nothing replicates
-/// them.
-const RECORDS: [&str; 2] = [".wal", ".log"];
 /// The age at which a change is written back, and the interval between checks: Linux's defaults for
 /// `vm.dirty_expire_centisecs` and `vm.dirty_writeback_centisecs`.
 const EXPIRE: Duration = Duration::from_secs(30);
 pub const WRITE_BACK_EVERY: Duration = Duration::from_secs(5);
-/// The most bytes that a truncation removes.
-const CUT_BYTES_MAX: u64 = 64 << 10;
 
 /// The active faults.
 #[derive(Debug, Default)]
@@ -36,19 +33,25 @@ struct Wrong {
     slow: Duration,
 }
 
+/// What the journal of ext4 or XFS would know.
+#[derive(Debug, Default)]
+struct Journal {
+    /// The files whose lengths were set since the last sync.
+    resized: BTreeSet<u64>,
+    last_sync: Option<Instant>,
+}
+
 /// A disk.
 #[derive(Debug)]
 pub struct Volume {
     pub tree: Mutex<Tree>,
     pub(super) breakpoints: Mutex<Breakpoints>,
     wrong: Mutex<Wrong>,
+    journal: Mutex<Journal>,
     report: Mutex<DiskReport>,
+    usage: Mutex<DiskUsage>,
     rng: Mutex<ChaCha8Rng>,
     backing: PathBuf,
-}
-
-fn no_records() -> io::Error {
-    io::Error::other(NO_RECORDS)
 }
 
 impl Volume {
@@ -62,7 +65,9 @@ impl Volume {
             tree: Mutex::new(Tree::new(ordered, owner)),
             breakpoints: Mutex::default(),
             wrong: Mutex::default(),
+            journal: Mutex::default(),
             report: Mutex::default(),
+            usage: Mutex::default(),
             rng: Mutex::new(ChaCha8Rng::seed_from_u64(seed)),
             backing: backing.to_owned(),
         }
@@ -87,6 +92,7 @@ impl Volume {
         let file = options.open(self.place(tree.next()))?;
         let number = tree.add(dir, name, Node::file(Content::new(file), mode, owner))?;
         tree.opened(number);
+        locked(&self.usage).is_used = true;
         Ok(number)
     }
 
@@ -106,20 +112,46 @@ impl Volume {
         Ok(locked(content).read(at, size)?)
     }
 
-    pub fn write(&self, content: &Mutex<Content>, at: u64, bytes: &[u8]) -> Result<(), Errno> {
+    /// Returns the mark just after the write.
+    pub fn write(&self, content: &Mutex<Content>, at: u64, bytes: &[u8]) -> Result<Mark, Errno> {
         let mut content = locked(content);
-        if at + bytes.len() as u64 > content.len() {
+        if at + bytes.len() as u64 > content.allocated() {
             self.has_room()?;
         }
-        Ok(content.write(at, bytes)?)
+        content.write(at, bytes)?;
+        Ok(content.mark())
     }
 
-    pub fn set_len(&self, content: &Mutex<Content>, len: u64) -> Result<(), Errno> {
-        let mut content = locked(content);
-        if len > content.len() {
+    pub fn set_len(&self, number: u64, len: u64) -> Result<(), Errno> {
+        let content = locked(&self.tree).content(number)?;
+        let mut content = locked(&content);
+        if len > content.allocated() {
             self.has_room()?;
         }
-        Ok(content.set_len(len)?)
+        content.set_len(len)?;
+        locked(&self.journal).resized.insert(number);
+        Ok(())
+    }
+
+    /// Handles `fallocate`. The kernel passes on no other modes than these.
+    pub fn allocate(&self, number: u64, range: Range<u64>, mode: i32) -> Result<(), Errno> {
+        let has = |flag: i32| mode & flag != 0;
+        let file = locked(&self.tree).content(number)?;
+        let mut content = locked(&file);
+        if !has(libc::FALLOC_FL_PUNCH_HOLE) {
+            if range.end > content.allocated() {
+                self.has_room()?;
+            }
+            content.reserve(range.end);
+        }
+        if has(libc::FALLOC_FL_PUNCH_HOLE) || has(libc::FALLOC_FL_ZERO_RANGE) {
+            content.zero(range.start, range.end)?;
+        }
+        if !has(libc::FALLOC_FL_KEEP_SIZE) && range.end > content.len() {
+            content.set_len(range.end)?;
+            locked(&self.journal).resized.insert(number);
+        }
+        Ok(())
     }
 
     fn has_room(&self) -> Result<(), Errno> {
@@ -130,13 +162,24 @@ impl Volume {
         Ok(())
     }
 
-    /// Makes a file's contents durable. Blocks for the injected delay and the real fsync.
+    /// Handles an fsync of a file.
     pub fn sync(&self, content: &Mutex<Content>) -> Result<(), Errno> {
+        let mark = locked(content).mark();
+        self.flush(content, |content| content.synced(mark))
+    }
+
+    /// Completes a write with `O_DSYNC` or `O_SYNC`. For faults it counts as an fsync.
+    pub fn sync_write(&self, content: &Mutex<Content>, mark: Mark) -> Result<(), Errno> {
+        self.flush(content, |content| content.write_synced(mark))
+    }
+
+    /// Blocks for the injected delay and the real fsync.
+    fn flush(
+        &self,
+        content: &Mutex<Content>,
+        make_durable: impl FnOnce(&mut Content),
+    ) -> Result<(), Errno> {
         let began = Instant::now();
-        let (mark, file) = {
-            let content = locked(content);
-            (content.mark(), content.file())
-        };
         let slow = {
             let mut wrong = locked(&self.wrong);
             if std::mem::take(&mut wrong.fail_sync) {
@@ -146,13 +189,39 @@ impl Volume {
             wrong.slow
         };
         std::thread::sleep(slow);
+        let file = locked(content).file();
         file.sync_data()?;
-        locked(content).synced(mark);
+        make_durable(&mut locked(content));
         locked(&self.tree).file_synced();
+        self.commit_journal();
         let mut report = locked(&self.report);
         report.syncs += 1;
         report.last_sync_us = began.elapsed().as_micros() as u64;
         Ok(())
+    }
+
+    /// Handles an fsync of a directory.
+    pub fn sync_dir(&self, dir: u64) -> Result<(), Errno> {
+        locked(&self.tree).dir_synced(dir)?;
+        self.commit_journal();
+        Ok(())
+    }
+
+    /// On an ordered disk, any sync makes the new lengths of all files durable.
+    fn commit_journal(&self) {
+        let resized = {
+            let mut journal = locked(&self.journal);
+            journal.last_sync = Some(Instant::now());
+            std::mem::take(&mut journal.resized)
+        };
+        let tree = locked(&self.tree);
+        for number in resized.into_iter().filter(|_| tree.is_ordered()) {
+            if let Ok(content) = tree.content(number) {
+                let mut content = locked(&content);
+                let mark = content.mark();
+                content.commit_lengths(mark);
+            }
+        }
     }
 
     /// Imitates the kernel's writeback, every [`WRITE_BACK_EVERY`], so that unsynced data does not
@@ -200,11 +269,15 @@ impl Volume {
             DiskOrder::Slow(slow) => wrong.slow = *slow,
             DiskOrder::FlipBit => {
                 drop(wrong);
-                return self.flip();
+                let files = record_files(&self.tree)?;
+                let flipped = flip_bit(&files, &mut *locked(&self.rng))?;
+                locked(&self.report).flipped = Some(flipped);
             }
             DiskOrder::CutTail => {
                 drop(wrong);
-                return self.cut();
+                let files = record_files(&self.tree)?;
+                let cut = cut_tail(&files, &mut *locked(&self.rng))?;
+                locked(&self.report).cut = Some(cut);
             }
         }
         Ok(())
@@ -214,14 +287,28 @@ impl Volume {
         let mut tree = locked(&self.tree);
         let mut rng = locked(&self.rng);
         let mut lost = Lost::default();
+        let last_sync = locked(&self.journal).last_sync;
+        let mut examples = BTreeMap::new();
+        if let Some(dir) = last_sync.and_then(|time| tree.dir_changed_before(time)) {
+            examples.insert(Harshness::UndoneName, dir);
+        }
         // Include every inode: a file with only a durable entry becomes visible again.
         for number in tree.numbers() {
             let Ok(content) = tree.content(number) else {
                 continue;
             };
-            let tear = torn.then_some(&mut *rng);
-            lost.add(locked(&content).lose(tear)?);
+            let mut content = locked(&content);
+            if last_sync.is_some_and(|time| content.has_truncation_before(time)) {
+                examples.insert(Harshness::UndoneTruncation, number);
+            }
+            let of_file = content.lose(torn.then_some(&mut *rng))?;
+            if of_file.has_left_zeros {
+                examples.insert(Harshness::ZerosInFile, number);
+            }
+            lost.add(of_file);
         }
+        let with_path = |(harshness, number)| (harshness, tree.path(number));
+        locked(&self.usage).harsher = examples.into_iter().map(with_path).collect();
         let names = tree.lose();
         self.sweep(&mut tree);
         let mut report = locked(&self.report);
@@ -232,53 +319,23 @@ impl Volume {
         Ok(())
     }
 
-    /// Flips a random bit in a random record file.
-    fn flip(&self) -> io::Result<()> {
-        let files = self.records();
-        let mut rng = locked(&self.rng);
-        let (name, content) = files.choose(&mut *rng).ok_or_else(no_records)?;
-        let mut content = locked(content);
-        let at = rng.random_range(0..content.len());
-        content.flip(at, rng.random_range(0..8))?;
-        locked(&self.report).flipped = Some(format!("{name} at {at}"));
-        Ok(())
-    }
-
-    /// Truncates the most recently written record file, as if its tail had never been synced.
-    fn cut(&self) -> io::Result<()> {
-        let files = self.records();
-        let last = files
-            .iter()
-            .max_by_key(|(_, content)| locked(content).changed);
-        let (name, content) = last.ok_or_else(no_records)?;
-        let mut content = locked(content);
-        let most = content.len().min(CUT_BYTES_MAX);
-        let cut = locked(&self.rng).random_range(1..=most);
-        let len = content.len() - cut;
-        content.set_len(len)?;
-        let mark = content.mark();
-        content.synced(mark);
-        locked(&self.report).cut = Some(format!("{cut} bytes off {name}"));
-        Ok(())
-    }
-
-    /// The non-empty record files, with their names. If no file has a known extension, the largest
-    /// is taken to hold the records.
-    fn records(&self) -> Vec<(String, Arc<Mutex<Content>>)> {
-        let files = locked(&self.tree).files();
-        let named = files.into_iter().map(|(name, content)| {
-            let name = name.to_string_lossy().into_owned();
-            (name, content)
-        });
-        let holds = |(name, content): &(String, Arc<Mutex<Content>>)| {
-            RECORDS.iter().any(|end| name.ends_with(end)) && locked(content).len() > 0
-        };
-        let (known, others): (Vec<_>, Vec<_>) = named.partition(holds);
-        if !known.is_empty() {
-            return known;
+    /// Notes a call that ext4 and XFS support and this disk does not, and returns its error.
+    pub fn refuse(&self, call: &str) -> Errno {
+        if locked(&self.usage).refused_calls.insert(call.to_owned()) {
+            // A broker may fail to start, and then no verdict would mention it.
+            eprintln!(
+                "note: a program has called {call}, which the harness's fault-injecting disk does \
+                 not support"
+            );
         }
-        let others = others.into_iter().filter(|it| locked(&it.1).len() > 0);
-        Vec::from_iter(others.max_by_key(|it| locked(&it.1).len()))
+        Errno::EOPNOTSUPP
+    }
+
+    pub fn usage(&self, request: UsageRequest) -> DiskUsage {
+        if request == UsageRequest::SyncAll {
+            self.write_back(Instant::now() + EXPIRE);
+        }
+        locked(&self.usage).clone()
     }
 
     /// Returns the current counters.
