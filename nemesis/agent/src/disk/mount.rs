@@ -89,6 +89,10 @@ impl Filesystem for Mounted {
     }
 
     fn lookup(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
+        // FUSE allows longer names than ext4 and XFS do. The kernel looks up each new name first.
+        if name.len() > NAME_MAX as usize {
+            return reply.error(Errno::ENAMETOOLONG);
+        }
         let found = locked(&self.volume.tree).find(parent.0, name);
         reply_with_entry(&self.volume, found, reply);
     }

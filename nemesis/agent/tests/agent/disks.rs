@@ -1,13 +1,19 @@
 //! Tests of the mounted disk: file semantics, power loss and the other disk faults.
 
+use std::ffi::CString;
 use std::fs::{self, File, OpenOptions};
 use std::io::{BufRead, BufReader, Read, Write};
-use std::os::unix::fs::FileExt;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use nemesis_agent::disk::{DiskOrder, DiskReply, DiskReport, DiskRequest, DiskSpec};
+use nemesis_agent::disk::{
+    DiskOrder, DiskReply, DiskReport, DiskRequest, DiskSpec, DiskUsage, UsageRequest, WRITE_THROUGH,
+};
+use nix::errno::Errno;
+use nix::fcntl::{FallocateFlags, fallocate};
 
 use crate::lab::AGENT;
 
@@ -21,6 +27,17 @@ struct Disk {
 
 impl Disk {
     fn mount(ordered: bool) -> Self {
+        Self::mount_with(Command::new(AGENT), ordered)
+    }
+
+    /// Mounts a disk that works as on kernels before Linux 6.6.
+    fn mount_cached() -> Self {
+        let mut command = Command::new(AGENT);
+        command.env(WRITE_THROUGH, "1");
+        Self::mount_with(command, false)
+    }
+
+    fn mount_with(mut command: Command, ordered: bool) -> Self {
         let place = tempfile::tempdir().unwrap();
         let spec = DiskSpec {
             at: place.path().join("at"),
@@ -30,7 +47,6 @@ impl Disk {
         };
         fs::create_dir(&spec.at).unwrap();
         fs::create_dir(&spec.backing).unwrap();
-        let mut command = Command::new(AGENT);
         command.args(spec.arguments());
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut process = command.spawn().unwrap();
@@ -45,18 +61,31 @@ impl Disk {
         disk
     }
 
-    fn hear(&mut self) -> DiskReport {
+    fn send(&mut self, request: &impl serde::Serialize) {
+        let mut line = serde_json::to_vec(request).unwrap();
+        line.push(b'\n');
+        self.input.as_mut().unwrap().write_all(&line).unwrap();
+    }
+
+    fn receive<T: serde::de::DeserializeOwned>(&mut self) -> T {
         let mut line = String::new();
         self.output.read_line(&mut line).unwrap();
-        let reply: DiskReply = serde_json::from_str(&line).unwrap();
+        serde_json::from_str(&line).unwrap()
+    }
+
+    fn hear(&mut self) -> DiskReport {
+        let reply: DiskReply = self.receive();
         reply.report.unwrap_or_else(|| panic!("{:?}", reply.error))
     }
 
     fn ask(&mut self, request: &DiskRequest) -> DiskReport {
-        let mut line = serde_json::to_vec(request).unwrap();
-        line.push(b'\n');
-        self.input.as_mut().unwrap().write_all(&line).unwrap();
+        self.send(request);
         self.hear()
+    }
+
+    fn usage(&mut self) -> DiskUsage {
+        self.send(&UsageRequest::Report);
+        self.receive()
     }
 
     fn order(&mut self, order: DiskOrder) -> DiskReport {
@@ -137,6 +166,9 @@ pub fn files_are_files() {
         "it lives while it is open"
     );
     assert!(fs::remove_dir(&dir).is_err());
+    fs::write(dir.join("n".repeat(255)), b"").unwrap();
+    let too_long = fs::rename(dir.join("f8"), dir.join("n".repeat(256))).unwrap_err();
+    assert_eq!(too_long.raw_os_error(), Some(libc::ENAMETOOLONG));
     fs::rename(dir.join("f8"), dir.join("f7")).unwrap();
     assert_eq!(read(&dir.join("f7")), [1; 8]);
     let large: Vec<u8> = (0..3_000_000_u32).map(|n| (n % 251) as u8).collect();
@@ -193,5 +225,59 @@ pub fn a_disk_fills_up_fails_and_slows_down() {
     disk.order(DiskOrder::CutTail);
     let cut = read(&disk.file("a.log"));
     assert!(cut.len() < after.len() && after.starts_with(&cut));
+    disk.end();
+}
+
+pub fn a_synchronous_write_counts_as_a_sync() {
+    const DELAY: Duration = Duration::from_millis(100);
+    for mut disk in [Disk::mount(false), Disk::mount_cached()] {
+        let mut options = OpenOptions::new();
+        options.write(true).create(true).custom_flags(libc::O_DSYNC);
+        let file = options.open(disk.file("wal")).unwrap();
+
+        disk.order(DiskOrder::Slow(DELAY));
+        let began = Instant::now();
+        file.write_all_at(b"slow", 0).unwrap();
+        assert!(began.elapsed() >= DELAY);
+        let report = disk.order(DiskOrder::Slow(Duration::ZERO));
+        assert_eq!((report.syncs, report.unsynced_bytes), (1, 0));
+
+        disk.order(DiskOrder::FailSync(true));
+        let error = file.write_all_at(b"fails", 4).unwrap_err();
+        assert_eq!(error.raw_os_error(), Some(libc::EIO));
+        let report = disk.ask(&DiskRequest::Report);
+        assert_eq!((report.failed_syncs, report.unsynced_bytes), (1, 5));
+        disk.end();
+    }
+}
+
+pub fn preallocated_space_can_be_written_on_a_full_disk() {
+    let mut disk = Disk::mount(false);
+    let files = [FallocateFlags::empty(), FallocateFlags::FALLOC_FL_KEEP_SIZE].map(|mode| {
+        let file = create(&disk.file(&format!("mode-{}", mode.bits())));
+        fallocate(&file, mode, 0, 4096).unwrap();
+        file
+    });
+    disk.order(DiskOrder::Full(true));
+    for file in &files {
+        file.write_all_at(&[1; 4096], 0).unwrap();
+        let beyond = file.write_all_at(b"x", 4096).unwrap_err();
+        assert_eq!(beyond.kind(), std::io::ErrorKind::StorageFull);
+        let more = fallocate(file, FallocateFlags::empty(), 4096, 4096);
+        assert_eq!(more, Err(Errno::ENOSPC));
+    }
+    disk.end();
+}
+
+pub fn a_refused_call_is_reported() {
+    let mut disk = Disk::mount(false);
+    create(&disk.file("a"));
+    assert!(disk.usage().refused_calls.is_empty());
+    let path = CString::new(disk.file("a").as_os_str().as_bytes()).unwrap();
+    let name = c"user.note";
+    // SAFETY: both strings end with a zero and outlive the call, and the value is empty.
+    let result = unsafe { libc::setxattr(path.as_ptr(), name.as_ptr(), std::ptr::null(), 0, 0) };
+    assert_eq!(Errno::result(result), Err(Errno::EOPNOTSUPP));
+    assert_eq!(Vec::from_iter(disk.usage().refused_calls), ["setxattr"]);
     disk.end();
 }

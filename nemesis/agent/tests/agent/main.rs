@@ -82,6 +82,27 @@ fn a_disk_fills_up_fails_and_slows_down() {
     inside(name, disks::a_disk_fills_up_fails_and_slows_down);
 }
 
+#[needs(namespaces, fuse)]
+#[test]
+fn a_synchronous_write_counts_as_a_sync() {
+    let name = "a_synchronous_write_counts_as_a_sync";
+    inside(name, disks::a_synchronous_write_counts_as_a_sync);
+}
+
+#[needs(namespaces, fuse)]
+#[test]
+fn preallocated_space_can_be_written_on_a_full_disk() {
+    let name = "preallocated_space_can_be_written_on_a_full_disk";
+    inside(name, disks::preallocated_space_can_be_written_on_a_full_disk);
+}
+
+#[needs(namespaces, fuse)]
+#[test]
+fn a_refused_call_is_reported() {
+    let name = "a_refused_call_is_reported";
+    inside(name, disks::a_refused_call_is_reported);
+}
+
 #[needs(namespaces)]
 #[test]
 fn entering_keeps_exit_codes_and_passes_signals_on() {
