@@ -28,6 +28,8 @@ enum ChangeKind {
     /// A write with `O_DSYNC`. Its entry stays only because earlier ones would undo its sectors.
     SyncedWrite,
     Length,
+    /// A truncation that is durable. Its entry stays because it follows a write that is not.
+    SyncedTruncation,
 }
 
 /// An undo log entry: the state before one change.
@@ -170,7 +172,7 @@ impl Content {
 
     fn log(&mut self, kind: ChangeKind, at: u64, wrote: u64) -> io::Result<()> {
         let end = match kind {
-            ChangeKind::Length => self.len,
+            ChangeKind::Length | ChangeKind::SyncedTruncation => self.len,
             ChangeKind::Write | ChangeKind::SyncedWrite => self.len.min(at + wrote),
         };
         let mut old = Vec::new();
@@ -230,6 +232,7 @@ impl Content {
         for change in self.changes[..count].iter_mut().rev() {
             if change.kind == ChangeKind::Length && change.at < change.old_len {
                 shortest = shortest.min(change.at);
+                change.kind = ChangeKind::SyncedTruncation;
             }
             change.clip(shortest);
         }

@@ -115,6 +115,12 @@ fn create(path: &Path) -> File {
     file.unwrap()
 }
 
+fn open_synchronous(path: &Path) -> File {
+    let mut options = OpenOptions::new();
+    options.write(true).create(true).custom_flags(libc::O_DSYNC);
+    options.open(path).unwrap()
+}
+
 fn read(path: &Path) -> Vec<u8> {
     fs::read(path).unwrap()
 }
@@ -231,9 +237,7 @@ pub fn a_disk_fills_up_fails_and_slows_down() {
 pub fn a_synchronous_write_counts_as_a_sync() {
     const DELAY: Duration = Duration::from_millis(100);
     for mut disk in [Disk::mount(false), Disk::mount_cached()] {
-        let mut options = OpenOptions::new();
-        options.write(true).create(true).custom_flags(libc::O_DSYNC);
-        let file = options.open(disk.file("wal")).unwrap();
+        let file = open_synchronous(&disk.file("wal"));
 
         disk.order(DiskOrder::Slow(DELAY));
         let began = Instant::now();
@@ -279,5 +283,32 @@ pub fn a_refused_call_is_reported() {
     let result = unsafe { libc::setxattr(path.as_ptr(), name.as_ptr(), std::ptr::null(), 0, 0) };
     assert_eq!(Errno::result(result), Err(Errno::EOPNOTSUPP));
     assert_eq!(Vec::from_iter(disk.usage().refused_calls), ["setxattr"]);
+    disk.end();
+}
+
+pub fn a_truncation_keeps_the_length_of_a_synchronous_write() {
+    let mut disk = Disk::mount(true);
+    let path = disk.file("a");
+    let file = create(&path);
+    file.write_all_at(&[1; 2000], 0).unwrap();
+    open_synchronous(&path).write_all_at(b"end", 2000).unwrap();
+    file.set_len(700).unwrap();
+    disk.sync_names();
+    disk.order(DiskOrder::LosePower { torn: false });
+    assert_eq!(read(&path).len(), 700);
+    disk.end();
+}
+
+pub fn a_sector_shows_no_cut_without_the_writes_before_it() {
+    let mut disk = Disk::mount(true);
+    let path = disk.file("a");
+    let file = create(&path);
+    file.write_all_at(b"old old", 0).unwrap();
+    file.sync_data().unwrap();
+    file.write_all_at(b"new", 0).unwrap();
+    file.set_len(3).unwrap();
+    open_synchronous(&path).write_all_at(b"end", 2000).unwrap();
+    disk.order(DiskOrder::LosePower { torn: false });
+    assert_eq!(&read(&path)[..7], b"new\0\0\0\0");
     disk.end();
 }

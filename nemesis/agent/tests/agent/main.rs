@@ -93,7 +93,10 @@ fn a_synchronous_write_counts_as_a_sync() {
 #[test]
 fn preallocated_space_can_be_written_on_a_full_disk() {
     let name = "preallocated_space_can_be_written_on_a_full_disk";
-    inside(name, disks::preallocated_space_can_be_written_on_a_full_disk);
+    inside(
+        name,
+        disks::preallocated_space_can_be_written_on_a_full_disk,
+    );
 }
 
 #[needs(namespaces, fuse)]
@@ -101,6 +104,26 @@ fn preallocated_space_can_be_written_on_a_full_disk() {
 fn a_refused_call_is_reported() {
     let name = "a_refused_call_is_reported";
     inside(name, disks::a_refused_call_is_reported);
+}
+
+#[needs(namespaces, fuse)]
+#[test]
+fn a_truncation_keeps_the_length_of_a_synchronous_write() {
+    let name = "a_truncation_keeps_the_length_of_a_synchronous_write";
+    inside(
+        name,
+        disks::a_truncation_keeps_the_length_of_a_synchronous_write,
+    );
+}
+
+#[needs(namespaces, fuse)]
+#[test]
+fn a_sector_shows_no_cut_without_the_writes_before_it() {
+    let name = "a_sector_shows_no_cut_without_the_writes_before_it";
+    inside(
+        name,
+        disks::a_sector_shows_no_cut_without_the_writes_before_it,
+    );
 }
 
 #[needs(namespaces)]

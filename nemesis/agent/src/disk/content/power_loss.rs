@@ -50,6 +50,14 @@ fn by_sector(range: Range<u64>) -> impl Iterator<Item = (u64, Range<u64>)> {
     parts.filter(|(_, part)| !part.is_empty())
 }
 
+/// The length that synchronous writes have made durable. If a truncation has since cut such a write
+/// off, the file still reaches up to the cut.
+fn synced_len(changes: &[Change]) -> u64 {
+    let is_synced = |change: &&Change| change.kind == ChangeKind::SyncedWrite;
+    let ends = changes.iter().filter(is_synced).map(Change::end);
+    ends.max().unwrap_or(0)
+}
+
 impl Content {
     /// Simulates a power loss: reverts to the synced contents, plus some sectors if `tear` is set.
     pub fn lose(&mut self, mut tear: Option<&mut impl Rng>) -> io::Result<Lost> {
@@ -70,8 +78,13 @@ impl Content {
         let changes = std::mem::take(&mut self.changes);
         self.discarded += changes.len() as u64;
         let mut survivors = BTreeMap::new();
+        let mut cut_sectors = Vec::new();
         let mut lost_ranges = Vec::new();
         for (change, odds) in changes.iter().rev().zip(odds.into_iter().rev()) {
+            let sector = change.at / SECTOR * SECTOR;
+            if change.kind == ChangeKind::SyncedTruncation && !survivors.contains_key(&sector) {
+                cut_sectors.push((sector, self.read(sector, change.at - sector)?));
+            }
             for (sector, part) in by_sector(change.at..change.end()) {
                 let has_reached_disk = match tear.as_mut() {
                     Some(rng) => rng.random_bool(odds),
@@ -95,8 +108,14 @@ impl Content {
             self.file.write_all_at(&bytes, sector)?;
             self.len = self.len.max(sector + bytes.len() as u64);
         }
-        self.len = self.len.max(kept_len);
+        self.len = self.len.max(kept_len).max(synced_len(&changes));
         self.file.set_len(self.len)?;
+        for (sector, bytes) in cut_sectors.into_iter().rev() {
+            // A sector that shows the zeros after a cut must also show the writes before that cut.
+            if sector + (bytes.len() as u64) < self.len {
+                self.file.write_all_at(&bytes, sector)?;
+            }
+        }
         lost.has_left_zeros = lost_ranges
             .iter()
             .any(|range| range.start.max(durable_len) < range.end.min(self.len));
