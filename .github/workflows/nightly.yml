@@ -353,6 +353,22 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
       - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: ci/nightly object-store
+  disks:
+    # The fault-injecting disk beside real file systems, and under real databases.
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [disks, databases]
+    steps:
+      - uses: actions/checkout@v6
+      - name: Install, and allow disks
+        run: |
+          sudo apt-get update -q
+          sudo apt-get install -q -y fuse3 e2fsprogs xfsprogs postgresql etcd-server
+          echo user_allow_other | sudo tee -a /etc/fuse.conf
+      - run: ci/nightly ${{ matrix.part }}
   canary:
     # A night in which a seeded bug is not caught is a night in which green means nothing.
     runs-on: ubuntu-latest
