@@ -47,8 +47,8 @@
 #[doc(inline)]
 pub use nemesis_core::{
     Action, Admin, AdminError, Capability, Chain, Cluster, ClusterChange, ClusterError, Execution,
-    Executor, Fault, FaultKind, Impairment, Journal, Layout, NodeId, Observer, Reassignment,
-    Requirement, Roles, Schedule, ScheduleSpec, Shape, Step, Target, TimeLimit, TimeLimits,
-    TopicState, agent::AgentRequest, executor::ExecutedFault, executor::ManualFaults,
+    Executor, Fault, FaultEffect, FaultKind, Impairment, Journal, Layout, NodeId, Observer,
+    Reassignment, Requirement, Roles, Schedule, ScheduleSpec, Shape, Step, Target, TimeLimit,
+    TimeLimits, TopicState, agent::AgentRequest, executor::ExecutedFault, executor::ManualFaults,
     hold::HeldRequest, hold::ResponseClass, http::HttpRequests, schedule::SpecError,
 };

@@ -5,7 +5,7 @@
 //!
 //! * A schedule depends only on its seed and spec, never on the broker under test.
 //! * A fault counts as applied, or as healed, only after a measurement has shown it. In a chain
-//!   only the healing is measured.
+//!   that measurement may come afterwards.
 //! * A fault is written to the [`journal`] before it is applied.
 //!
 //! # The other paths

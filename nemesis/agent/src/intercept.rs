@@ -29,6 +29,8 @@ use super::{AgentReply, RuleStatus, connections};
 pub const SEEN: &str = "requests seen";
 /// The same for those that it did affect.
 pub const HIT: &str = "requests affected";
+/// The beginning of that of a rule which resets an established connection.
+pub const RESET: &str = "reset";
 /// The code with which a proxy's refusal ends if an HTTP fault is aimed at another protocol.
 pub const NOT_HTTP: &str = "(NOT_HTTP)";
 
@@ -265,7 +267,7 @@ fn rules(
     let old = established.map(|from| {
         let sender = [Test::Source(*from.ip()), Test::SourcePort(from.port())];
         rule(
-            format!("reset from {from} to {at}"),
+            format!("{RESET} from {from} to {at}"),
             Hook::Input,
             Verdict::Reset,
             &sender,

@@ -185,6 +185,12 @@ pub trait ApplicationControl: Send + Sync {
     /// The state of its processes; `None` once it has ended by itself.
     fn state(&self) -> Option<NodeState>;
 
+    /// Returns why signals to its processes would not reach the program that does its work, as
+    /// with `docker run`. A fault is then skipped.
+    async fn why_out_of_reach(&self) -> Option<String> {
+        None
+    }
+
     /// If it has several instances, the one for the next fault, counted from 1.
     fn next_instance(&self) -> Option<u32> {
         None

@@ -13,7 +13,7 @@ use futures_util::future::BoxFuture;
 use crate::admin::ClusterChange;
 use crate::agent::disk::objects::HttpPoints;
 pub use crate::agent::disk::{DiskOrder, DiskReport};
-use crate::agent::disk::{PointReport, PointRequest};
+use crate::agent::disk::{DiskUsage, PointReport, PointRequest, UsageRequest};
 use crate::agent::fetches::{Fetches, FollowerFetches};
 use crate::agent::{AgentCommand, AgentReply, AgentRequest};
 use crate::clock::{ClockReading, Skew};
@@ -130,6 +130,12 @@ pub trait Cluster: Send + Sync {
         true
     }
 
+    /// Whether the runtime notices every exit of a broker by itself, so that starting one that is
+    /// down hides nothing.
+    fn watches_exits(&self) -> bool {
+        false
+    }
+
     /// Returns a health check request (`GET /healthz`) and the listener to send it to. It
     /// distinguishes a running broker from a paused one, whose kernel still accepts connections.
     fn question(&self) -> (Listener, String);
@@ -207,6 +213,16 @@ pub trait Cluster: Send + Sync {
     /// Returns the counters of a node's disk, or `None` if it keeps none.
     async fn disk_report(&self, node: NodeId) -> Result<Option<DiskReport>, ClusterError> {
         let _ = node;
+        Ok(None)
+    }
+
+    /// Asks a node's fault-injecting disk how it was used. Returns `None` if it cannot tell.
+    async fn disk_usage(
+        &self,
+        node: NodeId,
+        request: UsageRequest,
+    ) -> Result<Option<DiskUsage>, ClusterError> {
+        let _ = (node, request);
         Ok(None)
     }
 

@@ -14,6 +14,7 @@ mod manual;
 mod moment;
 mod observed;
 mod order;
+mod proof;
 mod recovery;
 mod reporting;
 
@@ -76,8 +77,8 @@ pub struct Step {
     pub kind: StepKind,
     /// The nodes that had the target role when the fault started.
     pub targets: Vec<NodeId>,
-    /// The value of the operation in the history: `fault`, `id`, `step`, `targets` and, where they
-    /// apply, `role`, `service`, `partition`, `epoch`, `spares`, `requires` and `measured`.
+    /// The value of the operation in the history: `fault`, `id`, `step`, `targets`, `effects` and,
+    /// where they apply, further fields such as `role`, `partition`, `requires` and `measured`.
     pub value: Value,
 }
 
@@ -356,6 +357,7 @@ impl Executor {
             recovery: Arc::default(),
             times_ms: BTreeMap::new(),
             measured: Map::new(),
+            missed: None,
         }
     }
 }
@@ -373,6 +375,8 @@ struct FaultTask {
     recovery: Arc<Recovery>,
     times_ms: BTreeMap<StepKind, u64>,
     measured: Map<String, Value>,
+    /// Why a chained fault, which was reported as effective at once, turned out to have no effect.
+    missed: Option<String>,
 }
 
 /// The result of one fault. Both are `None` if it was never invoked.
@@ -496,12 +500,17 @@ impl FaultTask {
         let (applied, until) = if effect.waits_for_traffic() {
             self.apply_and_wait(context, effect.as_ref()).await
         } else {
-            (self.apply(context, effect.as_ref()).await, self.end_time())
+            let applied = self
+                .apply(context, effect.as_ref(), &resolved.changed)
+                .await;
+            (applied, self.end_time())
         };
         if let Ok(measured) = &applied {
             let mut hit = targets.clone();
             hit.retain(|node| !effect.has_spared(*node));
-            self.report(StepKind::Effective, &hit, about, Some(measured));
+            let mut about = about.clone();
+            about.extend(self.harshness(&hit).await);
+            self.report(StepKind::Effective, &hit, &about, Some(measured));
             self.mark(Progress::Active);
             keep_active(effect.as_ref(), context, self.hold(until)).await;
             if effect.lingers() {
@@ -514,7 +523,7 @@ impl FaultTask {
         match &applied {
             Ok(_) => {}
             Err(Failure::NoTarget(why)) => {
-                let about = Map::from_iter([("why".to_owned(), json!(context.with_names(why)))]);
+                let about = proof::skipped_step(&context.with_names(why), resolved);
                 self.report(StepKind::Skipped, targets, &about, None);
             }
             // Healing may take long, and other faults must do nothing irreversible meanwhile. They
@@ -550,38 +559,52 @@ impl FaultTask {
         let mut gone = gone.map_err(|failure| self.not_healed(failure))?;
         let concluded = resolved.effect.conclude(context, &mut gone).await;
         concluded.map_err(|failure| self.not_healed(failure))?;
-        let (targets, about) = (&resolved.targets, &resolved.about);
-        self.report(StepKind::Verified, targets, about, Some(&gone));
+        let mut about = resolved.about.clone();
+        if self.order.is_chained && self.times_ms.contains_key(&StepKind::Effective) {
+            let why = self.missed.take().or_else(|| resolved.effect.why_missed());
+            self.missed = why.map(|why| context.with_names(&why));
+        }
+        if let Some(why) = &self.missed {
+            about.insert("missed".to_owned(), json!(why));
+        }
+        self.report(StepKind::Verified, &resolved.targets, &about, Some(&gone));
         let released = self.executor.journal.release(self.fault.id);
         released.map_err(|reason| self.unwritten(reason))
     }
 
     async fn verify_healed(&self, context: &Context, resolved: &Resolved) -> Measured {
         let effect = resolved.effect.as_ref();
+        let is_of_links = self.fault.action.kind().is_of_links();
+        let may_have_lost_a_service = match is_of_links {
+            true => !context.service_nodes().is_empty(),
+            false => resolved.changed.iter().any(|it| context.is_service(*it)),
+        };
+        // Beside other faults, a broker that is down is theirs to report.
+        let is_alone = self.order.is_alone() && !self.order.is_chained;
+        let is_exit_known = is_alone && context.cluster.watches_exits();
+        let mut exited = Vec::new();
+        // A link is measured by connecting to the brokers at its ends.
+        if is_of_links && (may_have_lost_a_service || is_exit_known) {
+            exited = restart_exited(context).await?;
+        }
         let mut gone = if self.order.outer.is_empty() && !self.order.is_chained {
             context.until_healed(effect).await?
         } else {
             context.until_healed_nested(effect).await?
         };
-        let may_have_lost_a_service = if self.fault.action.kind().is_of_links() {
-            !context.service_nodes().is_empty()
-        } else {
-            resolved
-                .changed
-                .iter()
-                .any(|node| context.is_service(*node))
-        };
         if may_have_lost_a_service {
-            let exited = restart_exited(context).await?;
-            if !exited.is_empty() {
-                gone = json!({"gone": gone, "brokers-started-again": exited});
-            }
+            exited.extend(restart_exited(context).await?);
+        }
+        if !exited.is_empty() {
+            gone = json!({"gone": gone, "brokers-started-again": exited});
         }
         Ok(gone)
     }
 
-    async fn apply(&self, context: &Context, effect: &dyn Effect) -> Measured {
+    /// A network fault must meet a packet of the cluster's own on one of the `busy` nodes.
+    async fn apply(&mut self, context: &Context, effect: &dyn Effect, busy: &[NodeId]) -> Measured {
         effect.apply(context).await?;
+        self.await_traffic(busy).await?;
         let measured = effect.verify_active(context).await;
         match measured {
             // Retry once, because packets that were already in flight may have spoiled the

@@ -3,6 +3,8 @@
 
 #[path = "executor/interrupt_test.rs"]
 mod interrupt;
+#[path = "executor/missed_test.rs"]
+mod missed;
 #[path = "executor/reassign_test.rs"]
 mod reassign;
 
@@ -14,6 +16,7 @@ use async_trait::async_trait;
 
 use super::*;
 use crate::agent::{AgentCommand, AgentReply, ProbeResult, RuleStatus};
+use crate::clock::{ClockReading, Skew};
 use crate::cluster::{DiskOrder, DiskReport, NodeState};
 use crate::fault::{Action, Shape, Target};
 use crate::journal::{self, Owner};
@@ -32,6 +35,8 @@ enum Defect {
     HealsNothing,
     /// A killed process keeps running.
     SurvivesKill,
+    /// The process that ends has only launched the server, which keeps its ports.
+    LeavesServer,
     /// A killed process does not come up again.
     StaysDown,
     /// A process that is started while its node is cut off exits again.
@@ -101,7 +106,8 @@ impl Fake {
             .iter()
             .filter(|d| d.1.contains(&to.port()) && from != target);
         let connect_us = 200 + late.map(|delay| delay.2 * 1_000).sum::<u64>();
-        let refused = node.stopped.then(|| "refused".to_owned());
+        let is_closed = node.stopped && self.defect != Defect::LeavesServer;
+        let refused = is_closed.then(|| "refused".to_owned());
         let error = if there || back {
             Some("timeout".to_owned())
         } else {
@@ -251,6 +257,18 @@ impl Cluster for Fake {
         }))
     }
 
+    async fn set_clock(&self, _: NodeId, _: Skew) -> Result<(), ClusterError> {
+        Ok(())
+    }
+
+    /// Its brokers do not read the clock that faults set.
+    async fn read_clock(&self, _: NodeId) -> Result<ClockReading, ClusterError> {
+        Ok(ClockReading {
+            ahead_ms: 0,
+            within_ms: 0,
+        })
+    }
+
     async fn state(&self, node: NodeId) -> Result<NodeState, ClusterError> {
         let nodes = self.nodes.lock().unwrap();
         Ok(match &nodes[&node] {
@@ -313,20 +331,23 @@ impl Fixture {
         self.execute(&schedule(actions)).await
     }
 
-    async fn execute(&self, schedule: &Schedule) -> Execution {
+    fn executor(&self) -> Executor {
         let owner = Owner {
             run: "test".to_owned(),
             runtime: "fake".to_owned(),
             dir: self.dir.path().to_owned(),
             pid: 1,
         };
-        let executor = Executor::new(
+        Executor::new(
             self.cluster.clone(),
             self.cluster.clone(),
             self.observed.clone(),
             Arc::new(Journal::open(self.dir.path(), &owner).unwrap()),
-        );
-        executor
+        )
+    }
+
+    async fn execute(&self, schedule: &Schedule) -> Execution {
+        self.executor()
             .run(schedule, Instant::now(), self.stop.subscribe())
             .await
     }

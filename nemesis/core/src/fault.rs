@@ -5,6 +5,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use crate::agent::disk::UsageRequest;
 use crate::effect::resolve::Resolution;
 use crate::effect::{Context, Effect, Inapplicable, NOTHING, with_timeout};
 pub use crate::faults::{Action, Impairment, TRICKLE_KIB};
@@ -239,7 +240,25 @@ impl Fault {
                     return Some(format!("{node:#} has no data directory"));
                 }
             }
+            if self.needs_used_disk(context, node)
+                && let Some(usage) = context.disk_usage(node, UsageRequest::Report).await
+                && !usage.is_used
+            {
+                return Some(format!(
+                    "{node:#} has written no file to its disk; check that `data` names the \
+                     directory that it uses"
+                ));
+            }
         }
         None
+    }
+
+    /// A fault at a point shows by itself that it was reached. With shared storage, a broker must
+    /// survive the loss of its machine whether or not it has a file there.
+    fn needs_used_disk(&self, context: &Context, node: NodeId) -> bool {
+        let kind = self.action.kind();
+        let loses_machine = kind.is_power_loss() || kind == FaultKind::NewDisk;
+        let is_stateless = context.roles.has_shared_storage() && !context.is_service(node);
+        kind.needs_data() && !kind.is_at_points() && !(loses_machine && is_stateless)
     }
 }

@@ -7,6 +7,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use crate::capability::Capability;
+use crate::fault_effect::FaultEffect;
 pub use crate::faults::FaultKind;
 use crate::faults::{InAll, InHunts, Nesting, Outage};
 use crate::node::ProcessCommand;
@@ -167,6 +168,12 @@ impl FaultKind {
     #[must_use]
     pub fn stops_brokers(self) -> bool {
         self.definition().outage != Outage::None
+    }
+
+    /// Returns what it does to its targets.
+    #[must_use]
+    pub fn effects(self) -> &'static [FaultEffect] {
+        self.definition().effects
     }
 
     /// Whether the machines of its targets lose power.

@@ -16,7 +16,7 @@
 //! # Invariants
 //! * A schedule depends only on its seed and spec, never on the broker under test.
 //! * A fault counts as applied, or as healed, only after a measurement has shown it. In a chain
-//!   only the healing is measured.
+//!   that measurement may come afterwards.
 //! * A fault is written to the journal before it is applied.
 //!
 //! This crate knows nothing about Kafka's protocol, the checker or Docker.
@@ -32,6 +32,7 @@ mod draw;
 mod effect;
 pub mod executor;
 pub mod fault;
+mod fault_effect;
 mod faults;
 mod halt;
 pub mod hold;
@@ -57,6 +58,7 @@ pub use clock::{ClockReading, Skew};
 pub use cluster::{Cluster, ClusterError, DiskOrder, DiskReport, Firewall, NodeState};
 pub use executor::{Execution, Executor, NemesisError, Observer, Step, StepKind};
 pub use fault::{Action, Fault, FaultKind, Impairment, Platform, Requirement, Shape, Target};
+pub use fault_effect::FaultEffect;
 pub use journal::Journal;
 pub use kind::HuntedCluster;
 pub use layout::Layout;

@@ -89,7 +89,7 @@ pub struct DiskUsage {
     pub is_used: bool,
     /// The system calls that it has refused, although ext4 and XFS support them.
     pub refused_calls: BTreeSet<String>,
-    /// What the last power loss did that POSIX allows, and that ext4 and XFS take care to avoid.
+    /// What the last power loss did that POSIX allows, and that ext4 and XFS rarely or never do.
     /// Each comes with the path of one example.
     pub harsher: BTreeMap<Harshness, PathBuf>,
 }

@@ -12,9 +12,11 @@ use async_trait::async_trait;
 use serde_json::{Map, Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::agent::disk::{DiskUsage, UsageRequest};
 use crate::agent::{AgentCommand, AgentReply, AgentRequest, Probe, ProbeResult};
 use crate::clients::ClientControl;
 use crate::cluster::{Cluster, ClusterError, NodeState};
+use crate::fault_effect::FaultEffect;
 use crate::halt::Halt;
 use crate::node::{Listener, NodeId};
 use crate::roles::Roles;
@@ -78,6 +80,17 @@ pub(crate) trait Effect: Send + Sync {
     /// Whether applying it has shown that its targets can never have a fault of this kind.
     fn is_unsupported(&self) -> bool {
         false
+    }
+
+    /// What applying it has done, if it then had to be skipped.
+    fn side_effect(&self) -> Option<FaultEffect> {
+        None
+    }
+
+    /// For a chained fault whose healing has been verified: why it has had no effect, if its own
+    /// counters show none.
+    fn why_missed(&self) -> Option<String> {
+        None
     }
 
     /// Whether it shows only in traffic that may be rare, or caused by a nested fault. It then
@@ -261,6 +274,12 @@ impl Context {
         let probes = self.probe_timeout(Duration::ZERO) * 2;
         let limit = COMMAND_TIMEOUT + self.cluster.scheduling_time() + probes + time;
         within(limit, node, what, command).await
+    }
+
+    /// A disk that does not respond is reported by the next command to it, or by the run.
+    pub async fn disk_usage(&self, node: NodeId, request: UsageRequest) -> Option<DiskUsage> {
+        let usage = self.cluster.disk_usage(node, request);
+        with_timeout(node, "the disk's usage", usage).await.ok()?
     }
 
     /// Removes whatever a node's agent installed for one fault.

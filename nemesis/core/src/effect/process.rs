@@ -6,7 +6,7 @@ use futures_util::future::{join_all, try_join_all};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::{Context, Failure, Measured};
+use super::{Context, Failure, Measured, PROBE_TIMEOUT};
 use crate::agent::ProbeResult;
 use crate::cluster::NodeState;
 use crate::node::{Listener, NodeId};
@@ -29,6 +29,26 @@ pub(crate) async fn verify_stopped(context: &Context, node: NodeId) -> Result<()
     match state(context, node).await? {
         NodeState::Stopped { .. } => Ok(()),
         other => Err(Failure::Measured(format!("{node:#} is {other:?}"))),
+    }
+}
+
+/// Verifies that a process has ended, and has left nothing that serves its port.
+pub(crate) async fn verify_gone(context: &Context, node: NodeId) -> Measured {
+    verify_stopped(context, node).await?;
+    if context.service(node).is_some_and(|it| it.port.is_none()) {
+        return Ok(json!({"process": "gone"}));
+    }
+    // From the node itself: whatever the network does, its own kernel answers.
+    let to = [(node, Listener::Client)];
+    let probe = &context.probe(node, &to, PROBE_TIMEOUT, None).await?[0];
+    match &probe.error {
+        Some(error) if probe.connect_us.is_none() => {
+            Ok(json!({"process": "gone", "client-port": error}))
+        }
+        _ => Err(Failure::Measured(format!(
+            "the port of {node:#} still accepts connections; the process that was ended may only \
+             have launched the server"
+        ))),
     }
 }
 

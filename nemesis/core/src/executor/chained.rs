@@ -1,20 +1,22 @@
 //! Executes a chain: each fault waits for its trigger, and none waits for a measurement.
 //!
 //! A probe takes longer than many of these faults last, and an overlapping fault would spoil it.
-//! So a fault counts as effective once the runtime has carried out its commands, and the history
-//! records how many packets its rules matched. Healing is verified as usual, after the whole chain.
+//! So a fault is reported as effective once the runtime has carried out its commands. Healing is
+//! verified as usual, after the whole chain. That step says `missed` if the process kept running,
+//! or the fault met no packet or request.
 
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use futures_util::future::{FusedFuture as _, join_all};
+use futures_util::future::{FusedFuture as _, join, join_all};
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::observed::{Counts, Observed, ObservedRoles, observe};
+use super::proof::{NO_TRAFFIC, skipped_step, why_missed};
 use super::recovery::{RECOVERY_POLL, Recovery};
 use super::{FaultTask, NemesisError, Outcome, Progress, StepKind};
 use crate::chain::{Chain, Timing, Trigger};
@@ -244,7 +246,7 @@ impl Running<'_> {
         match applied {
             Err(Failure::NoTarget(why)) => {
                 let why = skipped.insert(context.with_names(&why));
-                about.insert("why".to_owned(), json!(why));
+                about.extend(skipped_step(why, resolved));
                 task.report(StepKind::Skipped, targets, &about, None);
             }
             Err(failure @ Failure::Cluster(_)) => error = Some(task.no_effect(failure)),
@@ -262,21 +264,29 @@ impl Running<'_> {
                         if task.fault.action.kind().is_hold() {
                             hit.retain(|node| !effect.has_spared(*node));
                         }
+                        let mut about = about.clone();
+                        about.extend(task.harshness(&hit).await);
                         task.report(StepKind::Effective, &hit, &about, Some(&measured));
-                        if !end.is_terminated() {
-                            task.halt.unless(keep_active(effect, context, end)).await;
-                        }
+                        let looking = why_missed(context, task.fault.action.kind(), resolved);
+                        let holding = async {
+                            if !end.is_terminated() {
+                                task.halt.unless(keep_active(effect, context, end)).await;
+                            }
+                        };
+                        let (missed, ()) = join(looking, holding).await;
+                        task.missed = missed;
                     }
                     Some(why) => {
-                        about.insert("why".to_owned(), json!(skipped.insert(why)));
+                        about.extend(skipped_step(skipped.insert(why), resolved));
                         task.report(StepKind::Skipped, targets, &about, None);
                     }
                 }
-                about.extend(
-                    self.packets(task, &resolved.changed)
-                        .await
-                        .map(|it| ("packets".to_owned(), json!(it))),
-                );
+                if let Some(packets) = task.packets(&resolved.changed).await {
+                    about.insert("packets".to_owned(), json!(packets));
+                    if packets == 0 && skipped.is_none() {
+                        task.missed = Some(NO_TRAFFIC.to_owned());
+                    }
+                }
             }
         }
         let healed = effect.heal(context).await;
@@ -309,17 +319,6 @@ impl Running<'_> {
         }
         self.stages.send_modify(|stages| stages[at].has_held = true);
         None
-    }
-
-    /// The packets that the rules of a network fault have matched.
-    async fn packets(&self, task: &FaultTask, nodes: &[NodeId]) -> Option<u64> {
-        let context = &self.context;
-        if !task.fault.action.kind().is_of_links() || context.cluster.firewall().is_some() {
-            return None;
-        }
-        let each = nodes.iter().map(|node| context.packets(*node, &task.tag));
-        let each = join_all(each).await;
-        Some(each.into_iter().flatten().sum())
     }
 
     /// Returns the reason why the fault cannot be applied now, if there is one.

@@ -126,7 +126,8 @@ impl ManualFaults {
                 .apply(&context)
                 .await
                 .map(|()| json!({"installed": true})),
-            false => task.apply(&context, effect).await,
+            // The caller may cause its traffic only afterwards.
+            false => task.apply(&context, effect, &[]).await,
         };
         let why = match applied {
             Ok(measured) => {

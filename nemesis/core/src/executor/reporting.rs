@@ -38,6 +38,10 @@ impl FaultTask {
             ("id".to_owned(), json!(self.fault.id)),
             ("step".to_owned(), json!(kind)),
             ("targets".to_owned(), labels.collect()),
+            (
+                "effects".to_owned(),
+                json!(self.fault.action.kind().effects()),
+            ),
         ]);
         value.extend(about.clone());
         if let Some(measured) = measured {
@@ -60,7 +64,7 @@ impl FaultTask {
     pub(super) fn applied(&self, resolved: Resolved, skipped: Option<String>) -> ExecutedFault {
         ExecutedFault {
             unsupported: resolved.effect.is_unsupported(),
-            ..self.executed(resolved.targets, skipped)
+            ..self.executed(resolved.targets, skipped.or(self.missed.clone()))
         }
     }
 

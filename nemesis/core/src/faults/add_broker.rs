@@ -18,11 +18,13 @@ use crate::capability::Capability;
 use crate::effect::process::until_in_sync;
 use crate::effect::resolve::Resolution;
 use crate::effect::{Context, Effect, Failure, Measured};
+use crate::fault_effect::FaultEffect;
 use crate::node::NodeId;
 
 pub(super) const ADD_BROKER: Definition = Definition {
     name: "add-broker",
     about: "adds a broker and gives it replicas; later decommissions it",
+    effects: &[FaultEffect::Move],
     needs: &[Capability::MembershipCommands],
     nesting: Nesting::Outer,
     // The commands move every topic of the cluster.

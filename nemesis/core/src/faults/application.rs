@@ -1,8 +1,9 @@
 //! Kills, freezes or shuts down the user's application (`harness exec`), and lets it go on later.
 //!
 //! The fault is active when all its processes are gone or frozen, and healed when it runs again. It
-//! is skipped if the application has ended by itself. After a restart, the schedule waits until
-//! output resumes, because a fault proves nothing while a consumer waits for its partitions.
+//! is skipped if the application has ended by itself, or if those processes only launch it. After a
+//! restart, the schedule waits until output resumes, because a fault proves nothing while a
+//! consumer waits for its partitions.
 //!
 //! Several instances take turns. One that is paused stays so until the others have taken over its
 //! work, and then comes back as a zombie.
@@ -19,12 +20,14 @@ use crate::clients::ApplicationControl;
 use crate::cluster::{NodeState, ProcessCommand};
 use crate::effect::resolve::Resolution;
 use crate::effect::{Context, Effect, Failure, Measured};
+use crate::fault_effect::FaultEffect;
 
 const HOW: &str = "exact: the signal, to the command of `harness exec` and all its descendants";
 
 pub(super) const KILL: Definition = Definition {
     name: "application-kill",
     about: "kill -9 of the command of `harness exec`, which is started again later",
+    effects: &[FaultEffect::Application],
     needs: &[Capability::Application],
     in_hunts: InHunts::No,
     nesting: Nesting::Inner,
@@ -122,7 +125,12 @@ impl ApplicationEffect {
 #[async_trait]
 impl Effect for ApplicationEffect {
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
-        let applied = self.target(context)?.0.apply(self.command).await;
+        let (target, _) = self.target(context)?;
+        if let Some(why) = target.why_out_of_reach().await {
+            return Err(Failure::NoTarget(why));
+        }
+        context.skip_if_halted()?;
+        let applied = target.apply(self.command).await;
         applied.map_err(Failure::Measured)
     }
 

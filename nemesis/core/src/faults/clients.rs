@@ -22,6 +22,7 @@ use crate::cluster::NodeState;
 use crate::draw::Draw;
 use crate::effect::resolve::Resolution;
 use crate::effect::{Context, Effect, Failure, Measured};
+use crate::fault_effect::FaultEffect;
 use crate::shape::Target;
 
 const HOW: &str = "exact: SIGKILL or SIGSTOP to a librdkafka client that runs in its own process";
@@ -30,6 +31,7 @@ const OF_TASKS: &str = "the client's task is stopped or paused";
 pub(super) const CLIENT_CRASH: Definition = Definition {
     name: "client-crash",
     about: "kill -9 of a client in the middle of an operation; a new client replaces it",
+    effects: &[FaultEffect::Clients],
     needs: &[Capability::ClientProcesses, Capability::ClientIds],
     nesting: Nesting::Inner,
     can_be_chained: true,

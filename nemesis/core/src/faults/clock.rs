@@ -16,12 +16,14 @@ use crate::clock::{ClockReading, Skew};
 use crate::effect::process::verify_responsive;
 use crate::effect::resolve::Resolution;
 use crate::effect::{Context, Effect, Failure, Measured, with_timeout};
+use crate::fault_effect::FaultEffect;
 use crate::node::NodeId;
 
 pub(super) const CLOCK: Definition = Definition {
     name: "clock",
     about: "a broker's wall clock jumps by seconds to hours, or drifts; its monotonic clock is \
             unaffected",
+    effects: &[FaultEffect::Clock],
     needs: &[Capability::Clocks],
     nesting: Nesting::Outer,
     // Whether a real broker's clock can be set depends on the broker.

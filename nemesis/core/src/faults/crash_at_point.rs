@@ -25,6 +25,7 @@ use crate::cluster::{DiskOrder, NodeState};
 use crate::effect::process::{start, state, verify_responsive, verify_stopped};
 use crate::effect::resolve::Resolution;
 use crate::effect::{Context, Effect, Failure, Measured, Moment, with_timeout};
+use crate::fault_effect::FaultEffect;
 use crate::node::NodeId;
 
 const CRASH: Definition = Definition {
@@ -35,6 +36,7 @@ const CRASH: Definition = Definition {
 pub(super) const KILL: Definition = Definition {
     name: "kill-at-point",
     about: "kill -9 of a broker just before a chosen operation on its disk",
+    effects: &[FaultEffect::Kill, FaultEffect::Slowness],
     outage: Outage::OneProcess,
     nesting: Nesting::Inner,
     draw: |draw| Action::KillAtPoint {
@@ -49,6 +51,7 @@ pub(super) const KILL: Definition = Definition {
 pub(super) const POWER_LOSS: Definition = Definition {
     name: "power-loss-at-point",
     about: "power loss of a broker just before a chosen operation on its disk",
+    effects: &[FaultEffect::PowerLoss],
     outage: Outage::Machines,
     loses_unsynced: true,
     draw: |draw| Action::PowerLossAtPoint {
@@ -64,6 +67,7 @@ pub(super) const POWER_LOSS: Definition = Definition {
 pub(super) const IO_ERROR: Definition = Definition {
     name: "io-error-at-point",
     about: "a chosen operation on a broker's disk fails, and the broker is restarted later",
+    effects: &[FaultEffect::Kill, FaultEffect::Slowness],
     outage: Outage::OneProcess,
     draw: |draw| Action::IoErrorAtPoint {
         target: Some(draw.target()),

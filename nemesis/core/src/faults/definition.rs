@@ -12,6 +12,7 @@ use crate::capability::Capability;
 use crate::draw::Draw;
 use crate::effect::Effect;
 use crate::effect::resolve::Resolution;
+use crate::fault_effect::FaultEffect;
 use crate::node::NodeId;
 use crate::shape::Target;
 
@@ -24,6 +25,8 @@ pub(crate) struct Definition {
     pub title: Option<&'static str>,
     /// One line for `harness list nemeses` and `--help`.
     pub about: &'static str,
+    /// What it does to its targets, as the history records it.
+    pub effects: &'static [FaultEffect],
     /// What it needs of a cluster. The first that a cluster lacks is reported.
     pub needs: &'static [Capability],
     pub outage: Outage,
@@ -47,6 +50,7 @@ impl Definition {
         name: "",
         title: None,
         about: "",
+        effects: &[],
         needs: &[],
         outage: Outage::None,
         loses_unsynced: false,
@@ -66,6 +70,7 @@ impl Definition {
     };
     /// A fault of network links.
     pub const NETWORK: Self = Self {
+        effects: &[FaultEffect::Network],
         needs: &[Capability::Agent, Capability::Links],
         nesting: Nesting::Outer,
         can_be_chained: true,

@@ -7,7 +7,7 @@
 //! Other brokers and services promise nothing about disk errors. For them a fault is active when
 //! the disk has failed an operation, and skipped if none came. One that exits is started again.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -21,11 +21,13 @@ use crate::cluster::{ClusterError, DiskOrder, DiskReport, NodeState};
 use crate::effect::process::{start, state, verify_responsive, verify_stopped};
 use crate::effect::resolve::Resolution;
 use crate::effect::{Context, Effect, Failure, Measured, NOTHING, with_timeout};
+use crate::fault_effect::FaultEffect;
 use crate::node::NodeId;
 
 pub(super) const DISK_FULL: Definition = Definition {
     name: "disk-full",
     about: "a broker's disk is full for a while",
+    effects: &[FaultEffect::DiskFailure],
     in_all: InAll::Yes,
     draw: |draw| Action::DiskFull {
         target: draw.target(),
@@ -46,6 +48,7 @@ pub(super) const SYNC_ERROR: Definition = Definition {
 pub(super) const SLOW_DISK: Definition = Definition {
     name: "slow-disk",
     about: "a broker's fsyncs become very slow",
+    effects: &[FaultEffect::Slowness],
     can_be_chained: true,
     nesting: Nesting::Outer,
     draw: |draw| Action::SlowDisk {
@@ -67,6 +70,7 @@ pub(super) const READ_ERROR: Definition = Definition {
 pub(super) const BIT_FLIP: Definition = Definition {
     name: "bit-flip",
     about: "silently flips one bit in a broker's log on disk",
+    effects: &[FaultEffect::Damage],
     in_hunts: InHunts::No,
     runtimes: Runtimes::FUSE,
     draw: |draw| Action::BitFlip {
@@ -78,6 +82,7 @@ pub(super) const BIT_FLIP: Definition = Definition {
 pub(super) const TRUNCATION: Definition = Definition {
     name: "truncation",
     about: "kill -9 of a broker, and truncation of its newest log file",
+    effects: &[FaultEffect::Kill, FaultEffect::Damage],
     draw: |draw| Action::Truncation {
         target: draw.target(),
     },
@@ -260,13 +265,23 @@ impl Behavior for SlowDisk {
         resolution.record("sync-ms", self.sync_ms);
         let node = resolution.node();
         let sync = Duration::from_millis(self.sync_ms.into());
-        Some(Box::new(SlowDiskEffect { node, sync }))
+        let syncs_before = AtomicU64::new(0);
+        let has_missed = AtomicBool::new(false);
+        Some(Box::new(SlowDiskEffect {
+            node,
+            sync,
+            syncs_before,
+            has_missed,
+        }))
     }
 }
 
 struct SlowDiskEffect {
     node: NodeId,
     sync: Duration,
+    syncs_before: AtomicU64,
+    /// The disk counts its syncs, and has had none since the fault began.
+    has_missed: AtomicBool,
 }
 
 impl SlowDiskEffect {
@@ -278,7 +293,14 @@ impl SlowDiskEffect {
 
 #[async_trait]
 impl Effect for SlowDiskEffect {
+    fn why_missed(&self) -> Option<String> {
+        let has_missed = self.has_missed.load(Ordering::Relaxed);
+        has_missed.then(|| format!("{:#} synced nothing", self.node))
+    }
+
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
+        let before = report(context, self.node).await?.unwrap_or_default();
+        self.syncs_before.store(before.syncs, Ordering::Relaxed);
         self.set(context, self.sync).await
     }
 
@@ -308,6 +330,11 @@ impl Effect for SlowDiskEffect {
     }
 
     async fn verify_healed(&self, context: &Context) -> Measured {
+        if !context.is_reference(self.node) {
+            let syncs = report(context, self.node).await?.map(|disk| disk.syncs);
+            let has_missed = syncs == Some(self.syncs_before.load(Ordering::Relaxed));
+            self.has_missed.store(has_missed, Ordering::Relaxed);
+        }
         verify_recovered(context, self.node).await
     }
 }
@@ -411,6 +438,10 @@ struct TruncationEffect {
 
 #[async_trait]
 impl Effect for TruncationEffect {
+    fn side_effect(&self) -> Option<FaultEffect> {
+        Some(FaultEffect::Kill)
+    }
+
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
         with_timeout(self.node, "kill", context.cluster.kill(self.node)).await?;
         context.skip_if_halted()?;

@@ -24,6 +24,7 @@ use crate::admin::{Admin, AdminError, TopicState};
 use crate::capability::Capability;
 use crate::effect::resolve::Resolution;
 use crate::effect::{Context, Effect, Failure, Inapplicable, Measured};
+use crate::fault_effect::FaultEffect;
 use crate::node::NodeId;
 use crate::replica::PartitionState;
 
@@ -33,6 +34,7 @@ const HOW: &str =
 pub(super) const ELECT_LEADERS: Definition = Definition {
     name: "elect-leaders",
     about: "moves leaders to other in-sync replicas through the admin API, many times a minute",
+    effects: &[FaultEffect::Election],
     needs: &[Capability::Reassignments, Capability::TwoBrokers],
     nesting: Nesting::Outer,
     can_be_chained: true,
@@ -242,6 +244,10 @@ impl ElectionEffect {
 
 #[async_trait]
 impl Effect for ElectionEffect {
+    fn why_missed(&self) -> Option<String> {
+        (self.state().changes == 0).then(|| "no leader changed".to_owned())
+    }
+
     fn is_unsupported(&self) -> bool {
         self.is_unsupported.load(Ordering::Relaxed)
     }

@@ -16,6 +16,7 @@ use crate::capability::Capability;
 use crate::draw::Draw;
 use crate::effect::Effect;
 use crate::effect::resolve::Resolution;
+use crate::fault_effect::FaultEffect;
 use crate::hold::{HeldRequest, Hold, ResponseClass};
 use crate::node::NodeId;
 use crate::shape::Target;
@@ -24,6 +25,7 @@ use crate::wire::Request;
 pub(super) const REQUEST: Definition = Definition {
     name: "hold-request",
     about: "one request between brokers is held on its way, and arrives when the fault ends",
+    effects: &[FaultEffect::Requests],
     needs: &[Capability::Agent, Capability::TwoBrokers, Capability::Holds],
     nesting: Nesting::Outer,
     can_be_chained: true,

@@ -15,6 +15,7 @@ use crate::capability::Capability;
 use crate::draw::Draw;
 use crate::effect::resolve::Resolution;
 use crate::effect::{Effect, Inapplicable};
+use crate::fault_effect::FaultEffect;
 use crate::http::{HttpEffect, HttpFault, HttpRequests};
 use crate::node::Listener;
 use crate::shape::Target;
@@ -22,6 +23,7 @@ use crate::shape::Target;
 pub(super) const ERROR: Definition = Definition {
     name: "http-error",
     about: "HTTP requests to a service get an error such as 503, and do not reach it",
+    effects: &[FaultEffect::Requests],
     needs: &[Capability::HttpProxy, Capability::Agent],
     nesting: Nesting::Outer,
     runtimes: Runtimes::isolated("exact: an HTTP proxy beside the service acts on single requests")

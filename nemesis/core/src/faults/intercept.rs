@@ -16,9 +16,10 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use crate::agent::AgentCommand;
-use crate::agent::intercept::{HIT, Intercept, NOT_HTTP, SEEN};
+use crate::agent::intercept::{HIT, Intercept, NOT_HTTP, RESET, SEEN};
 use crate::cluster::ClusterError;
 use crate::effect::{Context, Effect, Failure, Measured};
+use crate::fault_effect::FaultEffect;
 use crate::node::{Listener, NodeId};
 use crate::service::Service;
 use crate::wire::WireStatus;
@@ -47,6 +48,8 @@ struct State {
     refused: BTreeMap<NodeId, String>,
     /// The last counters of each node. They outlive an agent that ends with its broker.
     counts: BTreeMap<NodeId, (u64, u64)>,
+    /// A connection that had bypassed the proxy was reset.
+    has_reset: bool,
 }
 
 impl InterceptEffect {
@@ -126,6 +129,9 @@ impl InterceptEffect {
             let Ok(response) = context.agent(node, AgentCommand::Status).await else {
                 return;
             };
+            let mut rules = response.rules.iter().filter(|rule| rule.tag == self.tag);
+            let has_reset = rules.any(|rule| rule.what.starts_with(RESET) && rule.packets > 0);
+            self.state().has_reset |= has_reset;
             let counter = |what: &str| {
                 let mut own = response.rules.iter().filter(|rule| rule.tag == self.tag);
                 own.find(|rule| rule.what == what).map(|rule| rule.packets)
@@ -164,6 +170,15 @@ impl Effect for InterceptEffect {
         let refused = &self.state().refused;
         let have_all_refused = !refused.is_empty() && refused.len() == self.nodes.len();
         have_all_refused && refused.values().all(|error| error.contains(NOT_HTTP))
+    }
+
+    fn side_effect(&self) -> Option<FaultEffect> {
+        self.state().has_reset.then_some(FaultEffect::Network)
+    }
+
+    fn why_missed(&self) -> Option<String> {
+        let has_missed = self.last_counts().hit == 0;
+        has_missed.then(|| format!("no {} request was affected", self.request))
     }
 
     fn waits_for_traffic(&self) -> bool {

@@ -14,15 +14,17 @@ use crate::capability::Capability;
 use crate::cluster::ProcessCommand;
 use crate::draw::Role;
 use crate::effect::process::{
-    start, start_all, verify_all_responsive, verify_responsive, verify_stopped,
+    start, start_all, verify_all_responsive, verify_gone, verify_responsive,
 };
 use crate::effect::resolve::Resolution;
-use crate::effect::{Context, Effect, Failure, Measured, PROBE_TIMEOUT};
-use crate::node::{Listener, NodeId};
+use crate::effect::{Context, Effect, Failure, Measured};
+use crate::fault_effect::FaultEffect;
+use crate::node::NodeId;
 
 pub(super) const KILL: Definition = Definition {
     name: "kill",
     about: "kill -9 of a broker, which is restarted a few seconds later",
+    effects: &[FaultEffect::Kill],
     needs: &[Capability::Commands(&[
         ProcessCommand::Kill,
         ProcessCommand::Start,
@@ -37,6 +39,7 @@ pub(super) const KILL: Definition = Definition {
 pub(super) const KILL_FOLLOWERS: Definition = Definition {
     name: "kill-followers",
     about: "kill -9 of all in-sync followers of a partition at once; the leader keeps running",
+    effects: &[FaultEffect::Kill],
     needs: KILL.needs,
     outage: Outage::SeveralProcesses,
     can_be_chained: true,
@@ -70,25 +73,7 @@ impl Effect for KillEffect {
     }
 
     async fn verify_active(&self, context: &Context) -> Measured {
-        verify_stopped(context, self.node).await?;
-        if context
-            .service(self.node)
-            .is_some_and(|it| it.port.is_none())
-        {
-            return Ok(json!({"process": "gone"}));
-        }
-        // From the node itself: whatever the network does, its own kernel answers.
-        let to = [(self.node, Listener::Client)];
-        let probe = &context.probe(self.node, &to, PROBE_TIMEOUT, None).await?[0];
-        match &probe.error {
-            Some(error) if probe.connect_us.is_none() => {
-                Ok(json!({"process": "gone", "client-port": error}))
-            }
-            _ => Err(Failure::Measured(format!(
-                "the port of {:#} still accepts connections",
-                self.node
-            ))),
-        }
+        verify_gone(context, self.node).await
     }
 
     async fn until_ended(&self, context: &Context) {

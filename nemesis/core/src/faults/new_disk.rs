@@ -9,25 +9,28 @@
 //! ISR, which shows that it has the cluster's metadata. With shared storage, no disk holds a last
 //! copy.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::definition::{Behavior, Definition, InHunts, Runtimes};
 use super::{Action, NewDisk};
+use crate::agent::disk::UsageRequest;
 use crate::capability::Capability;
 use crate::effect::process::{start, until_in_sync, verify_responsive, verify_stopped};
 use crate::effect::resolve::Resolution;
 use crate::effect::{Context, Effect, Failure, Measured, with_timeout};
+use crate::fault_effect::FaultEffect;
 use crate::node::NodeId;
 use crate::roles::ReplicaSet;
 
 pub(super) const NEW_DISK: Definition = Definition {
     name: "new-disk",
     about: "kill -9 of a broker, which returns with an empty disk",
+    effects: &[FaultEffect::Kill, FaultEffect::Damage],
     needs: &[
         Capability::ReplaceableDisks,
         Capability::TwoBrokers,
@@ -55,6 +58,8 @@ impl Behavior for NewDisk {
     async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
         Some(Box::new(NewDiskEffect {
             node: resolution.node(),
+            may_be_empty: resolution.context.roles.has_shared_storage(),
+            has_killed: AtomicBool::new(false),
             destroyed: AtomicU64::new(0),
         }))
     }
@@ -62,6 +67,9 @@ impl Behavior for NewDisk {
 
 struct NewDiskEffect {
     node: NodeId,
+    /// With shared storage, a broker need not use its disk.
+    may_be_empty: bool,
+    has_killed: AtomicBool,
     /// The bytes that the old disk held, once it has been replaced.
     destroyed: AtomicU64,
 }
@@ -111,10 +119,26 @@ impl NewDiskEffect {
 
 #[async_trait]
 impl Effect for NewDiskEffect {
+    fn side_effect(&self) -> Option<FaultEffect> {
+        let has_killed = self.has_killed.load(Ordering::Relaxed);
+        has_killed.then_some(FaultEffect::Kill)
+    }
+
+    fn why_missed(&self) -> Option<String> {
+        let was_empty = self.destroyed.load(Ordering::Relaxed) == 0;
+        (was_empty && !self.may_be_empty).then(|| {
+            format!(
+                "the disk of {:#} was empty; check that `data` names the directory that it uses",
+                self.node
+            )
+        })
+    }
+
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
         let node = self.node;
         self.until_safe(context).await?;
         with_timeout(node, "kill", context.cluster.kill(node)).await?;
+        self.has_killed.store(true, Ordering::Relaxed);
         // As a leader, it may have shrunk an ISR just before it died.
         self.until_safe(context).await?;
         let replace = context.cluster.replace_disk(node);
@@ -126,10 +150,17 @@ impl Effect for NewDiskEffect {
     async fn verify_active(&self, context: &Context) -> Measured {
         let node = self.node;
         verify_stopped(context, node).await?;
-        match self.destroyed.load(Ordering::Relaxed) {
-            0 => Err(Failure::NoTarget(format!("the disk of {node:#} was empty"))),
-            bytes => Ok(json!({"process": "gone", "destroyed-bytes": bytes})),
+        let bytes = self.destroyed.load(Ordering::Relaxed);
+        match self.why_missed() {
+            Some(why) => Err(Failure::Measured(why)),
+            None => Ok(json!({"process": "gone", "destroyed-bytes": bytes})),
         }
+    }
+
+    /// As at the first start, what the broker has formatted must not be lost to the next fault.
+    async fn conclude(&self, context: &Context, _: &mut Value) -> Result<(), Failure> {
+        context.disk_usage(self.node, UsageRequest::SyncAll).await;
+        Ok(())
     }
 
     async fn heal(&self, context: &Context) -> Result<(), Failure> {

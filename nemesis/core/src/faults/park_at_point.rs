@@ -17,12 +17,14 @@ use super::{Action, ParkAtPoint};
 use crate::agent::disk::{PointReport, PointRequest};
 use crate::effect::resolve::Resolution;
 use crate::effect::{Context, Effect, Failure, Measured};
+use crate::fault_effect::FaultEffect;
 use crate::node::NodeId;
 
 pub(super) const PARK: Definition = Definition {
     name: "park-at-point",
     about: "a thread waits before a chosen operation on its disk, until another thread has taken \
             its file away",
+    effects: &[FaultEffect::Slowness],
     nesting: Nesting::Outer,
     draw: |draw| Action::ParkAtPoint {
         target: Some(draw.target()),

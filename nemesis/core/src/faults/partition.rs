@@ -16,6 +16,7 @@ use crate::capability::Capability;
 use crate::draw::{Draw, Role};
 use crate::effect::resolve::Resolution;
 use crate::effect::{Context, Effect, Inapplicable, NOTHING};
+use crate::fault_effect::FaultEffect;
 use crate::node::{Listener, NodeId, join};
 use crate::shape::{Shape, Target};
 use plan::{Plan, is_between_brokers};
@@ -33,6 +34,7 @@ pub(super) const PARTITION: Definition = Definition {
     name: "partition",
     about: "a network partition between brokers: isolates a leader or a node, or forms halves, a \
             ring or a bridge",
+    effects: &[FaultEffect::Partition],
     title: Some("network partition"),
     needs: &[Capability::Cuts, Capability::Links],
     in_all: InAll::Yes,
@@ -47,6 +49,7 @@ pub(super) const PARTITION: Definition = Definition {
 pub(super) const ONE_WAY: Definition = Definition {
     name: "one-way",
     about: "a one-way network partition: drops a node's inbound or its outbound packets",
+    effects: &[FaultEffect::PartialPartition],
     title: Some("one-way network partition"),
     in_all: InAll::Yes,
     runtimes: DROPPED,
@@ -65,6 +68,7 @@ pub(super) const ONE_WAY: Definition = Definition {
 pub(super) const PORT_PARTITION: Definition = Definition {
     name: "port-partition",
     about: "cuts off one port of a node: only replication, or only the controller",
+    effects: &[FaultEffect::PartialPartition],
     title: Some("single-port network partition"),
     needs: &[
         Capability::Agent,
@@ -94,6 +98,7 @@ pub(super) const PORT_PARTITION: Definition = Definition {
 pub(super) const CLIENT_PARTITION: Definition = Definition {
     name: "client-partition",
     about: "cuts clients off from one broker or from all; brokers still reach each other",
+    effects: &[FaultEffect::Network, FaultEffect::Clients],
     title: Some("client network partition"),
     needs: &[
         Capability::Agent,

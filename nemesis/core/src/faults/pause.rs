@@ -14,11 +14,13 @@ use crate::draw::Role;
 use crate::effect::process::{state, verify_responsive};
 use crate::effect::resolve::Resolution;
 use crate::effect::{Context, Effect, Failure, Measured, PROBE_TIMEOUT};
+use crate::fault_effect::FaultEffect;
 use crate::node::NodeId;
 
 pub(super) const PAUSE: Definition = Definition {
     name: "pause",
     about: "pauses a broker's process; its connections stay open",
+    effects: &[FaultEffect::Pause],
     needs: &[Capability::Commands(&[
         ProcessCommand::Pause,
         ProcessCommand::Resume,

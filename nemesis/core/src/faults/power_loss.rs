@@ -17,11 +17,13 @@ use crate::cluster::DiskOrder;
 use crate::effect::process::{start_all, verify_all_responsive, verify_stopped};
 use crate::effect::resolve::Resolution;
 use crate::effect::{Context, Effect, Failure, Measured, with_timeout};
+use crate::fault_effect::FaultEffect;
 use crate::node::{NodeId, in_schedule};
 
 pub(super) const LOSE_UNSYNCED: Definition = Definition {
     name: "lose-unsynced",
     about: "power loss on one machine: unsynced writes are lost",
+    effects: &[FaultEffect::PowerLoss],
     outage: Outage::Machines,
     loses_unsynced: true,
     can_be_chained: true,

@@ -15,11 +15,13 @@ use crate::agent::{self, AgentCommand};
 use crate::capability::Capability;
 use crate::effect::resolve::Resolution;
 use crate::effect::{Context, Effect, Failure, Measured};
+use crate::fault_effect::FaultEffect;
 use crate::node::NodeId;
 
 pub(super) const CPU: Definition = Definition {
     name: "cpu",
     about: "busy threads compete with a broker for the CPU",
+    effects: &[FaultEffect::Slowness],
     needs: &[Capability::Agent],
     nesting: Nesting::Inner,
     in_all: InAll::Yes,
@@ -36,6 +38,7 @@ pub(super) const CPU: Definition = Definition {
 pub(super) const MEMORY: Definition = Definition {
     name: "memory",
     about: "another process takes and holds memory next to a broker",
+    effects: &[FaultEffect::Slowness],
     nesting: Nesting::InnerOnRequest,
     runtimes: Runtimes::managed("rough: the machine's memory, which all nodes share")
         .external(Runtimes::AGENT),

@@ -24,6 +24,7 @@ use crate::admin::{Admin, AdminError};
 use crate::capability::Capability;
 use crate::effect::resolve::Resolution;
 use crate::effect::{Context, Effect, Failure, Inapplicable, Measured};
+use crate::fault_effect::FaultEffect;
 use crate::node::{NodeId, in_schedule};
 use crate::reassignment::{Assignments, Reassignment};
 use crate::replica::PartitionState;
@@ -33,6 +34,7 @@ const HOW: &str = "exact: AlterPartitionReassignments, where the brokers adverti
 pub(super) const REASSIGN: Definition = Definition {
     name: "reassign",
     about: "moves a replica or a leader, changes the replication factor, or cancels a move",
+    effects: &[FaultEffect::Move],
     needs: &[Capability::Reassignments, Capability::TwoBrokers],
     nesting: Nesting::Inner,
     can_be_chained: true,

@@ -18,17 +18,19 @@ use crate::capability::Capability;
 use crate::cluster::{NodeState, ProcessCommand};
 use crate::draw::Role;
 use crate::effect::process::{
-    has_exited, may_be_starting, start, start_all, state, verify_all_responsive, verify_responsive,
-    verify_stopped, with_start_limit,
+    has_exited, may_be_starting, start, start_all, state, verify_all_responsive, verify_gone,
+    verify_responsive, verify_stopped, with_start_limit,
 };
 use crate::effect::resolve::Resolution;
 use crate::effect::{Context, Effect, Failure, Measured};
+use crate::fault_effect::FaultEffect;
 use crate::node::{NodeId, in_schedule};
 use crate::shape::Target;
 
 pub(super) const STOP: Definition = Definition {
     name: "stop",
     about: "graceful shutdown of a broker (SIGTERM), which is restarted later",
+    effects: &[FaultEffect::Shutdown],
     needs: &[Capability::Commands(&[
         ProcessCommand::Stop,
         ProcessCommand::Start,
@@ -43,6 +45,7 @@ pub(super) const STOP: Definition = Definition {
 pub(super) const ROLLING_RESTART: Definition = Definition {
     name: "rolling-restart",
     about: "restarts the brokers one after another",
+    effects: &[FaultEffect::Shutdown],
     needs: STOP.needs,
     in_all: InAll::Yes,
     draw: |draw| {
@@ -57,6 +60,7 @@ pub(super) const ROLLING_RESTART: Definition = Definition {
 pub(super) const CHASE: Definition = Definition {
     name: "chase",
     about: "kills a leader, and the next one as soon as it is elected",
+    effects: &[FaultEffect::Kill, FaultEffect::Election],
     needs: &[
         Capability::Commands(&[ProcessCommand::Kill, ProcessCommand::Start]),
         Capability::TwoBrokers,
@@ -147,7 +151,10 @@ impl Effect for StopEffect {
     }
 
     async fn verify_active(&self, context: &Context) -> Measured {
-        verify_stopped(context, self.node).await?;
+        match context.is_reference(self.node) {
+            true => verify_stopped(context, self.node).await?,
+            false => _ = verify_gone(context, self.node).await?,
+        }
         Ok(json!({"process": "ended", "exit-code": self.exit_code()}))
     }
 

@@ -14,10 +14,12 @@ use crate::capability::Capability;
 use crate::effect::process::{POLL_INTERVAL, start_all, verify_all_responsive};
 use crate::effect::resolve::Resolution;
 use crate::effect::{Context, Effect, Failure, Measured};
+use crate::fault_effect::FaultEffect;
 
 pub(super) const ROLLOUT_RESTART: Definition = Definition {
     name: "rollout-restart",
     about: "has a StatefulSet or Strimzi replace all pods in turn, as for an upgrade",
+    effects: &[FaultEffect::Shutdown],
     needs: &[Capability::Rollouts],
     // Inside a network partition, a new pod might never become ready.
     nesting: Nesting::Outer,

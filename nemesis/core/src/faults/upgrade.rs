@@ -24,12 +24,14 @@ use crate::effect::process::{POLL_INTERVAL, SETTLE, until_in_sync, verify_respon
 use crate::effect::resolve::Resolution;
 use crate::effect::{Context, Effect, Failure, HEALING_BACKOFF, Measured};
 use crate::executor::ExecutedFault;
+use crate::fault_effect::FaultEffect;
 use crate::node::NodeId;
 use crate::shape::Target;
 
 pub(super) const UPGRADE: Definition = Definition {
     name: "upgrade",
     about: "restarts one broker after another with a second release, between the other faults",
+    effects: &[FaultEffect::Shutdown],
     needs: &[
         Capability::SecondRelease,
         Capability::Commands(&[ProcessCommand::Stop, ProcessCommand::Start]),

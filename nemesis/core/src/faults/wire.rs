@@ -22,6 +22,7 @@ use crate::clients::Client;
 use crate::draw::Draw;
 use crate::effect::resolve::Resolution;
 use crate::effect::{Context, Effect, Failure, Measured, with_timeout};
+use crate::fault_effect::FaultEffect;
 use crate::node::{Listener, NodeId};
 use crate::shape::Target;
 use crate::wire::{InjectedError, Request, WireCommand, WireFault, WireStatus};
@@ -29,6 +30,7 @@ use crate::wire::{InjectedError, Request, WireCommand, WireFault, WireStatus};
 pub(super) const DROP_RESPONSE: Definition = Definition {
     name: "drop-response",
     about: "a broker handles a request, but the response and the connection are lost",
+    effects: &[FaultEffect::Requests],
     needs: &[Capability::KafkaProxy],
     can_be_chained: true,
     nesting: Nesting::Outer,
@@ -80,6 +82,7 @@ pub(super) const STALE_METADATA: Definition = Definition {
 pub(super) const ONE_CLIENT: Definition = Definition {
     name: "one-client",
     about: "cuts one client off from one broker, which all other clients still reach",
+    effects: &[FaultEffect::Requests, FaultEffect::Clients],
     needs: &[Capability::KafkaProxy, Capability::ClientIds],
     runtimes: Runtimes::managed(
         "fair: the Kafka proxy holds requests and responses; connecting appears to succeed, and \
@@ -393,6 +396,12 @@ impl WireEffect {
 
 #[async_trait]
 impl Effect for WireEffect {
+    fn why_missed(&self) -> Option<String> {
+        let details = self.details.lock().unwrap_or_else(PoisonError::into_inner);
+        let has_hit = details["hit"].as_u64() > Some(0);
+        (!has_hit).then(|| "no request was affected".to_owned())
+    }
+
     fn waits_for_traffic(&self) -> bool {
         self.occasional_request().is_some()
     }

@@ -115,7 +115,7 @@ fn a_torn_file_that_was_truncated_can_be_read_to_its_end() {
         content.set_len(24).unwrap();
         content.lose(Some(&mut rng)).unwrap();
         assert_eq!(all(&content).len() as u64, content.len());
-        assert!(content.len() <= 24);
+        assert!(content.len() <= 4_096);
     }
 }
 

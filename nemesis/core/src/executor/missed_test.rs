@@ -1,0 +1,71 @@
+//! Faults whose commands succeed on the fake cluster, and change nothing.
+
+use super::*;
+use crate::clients::{Client, ClientFault, FaultedClient};
+
+fn why_without_effect(execution: Execution) -> String {
+    assert_eq!(execution.faults[0].effective_ms, None);
+    match execution.error {
+        Some(NemesisError::NoEffect { why, .. }) => why,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_clock_that_the_broker_does_not_read_has_no_effect() {
+    let skew = Skew {
+        jump_ms: 60_000,
+        drift_ppm: 0,
+    };
+    let target = LEADER;
+    let fixture = Fixture::new(Defect::None, Some(1));
+    let why = why_without_effect(fixture.run(&[Action::Clock { target, skew }]).await);
+    assert!(why.contains("is 0 ms ahead"), "{why}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shutdown_that_leaves_the_port_open_has_no_effect() {
+    let fixture = Fixture::new(Defect::LeavesServer, Some(1));
+    let schedule = schedule(&[Action::Stop { target: LEADER }]);
+    let (executor, stop) = (fixture.executor(), fixture.stop.subscribe());
+    let why = why_without_effect(executor.run_foreign(&schedule, Instant::now(), stop).await);
+    assert!(why.contains("may only have launched the server"), "{why}");
+}
+
+/// Its clients survive every signal.
+struct Survivors;
+
+const CLIENT: Client = Client::Producer { number: 0 };
+
+#[async_trait]
+impl ClientControl for Survivors {
+    async fn strike(&self, _: &str, _: Client, _: ClientFault, _: u32) -> Result<bool, String> {
+        Ok(true)
+    }
+
+    async fn release(&self, _: &str) -> Result<(), String> {
+        Ok(())
+    }
+
+    async fn struck(&self, _: &str) -> Option<FaultedClient> {
+        Some(FaultedClient {
+            client: CLIENT,
+            state: NodeState::Running,
+            answered: true,
+            successes: 1,
+        })
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_crash_of_a_client_that_goes_on_has_no_effect() {
+    let fixture = Fixture::new(Defect::None, Some(1));
+    let mut executor = fixture.executor();
+    executor.clients = Some(Arc::new(Survivors));
+    let schedule = schedule(&[Action::ClientCrash {
+        client: CLIENT,
+        after_ms: 1,
+    }]);
+    let execution = executor.run(&schedule, Instant::now(), fixture.stop.subscribe());
+    assert_eq!(why_without_effect(execution.await), "producer-0 is Running");
+}
