@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use checker_history::fault_effects::FaultEffect;
 use checker_history::observation::RECOVERED;
 use checker_history::record_keys::TOMBSTONES;
 use checker_history::transactions::{BY_TIME, UNANSWERED};
@@ -88,7 +89,8 @@ impl Need {
             Need::BrokerProcesses => {
                 let full_reads = history.config.get("passes").and_then(|it| it.as_u64());
                 let restarts = full_reads > Some(1) || history.restarts().next().is_some();
-                let pauses = history.nemesis.iter().any(|step| step.fault == "pause");
+                let mut steps = history.nemesis.iter();
+                let pauses = steps.any(|step| step.effects().has(FaultEffect::Pause));
                 history.config.contains_key("final-phase") && (restarts || pauses)
             }
         }

@@ -17,6 +17,10 @@ pub const ADDED_AND_REMOVED: &str = "added-and-removed";
 
 /// A broker process exited although no fault stopped it.
 pub const BROKER_EXIT: &str = "broker-exit";
+/// A broker process exited in a way that its target file declares, and is started again at once.
+pub const EXPECTED_EXIT: &str = "expected-exit";
+/// A broker responds again after such an exit.
+pub const BROKER_RETURNED: &str = "broker-returned";
 /// A broker did not respond again after a fault was healed, or after a restart.
 pub const BROKER_UNAVAILABLE: &str = "broker-unavailable";
 /// No write was acknowledged within the failover limit, although only one broker was away.

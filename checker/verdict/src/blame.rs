@@ -5,9 +5,8 @@ use checker_analysis::facts::Facts;
 use checker_analysis::{Findings, Kind};
 use checker_history::NemesisStep;
 use checker_history::application::Destination;
+use checker_history::fault_effects::FaultEffect;
 use serde::{Deserialize, Serialize};
-
-use crate::faults::is_of;
 
 /// Whose failure an incident of an application or a client library is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -74,7 +73,9 @@ impl Grounds {
             () if findings.allowed().any(|(it, _)| it.is(Tag::Loss)) => Self::BrokersFailed,
             () if !of_progress && steps().next().is_none() => Self::NoFaultYet,
             () if kind == Kind::MissingOutput && has_transactions => Self::AbortedOffsets,
-            () if steps().all(|it| is_of(&it.fault, &["application"])) => Self::BrokersHadNone,
+            () if steps().all(|it| it.effects().has(FaultEffect::Application)) => {
+                Self::BrokersHadNone
+            }
             () => Self::BrokersHadFaults,
         }
     }

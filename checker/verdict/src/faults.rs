@@ -10,6 +10,7 @@ mod refusals;
 
 use checker_analysis::Watermarks;
 use checker_analysis::facts::acknowledged;
+use checker_history::fault_effects::{FaultEffect, FaultEffects};
 use checker_history::{FaultStage, History, Moment, NemesisStep, Op, RunKind};
 use serde_json::Value as Json;
 
@@ -115,6 +116,7 @@ pub struct Fault {
     pub window: FaultWindow,
     /// The positions of its steps in [`History::nemesis`].
     steps: Vec<usize>,
+    pub(crate) effects: FaultEffects,
     /// The fault's first event.
     pub asked: u32,
     /// When its effect was observed, if ever.
@@ -123,7 +125,7 @@ pub struct Fault {
     pub healed: Option<u32>,
     /// When its healing was verified.
     pub verified: Option<u32>,
-    /// It was not applied.
+    /// It was not applied, or has met nothing to act on.
     pub skipped: bool,
     /// The error, if healing failed.
     pub unhealed: Option<String>,
@@ -216,6 +218,7 @@ fn begin(step: &NemesisStep) -> Fault {
             acknowledged: 0,
         },
         steps: Vec::new(),
+        effects: step.effects(),
         asked: step.at.seq,
         effective: None,
         healed: None,
@@ -253,6 +256,11 @@ fn apply_step(fault: &mut Fault, step: &NemesisStep) {
         FaultStage::Verified => {
             (fault.verified, fault.window.verified) = (Some(seq), time);
             fault.unhealed = None;
+            // A chained fault is reported as effective before that can be seen.
+            if step.value["missed"].is_string() {
+                (fault.effective, fault.window.effective) = (None, None);
+                fault.skipped = true;
+            }
         }
         FaultStage::Skipped => fault.skipped = true,
         FaultStage::Other => {}
@@ -284,9 +292,7 @@ fn demands_leader_change(step: &NemesisStep) -> bool {
         return requires.as_str() == Some("leader-epoch-change");
     }
     let spares = step.value.get("spares").and_then(Json::as_array);
-    aimed_at_leader(step)
-        && spares.is_none_or(Vec::is_empty)
-        && is_of(&step.fault, &["partition", "kill", "pause"])
+    aimed_at_leader(step) && spares.is_none_or(Vec::is_empty) && step.effects().is_plain_outage()
 }
 
 /// Whether a fault is of one of these kinds.
@@ -300,7 +306,7 @@ pub fn is_of(fault: &str, kinds: &[&str]) -> bool {
 impl Fault {
     /// Whether it acted on a user's application.
     pub(crate) fn is_of_application(&self) -> bool {
-        is_of(&self.window.fault, &["application"])
+        self.effects.has(FaultEffect::Application)
     }
 }
 

@@ -23,7 +23,7 @@ use serde_json::Value as Json;
 
 use crate::Criterion;
 use crate::exercise::{Partitions, operations_in_faults};
-use crate::faults::{Fault, acknowledged_in, fault_label, is_of};
+use crate::faults::{Fault, acknowledged_in, fault_label};
 
 const ACKNOWLEDGED_INSIDE: f64 = 0.10;
 const ACKNOWLEDGED_OUTSIDE: f64 = 0.95;
@@ -48,14 +48,9 @@ pub fn criteria(history: &History, faults: &[Fault], watermarks: &Watermarks) ->
         return criteria;
     }
     criteria.extend(points_occur(history, faults));
-    criteria.push(effective(faults));
+    criteria.push(effective(history, faults));
     criteria.extend(operations_in_faults(history, faults));
-    // A kill at a point is about that moment, however little traffic it meets.
-    let drastic = |fault: &&Fault| {
-        let kind = &fault.window.fault;
-        is_of(kind, &["partition", "kill", "pause"]) && kind != "kill-at-point"
-    };
-    if !faults.iter().any(|fault| drastic(&fault)) {
+    if !faults.iter().any(|fault| fault.effects.is_plain_outage()) {
         return criteria;
     }
     // The only replica of a partition has no successor.
@@ -191,7 +186,12 @@ fn points_occur(history: &History, faults: &[Fault]) -> Option<Criterion> {
     })
 }
 
-fn effective(faults: &[Fault]) -> Criterion {
+fn why_skipped<'h>(history: &'h History, fault: &Fault) -> Option<&'h str> {
+    let why = |step: &'h NemesisStep| step.value["why"].as_str().or(step.value["missed"].as_str());
+    fault.steps(history).find_map(why)
+}
+
+fn effective(history: &History, faults: &[Fault]) -> Criterion {
     let applied = faults.iter().filter(|fault| !fault.skipped).count();
     let effective = faults
         .iter()
@@ -200,7 +200,13 @@ fn effective(faults: &[Fault]) -> Criterion {
     let skipped = faults.len() - applied;
     let mut says = format!("{effective} of {applied} faults took effect");
     if applied == 0 && skipped > 0 {
-        says = "every fault was skipped, and `executed` in schedule.json says why".to_owned();
+        says = match faults.iter().find_map(|it| why_skipped(history, it)) {
+            Some(why) => format!(
+                "every fault was skipped, the first because {}",
+                clip(why, 300)
+            ),
+            None => "every fault was skipped".to_owned(),
+        };
     } else if skipped > 0 {
         says += &format!(", not counting {skipped} that found nothing to act on");
     }

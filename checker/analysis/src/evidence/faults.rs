@@ -2,7 +2,8 @@
 
 mod effect;
 
-use checker_history::observation::BROKER_EXIT;
+use checker_history::fault_effects::FaultEffect;
+use checker_history::observation::{BROKER_EXIT, BROKER_RETURNED, EXPECTED_EXIT, Observation};
 use checker_history::{FaultStage, History, KeyId, Moment, NemesisStep};
 use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
@@ -15,6 +16,8 @@ const GRACEFUL_EXITS: [i64; 2] = [0, 128 + 15];
 
 /// An exit is taken to be noticed within this many ns, if the broker responds meanwhile.
 const EXIT_NOTICED_WITHIN: i64 = 60_000_000_000;
+/// The same for an expected exit, which only a runtime that watches its brokers records.
+const EXPECTED_EXIT_NOTICED_WITHIN: i64 = 2_000_000_000;
 
 /// The most ns by which a fault puts a clock ahead, and behind.
 #[derive(Clone, Copy, Debug)]
@@ -98,7 +101,9 @@ impl Fault {
         let all = || steps.iter().map(|&at| &history.nemesis[at]);
         let first = all().next()?;
         let last = all().next_back()?;
-        let mut effect = Effect::of_name(&first.fault);
+        let side_effects = all().find_map(NemesisStep::side_effects);
+        let effects = side_effects.unwrap_or_else(|| first.effects());
+        let mut effect = Effect::worst_of(effects);
         if effect == Effect::Shutdown && !all().any(is_graceful) {
             effect = Effect::Kill;
         }
@@ -116,7 +121,7 @@ impl Fault {
         // A move that Metadata never showed is skipped, and may still have happened.
         let was_skipped = last.step == FaultStage::Skipped
             || effect != Effect::Move && all().any(|step| step.step == FaultStage::Skipped);
-        if was_skipped || was_refused {
+        if was_skipped && side_effects.is_none() || was_refused {
             return None;
         }
         let goes_on = is_verified_move && measured["finished"] == false;
@@ -127,7 +132,7 @@ impl Fault {
             .saturating_sub(first.at.time);
         Some(Fault {
             clock_error: ClockError::of(&first.value["skew"], duration),
-            is_of_clients: effect::is_of_clients(&first.fault),
+            is_of_clients: effects.has_any(&[FaultEffect::Clients, FaultEffect::Application]),
             event: Event::Fault(steps[0] as u32),
             effect,
             began: first.at,
@@ -228,32 +233,49 @@ fn planned_restarts(history: &History) -> impl Iterator<Item = Fault> {
 }
 
 fn exits(history: &History) -> impl Iterator<Item = Fault> {
-    history.observed(BROKER_EXIT).map(|exit| {
-        let broker = exit.value["broker"].as_i64();
-        let unnoticed_from = exit.op.completed.time.saturating_sub(EXIT_NOTICED_WITHIN);
-        let responses = history
-            .samples
-            .iter()
-            .filter(|it| broker.is_some() && it.asked == broker);
-        let mut requests = responses.map(|it| history.op(it.op).completed);
-        let last_alive = requests.rfind(|it| (0..unnoticed_from).contains(&{ it.time }));
-        let after = |it: Moment| Moment {
-            seq: it.seq.saturating_add(1),
-            time: it.time,
-        };
+    let unexpected = history.observed(BROKER_EXIT);
+    let unexpected = unexpected.map(|exit| fault_of_exit(history, &exit, EXIT_NOTICED_WITHIN));
+    let expected = history.observed(EXPECTED_EXIT).map(|exit| {
+        let mut returns = history.observed(BROKER_RETURNED);
+        let returned = returns.find(|it| {
+            it.value["broker"] == exit.value["broker"]
+                && it.op.completed.seq > exit.op.completed.seq
+        });
+        let ended = returned.map(|it| it.op.completed);
         Fault {
-            event: Event::Op(exit.id),
-            effect: Effect::Kill,
-            began: last_alive.map_or(Moment { seq: 0, time: 0 }, after),
-            last_step: exit.op.completed.seq,
-            ended: None,
-            brokers: broker.map(|it| vec![it]),
-            partition: None,
-            is_planned: false,
-            clock_error: None,
-            is_of_clients: false,
+            last_step: ended.unwrap_or(exit.op.completed).seq,
+            ended,
+            ..fault_of_exit(history, &exit, EXPECTED_EXIT_NOTICED_WITHIN)
         }
-    })
+    });
+    unexpected.chain(expected)
+}
+
+fn fault_of_exit(history: &History, exit: &Observation, noticed_within: i64) -> Fault {
+    let broker = exit.value["broker"].as_i64();
+    let unnoticed_from = exit.op.completed.time.saturating_sub(noticed_within);
+    let responses = history
+        .samples
+        .iter()
+        .filter(|it| broker.is_some() && it.asked == broker);
+    let mut requests = responses.map(|it| history.op(it.op).completed);
+    let last_alive = requests.rfind(|it| (0..unnoticed_from).contains(&{ it.time }));
+    let after = |it: Moment| Moment {
+        seq: it.seq.saturating_add(1),
+        time: it.time,
+    };
+    Fault {
+        event: Event::Op(exit.id),
+        effect: Effect::Kill,
+        began: last_alive.map_or(Moment { seq: 0, time: 0 }, after),
+        last_step: exit.op.completed.seq,
+        ended: None,
+        brokers: broker.map(|it| vec![it]),
+        partition: None,
+        is_planned: false,
+        clock_error: None,
+        is_of_clients: false,
+    }
 }
 
 /// All faults that can concern a broker, in the order in which they began.

@@ -12,6 +12,7 @@
 //!
 //! Any other response has no term, and proves nothing. Nor does the only response of a history.
 
+use checker_history::fault_effects::FaultEffect;
 use checker_history::{FaultStage, Function, History, Outcome};
 use rustc_hash::{FxHashMap, FxHashSet};
 
@@ -40,7 +41,8 @@ impl LeadershipLosses {
             }
         }
         let steps = history.nemesis.iter();
-        for kill in steps.filter(|it| it.fault == "kill" && it.step == FaultStage::Effective) {
+        let effective = steps.filter(|it| it.step == FaultStage::Effective);
+        for kill in effective.filter(|it| it.effects().is_only(FaultEffect::Kill)) {
             let targets = kill.targets.as_array().into_iter().flatten();
             for broker in targets.filter_map(serde_json::Value::as_i64) {
                 by_broker.entry(broker).or_default().push(kill.at.seq);

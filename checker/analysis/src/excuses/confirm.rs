@@ -312,7 +312,7 @@ fn fault_in_span(case: &Case) -> Claim {
 }
 
 fn crash(case: &Case) -> Claim {
-    let effect = case.step(0).map(|it| Effect::of_name(&it.fault));
+    let effect = case.step(0).map(|it| Effect::worst_of(it.effects()));
     claim(
         effect.is_none_or(|it| it >= Effect::Shutdown),
         "the fault restarts a broker",

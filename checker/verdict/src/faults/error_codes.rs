@@ -60,6 +60,12 @@ fn of_earlier_release(request: &str, error: &str) -> Option<&'static str> {
     }
 }
 
+/// Whether the fault had such a code.
+pub(crate) fn is_unreal(history: &History, fault: &Fault) -> bool {
+    let mut steps = fault.steps(history);
+    steps.any(|step| UnrealError::of(step).is_some())
+}
+
 /// One warning for each such pair of a request and a code, which names the first fault that had it.
 pub(crate) fn warnings(history: &History, faults: &[Fault]) -> Vec<String> {
     let mut known = Vec::new();

@@ -6,6 +6,7 @@ use std::cmp::Reverse;
 
 use checker_analysis::Kind;
 use checker_base::text::{capitalised, clip, in_words, moment};
+use checker_history::fault_effects::FaultEffect;
 use checker_history::{FaultStage, Moment};
 use serde_json::Value as Json;
 
@@ -19,13 +20,6 @@ const FAULTS_MAX: usize = 3;
 /// A fault that was healed longer ago than this is not mentioned, unless the cluster never
 /// recovered.
 const AFTERMATH_NS: i64 = 10_000_000_000;
-
-const POWER_LOSSES: [&str; 4] = [
-    "lose-unsynced",
-    "torn-writes",
-    "blackout",
-    "power-loss-at-point",
-];
 
 /// A fault around an incident.
 pub(super) struct Suspect<'a> {
@@ -120,6 +114,10 @@ impl<'a> Suspect<'a> {
         is_of(&self.fault.window.fault, kinds)
     }
 
+    pub fn has_any(&self, effects: &[FaultEffect]) -> bool {
+        self.fault.effects.has_any(effects)
+    }
+
     /// Whether it pauses one of several instances of an application.
     pub fn makes_a_zombie(&self) -> bool {
         self.is(&["application-pause"]) && self.value["instance"].is_u64()
@@ -134,14 +132,12 @@ impl<'a> Suspect<'a> {
     }
 
     pub fn is_crash(&self) -> bool {
-        (self.is_power_loss() || self.is(&["kill", "chase", "io-error"])) && !self.is_of_service()
+        self.has_any(&[FaultEffect::Kill, FaultEffect::PowerLoss]) && !self.is_of_service()
     }
 
     /// Whether it ends a broker's process.
     pub fn is_restart(&self) -> bool {
-        self.is_crash()
-            || self.is(&["stop", "rolling-restart", "rollout-restart", "upgrade"])
-                && !self.is_of_service()
+        self.is_crash() || self.has_any(&[FaultEffect::Shutdown]) && !self.is_of_service()
     }
 
     pub fn is_of_service(&self) -> bool {
@@ -166,7 +162,7 @@ impl<'a> Suspect<'a> {
             .iter()
             .any(|it| Some(*it) != leader && is(follower, &(*it).into()));
         is_cut && !self.is_only("controller") && !spared.any(|it| it == "replication")
-            || is_hit && (self.is_restart() || self.is(&["pause"]))
+            || is_hit && (self.is_restart() || self.has_any(&[FaultEffect::Pause]))
     }
 
     pub fn brokers(&self) -> Vec<i64> {
@@ -186,7 +182,7 @@ impl<'a> Suspect<'a> {
     }
 
     pub fn is_power_loss(&self) -> bool {
-        is_of(&self.fault.window.fault, &POWER_LOSSES)
+        self.has_any(&[FaultEffect::PowerLoss])
     }
 
     /// Whether it kept this broker's followers from fetching.
@@ -202,29 +198,21 @@ impl<'a> Suspect<'a> {
 
     /// Whether it can make a leader lose its leadership.
     fn can_depose(&self) -> bool {
-        let kinds = [
-            "kill",
-            "pause",
-            "stop",
-            "upgrade",
-            "reassign",
-            "io-error",
-            "partition",
-            "one-way",
-            "port-partition",
-        ];
+        use FaultEffect::{Move, PartialPartition, Partition, Pause};
         let spares_controller = self.is_only("replication")
             || self.value["spares"]
                 .as_array()
                 .is_some_and(|it| !it.is_empty());
-        self.is_power_loss() || is_of(&self.fault.window.fault, &kinds) && !spares_controller
+        self.is_restart()
+            || self.has_any(&[Pause, Move])
+            || self.has_any(&[Partition, PartialPartition]) && !spares_controller
     }
 
     fn can_have_deposed(&self, scope: &Scope) -> bool {
         scope.change.is_some_and(|it| {
             let is_in_time = self.fault.asked <= it.new.first.seq;
             let hits_leader = self.can_depose() && self.brokers().contains(&it.old.broker);
-            is_in_time && (hits_leader || self.is(&["elect-leaders"]))
+            is_in_time && (hits_leader || self.fault.effects.is_only(FaultEffect::Election))
         })
     }
 

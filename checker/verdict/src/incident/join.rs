@@ -194,6 +194,7 @@ impl Joined<'_> {
             story: steps.into_iter().map(step).collect(),
             likely_cause: first.diagnosis.likely.clone(),
             fetches: fetches.unwrap_or_default(),
+            caveat: super::caveats::before(sources, scope.to),
             ticket: first.diagnosis.ticket.clone(),
             preconditions: first.diagnosis.preconditions.clone(),
             undecided: first.diagnosis.undecided.clone(),

@@ -10,6 +10,7 @@
 mod actors;
 mod application;
 mod cause;
+mod caveats;
 mod draft;
 mod effects;
 mod faults;
@@ -88,6 +89,9 @@ pub struct Incident {
     /// How far its followers' logs reached, according to those of their fetches that were seen.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub fetches: String,
+    /// How an earlier fault differed from the real thing, so that the incident may depend on that.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub caveat: String,
     /// The names that a broker's log may have for it: its partition, group and transactional id.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub subjects: Vec<String>,
@@ -162,6 +166,7 @@ impl Incident {
             ("Likely cause", self.likely_cause.clone()),
             ("Because", self.preconditions.join("; ") + "."),
             ("Cause not shown", self.undecided.clone()),
+            ("Caveat", self.caveat.clone()),
         ];
         parts.retain(|(_, text)| text.len() > 1);
         parts

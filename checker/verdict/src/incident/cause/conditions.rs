@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use checker_analysis::Kind;
 use checker_analysis::profile::elects_uncleanly;
+use checker_history::fault_effects::FaultEffect;
 use checker_history::{Acks, Function, KeyId, Outcome, RunKind, observation};
 
 use super::{Circumstances, Condition};
@@ -280,7 +281,6 @@ pub const NEW_COULD_FETCH: Condition = Condition(
     |it| {
         let (old, new) = it.leaders().unzip();
         let by = it.committed().time.saturating_add(200_000_000);
-        let slow = ["delay-watermark", "latency", "loss", "bandwidth", "trickle"];
         let mut early = it
             .faults_meanwhile()
             .filter(|fault| fault.began().time < by);
@@ -288,7 +288,7 @@ pub const NEW_COULD_FETCH: Condition = Condition(
             && !early.any(|fault| {
                 fault.separates(old, new)
                     || fault.separates(new, old)
-                    || fault.is(&slow)
+                    || fault.fault.effects.is_only(FaultEffect::Network)
                     || fault.is(&["slow-disk"]) && !NO_FSYNC.1(it)
             })
     },
@@ -559,7 +559,7 @@ pub const ONLY_BROKER_FAULTS: Condition = Condition(
         it.faults_meanwhile().next().is_some()
             && it
                 .faults_meanwhile()
-                .all(|fault| !fault.is(&["application"]))
+                .all(|fault| !fault.fault.is_of_application())
     },
 );
 

@@ -1,0 +1,117 @@
+//! Says when an incident follows a fault that was harsher than what a user is likely to meet.
+
+use checker_base::text::{clip, in_words};
+use checker_history::Moment;
+use serde::Deserialize;
+use serde_json::Value as Json;
+
+use super::Sources;
+use crate::faults::Fault;
+use crate::faults::error_codes::is_unreal;
+
+const PATH_MAX: usize = 100;
+
+/// An element of the field `harsher-than-ext4` of a power loss.
+#[derive(Deserialize)]
+struct HarshState {
+    target: Json,
+    what: Harshness,
+    path: String,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum Harshness {
+    ZerosInFile,
+    UndoneName,
+    UndoneTruncation,
+    #[serde(other)]
+    Other,
+}
+
+impl HarshState {
+    fn describe(&self, fault: &Fault) -> String {
+        let what = match self.what {
+            Harshness::ZerosInFile => "left zeros in place of appended bytes in",
+            Harshness::UndoneName => "undid an unsynced change to the directory",
+            Harshness::UndoneTruncation => "undid an unsynced truncation of",
+            Harshness::Other => "changed",
+        };
+        let node = match self.target.as_i64() {
+            Some(broker) => format!("broker {broker}"),
+            None => clip(&in_words(&self.target), PATH_MAX),
+        };
+        format!(
+            "{} {what} {} on {node}. POSIX allows that, but ext4 and XFS rarely or never do \
+             it, and this incident may depend on it.",
+            fault.label(),
+            clip(&self.path, PATH_MAX)
+        )
+    }
+}
+
+/// Tells of the last such fault of each sort before `shown`. A damaged file stays damaged, so the
+/// fault need not be part of the story.
+pub(super) fn before(sources: &Sources, shown: Moment) -> String {
+    let history = sources.facts.history;
+    let earlier = || {
+        let faults = sources.faults.iter().rev();
+        faults.filter(|fault| !fault.skipped && fault.asked <= shown.seq)
+    };
+    let of_disk = earlier().find_map(|fault| {
+        let mut steps = fault.steps(history);
+        let state = steps
+            .find_map(|step| HarshState::deserialize(&step.value["harsher-than-ext4"][0]).ok())?;
+        Some(state.describe(fault))
+    });
+    let of_code = earlier()
+        .find(|fault| is_unreal(history, fault))
+        .map(|fault| {
+            format!(
+                "{} returned an error code that Kafka does not send for that request, and that a \
+             correct client need not survive.",
+                fault.label()
+            )
+        });
+    let sentences = of_disk.into_iter().chain(of_code);
+    let sentences = sentences.map(|sentence| checker_base::text::capitalised(&sentence));
+    Vec::from_iter(sentences).join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use checker_base::Options;
+    use checker_history::script::script;
+    use serde_json::json;
+
+    use super::*;
+    use crate::check;
+
+    fn caveat(harsher: &Json) -> String {
+        let step = |step: &str| {
+            let value = json!({
+                "fault": "torn-writes", "id": 1, "step": step, "targets": [2],
+                "harsher-than-ext4": harsher,
+            });
+            json!({"process": "nemesis", "type": "info", "f": "torn-writes", "value": value})
+        };
+        let lines = format!(
+            "0 ok send x=1@0\n{}\n{}\n1 ok poll x:2@0",
+            step("asked"),
+            step("effective")
+        );
+        let verdict = check(&script(&lines), &Options::default()).expect("a verdict");
+        verdict.incidents[0].caveat.clone()
+    }
+
+    #[test]
+    fn an_incident_after_a_harsh_power_loss_names_the_file() {
+        let zeros = json!([{"target": 2, "what": "zeros-in-file", "path": "/x-0/0.log"}]);
+        let told = caveat(&zeros);
+        assert!(
+            told.contains("zeros in place of appended bytes in /x-0/0.log on broker 2"),
+            "{told}"
+        );
+        assert_eq!(caveat(&Json::Null), "");
+    }
+}
