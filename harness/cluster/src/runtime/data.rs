@@ -112,16 +112,21 @@ pub fn report_log(file: &Path) -> String {
     format!("see {LOGS}/{name} in the run's folder")
 }
 
-/// The end of a log, as the last clause of a message.
-pub fn log_tail(file: &Path) -> String {
+/// The last part of what a log has from the position `from` on.
+pub fn end_of_log(file: &Path, from: u64) -> String {
     let read = || {
         let mut file = fs::File::open(file)?;
         let start = file.metadata()?.len().saturating_sub(TAIL_BYTES);
-        file.seek(io::SeekFrom::Start(start))?;
+        file.seek(io::SeekFrom::Start(start.max(from)))?;
         let mut bytes = Vec::new();
         file.take(TAIL_BYTES).read_to_end(&mut bytes).map(|_| bytes)
     };
-    let text = secrets::hidden(&String::from_utf8_lossy(&read().unwrap_or_default()));
+    String::from_utf8_lossy(&read().unwrap_or_default()).into_owned()
+}
+
+/// The end of a log, as the last clause of a message.
+pub fn log_tail(file: &Path) -> String {
+    let text = secrets::hidden(&end_of_log(file, 0));
     // The frames of a Java stack trace would push its message out.
     let is_frame = |line: &str| line.starts_with("\tat ") || line.starts_with("\t... ");
     // Go ends with the stacks of its goroutines, unless the program was started again.

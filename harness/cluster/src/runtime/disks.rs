@@ -16,7 +16,8 @@ use std::time::Duration;
 
 use harness_base::starvation::{self, Watched};
 use nemesis_core::agent::disk::{
-    DiskReply, DiskRequest, DiskSpec, PointReport, PointRequest, SOURCE, fusermount, unmount,
+    DiskReply, DiskRequest, DiskSpec, DiskUsage, PointReport, PointRequest, SOURCE, UsageRequest,
+    WRITE_THROUGH, fusermount, unmount,
 };
 use nemesis_core::agent::{AgentCommand, Silence};
 use nemesis_core::{Cluster, ClusterError, DiskOrder, DiskReport, NodeId, Platform};
@@ -135,6 +136,7 @@ impl Disk {
         fs::write(spec.at.join(COVERED), "").map_err(io)?;
         let mut command = Command::from(agent.command_alone());
         command.args(spec.arguments());
+        command.envs(std::env::var_os(WRITE_THROUGH).map(|value| (WRITE_THROUGH, value)));
         // Ctrl-C must reach only the harness, which shuts down gracefully.
         command
             .stdin(Stdio::piped())
@@ -184,6 +186,12 @@ impl Disk {
     pub async fn points(&self, request: &PointRequest) -> Result<PointReport, ClusterError> {
         let report = self.exchange(request).await;
         report.map_err(|why| refused("asking the disk about its points", self.node, why))
+    }
+
+    /// See [`Cluster::disk_usage`].
+    pub async fn usage(&self, request: UsageRequest) -> Result<DiskUsage, ClusterError> {
+        let usage = self.exchange(&request).await;
+        usage.map_err(|why| refused("asking the disk about its use", self.node, why))
     }
 
     pub async fn report(&self) -> Result<DiskReport, ClusterError> {

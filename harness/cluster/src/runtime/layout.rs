@@ -4,13 +4,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use harness_base::limits::Limits;
 use nemesis_core::{ClusterError, NodeId, Ports, Service};
 use tokio::time::{Instant, sleep_until};
 
+use super::exits::Exits;
 use super::plan::{self, Node, Program};
 use super::{ClusterSpec, RuntimeError, data, lock, refused};
 use crate::target::Setting;
@@ -29,6 +30,7 @@ pub struct Layout {
     pub spec: ClusterSpec,
     pub target: Option<TargetCluster>,
     pub limits: Limits,
+    pub exits: Arc<Exits>,
     /// The brokers, the one that a fault may add, and then the services.
     members: Vec<Member>,
     /// The nodes whose `init` has run on their current data directories.
@@ -77,8 +79,13 @@ impl Layout {
             service,
             index,
         };
+        let exits = Exits::new(
+            brokers.clone().map(|(id, _)| NodeId(id)),
+            file.map(Arc::as_ref),
+        );
         Ok(Self {
             spec: spec.clone(),
+            exits: Arc::new(exits),
             members: brokers.chain(services).map(member).collect(),
             target,
             limits: Limits::default(),
@@ -140,6 +147,12 @@ impl Layout {
     /// See [`TargetFile::advertises_own_address`].
     pub fn advertises_own_address(&self) -> bool {
         (self.file()).is_some_and(|file| file.advertises_own_address(self.spec.nodes))
+    }
+
+    /// Whether the brokers may connect to what they advertise, which must then not be a proxy on
+    /// this machine's loopback interface.
+    pub fn may_use_advertised_address(&self) -> bool {
+        self.file().is_some_and(|file| !file.is_built_in)
     }
 
     /// All nodes: the brokers, and then the services.

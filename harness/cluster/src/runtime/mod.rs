@@ -17,6 +17,7 @@ mod definition;
 pub mod disks;
 pub mod doctor;
 mod driverless;
+pub mod exits;
 pub mod in_image;
 mod layout;
 mod node;
@@ -43,6 +44,7 @@ use nemesis_core::{Cluster, ClusterError, FaultKind, NodeId, Platform, journal};
 use serde::{Deserialize, Serialize};
 
 use self::definition::Definition;
+use self::exits::Exits;
 use self::layout::Layout;
 use crate::artifacts::Artifacts;
 use crate::target_file::{TargetCluster, TargetFile};
@@ -221,6 +223,11 @@ pub trait Runtime: Cluster {
     /// caused a stall or an exit. Call it before [`Runtime::detach`] and [`Runtime::down`].
     async fn own_failures(&self) -> Vec<String> {
         Vec::new()
+    }
+
+    /// The exits of its brokers, if it watches them.
+    fn exits(&self) -> Option<&Exits> {
+        None
     }
 
     /// The clients' `bootstrap.servers`, which stays valid across kills and restarts.
@@ -405,7 +412,12 @@ pub async fn up_in_run(
     artifacts: &Artifacts,
     limits: &Limits,
 ) -> Result<Arc<dyn Runtime>, RuntimeError> {
-    (kind.definition().up)(Layout::new(spec, target)?.in_run(limits), artifacts).await
+    let layout = Layout::new(spec, target)?.in_run(limits);
+    let cluster = (kind.definition().up)(layout, artifacts).await?;
+    if let Some(exits) = cluster.exits() {
+        exits.restart_in(&cluster);
+    }
+    Ok(cluster)
 }
 
 /// The result of cleaning up after dead runs.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use nemesis_core::agent::disk::{PointReport, PointRequest};
+use nemesis_core::agent::disk::{DiskUsage, PointReport, PointRequest, UsageRequest};
 use nemesis_core::{Cluster, ClusterError, DiskOrder, DiskReport, Listener, NodeId, Ports};
 
 use super::disks::Disk;
@@ -198,6 +198,17 @@ impl Disks {
     pub async fn report(&self, node: NodeId) -> Result<Option<DiskReport>, ClusterError> {
         match self.0.get(&node) {
             Some(disk) => Ok(Some(disk.report().await?)),
+            None => Ok(None),
+        }
+    }
+
+    pub async fn usage(
+        &self,
+        node: NodeId,
+        request: UsageRequest,
+    ) -> Result<Option<DiskUsage>, ClusterError> {
+        match self.0.get(&node) {
+            Some(disk) => Ok(Some(disk.usage(request).await?)),
             None => Ok(None),
         }
     }

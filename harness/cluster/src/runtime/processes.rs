@@ -13,7 +13,7 @@ use std::{fs, io};
 use async_trait::async_trait;
 use harness_base::interrupt::{self, ChildKind};
 use harness_base::limits::Limits;
-use nemesis_core::agent::disk::{PointReport, PointRequest};
+use nemesis_core::agent::disk::{DiskUsage, PointReport, PointRequest, UsageRequest};
 use nemesis_core::agent::{AgentCommand, AgentReply, AgentRequest};
 use nemesis_core::{
     Cluster, ClusterChange, ClusterError, DiskOrder, DiskReport, Listener, NodeId, NodeState,
@@ -24,6 +24,7 @@ use nix::unistd::Pid;
 use tokio::time::timeout;
 
 use super::changes::{self, Host};
+use super::exits::{Exits, LogStart};
 use super::layout::Layout;
 use super::plan::{self, Disks, Node};
 use super::proxies::ClientProxies;
@@ -167,7 +168,7 @@ impl<N: Network> ProcessCluster<N> {
             let _ = timeout(layout.limits.start().time(), process.wait()).await;
             let ended = process.ended().flatten();
             if ended != Some(0) {
-                self.kill(id).await?;
+                self.end(id, Signal::SIGKILL, plan::KILL_TIMEOUT).await?;
                 return Err(layout.init_failed(id, ended.map(i64::from)));
             }
         }
@@ -255,6 +256,10 @@ impl<N: Network> Cluster for ProcessCluster<N> {
         self.layout.target.is_none()
     }
 
+    fn watches_exits(&self) -> bool {
+        true
+    }
+
     fn question(&self) -> (Listener, String) {
         self.layout.spec.program.liveness_request()
     }
@@ -290,6 +295,7 @@ impl<N: Network> Cluster for ProcessCluster<N> {
 
     async fn kill(&self, node: NodeId) -> Result<(), ClusterError> {
         let (what, limit) = ("kill -9 of the broker".to_owned(), plan::KILL_TIMEOUT);
+        self.layout.exits.expect_end(node).await;
         match self.end(node, Signal::SIGKILL, limit).await? {
             true => Ok(()),
             false => Err(ClusterError::TimedOut { what, node, limit }),
@@ -297,6 +303,7 @@ impl<N: Network> Cluster for ProcessCluster<N> {
     }
 
     async fn stop(&self, node: NodeId, grace: Duration) -> Result<(), ClusterError> {
+        self.layout.exits.expect_end(node).await;
         match self.end(node, Signal::SIGTERM, grace).await? {
             true => Ok(()),
             false => self.kill(node).await,
@@ -304,6 +311,7 @@ impl<N: Network> Cluster for ProcessCluster<N> {
     }
 
     async fn start(&self, id: NodeId) -> Result<(), ClusterError> {
+        let _start = self.layout.exits.begin_start(id).await;
         if self.broker(id)?.is_some_and(|it| it.ended().is_none()) {
             return Ok(());
         }
@@ -323,9 +331,15 @@ impl<N: Network> Cluster for ProcessCluster<N> {
             }
             None => self.target_command(node).await?,
         };
+        let log = LogStart::of(self.log_file(id)?);
         let process = self.spawn(id, command, namespace).await?;
         lock(&self.brokers).insert(id, process.clone());
-        self.network.started(id, process.pid())
+        let pid = process.pid();
+        self.layout.exits.watch(id, log, async move {
+            process.wait().await;
+            process.ended().flatten()
+        });
+        self.network.started(id, pid)
     }
 
     async fn pause(&self, node: NodeId) -> Result<(), ClusterError> {
@@ -375,6 +389,14 @@ impl<N: Network> Cluster for ProcessCluster<N> {
         self.disks.points(self.node(node)?.id, request).await
     }
 
+    async fn disk_usage(
+        &self,
+        node: NodeId,
+        request: UsageRequest,
+    ) -> Result<Option<DiskUsage>, ClusterError> {
+        self.disks.usage(node, request).await
+    }
+
     async fn disk_report(&self, node: NodeId) -> Result<Option<DiskReport>, ClusterError> {
         self.disks.report(self.node(node)?.id).await
     }
@@ -401,6 +423,10 @@ impl<N: Network> Runtime for ProcessCluster<N> {
 
     fn limits(&self) -> Limits {
         self.layout.limits.clone()
+    }
+
+    fn exits(&self) -> Option<&Exits> {
+        Some(&self.layout.exits)
     }
 
     async fn own_failures(&self) -> Vec<String> {
@@ -457,7 +483,10 @@ impl<N: Network> Runtime for ProcessCluster<N> {
     }
 
     async fn down(&self) -> Result<(), RuntimeError> {
-        for node in Vec::from_iter(self.layout.ids()) {
+        // A node that outlived a service on which it depends would log errors that no fault caused.
+        let (brokers, services): (Vec<_>, Vec<_>) =
+            self.layout.ids().partition(|id| self.layout.is_broker(*id));
+        for node in brokers.into_iter().chain(services.into_iter().rev()) {
             self.kill(node).await?;
         }
         self.network.close().await?;

@@ -33,7 +33,10 @@ impl ClientProxies {
         if !spec.wire {
             return Ok(Self::default());
         }
-        if !layout.advertises_own_address() {
+        // Oddities need brokers that advertise the proxy, and so do published ports.
+        let can_rewrite = spec.odd.is_none() && nodes.iter().all(|it| it.client.ip() == it.ip);
+        let prefers_rewriting = can_rewrite && layout.may_use_advertised_address();
+        if !layout.advertises_own_address() && !prefers_rewriting {
             let mut proxies = KafkaProxies::of(spec.odd.clone()).secured(spec.connector.clone());
             for node in nodes.iter_mut().filter(|node| layout.is_broker(node.id)) {
                 let opened = proxies.open(node.id, node.client);

@@ -12,6 +12,7 @@ mod renderer;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use model::ExpectedExit;
 pub(crate) use model::{CONTAINER_CONFIG, Process, Task};
 pub use model::{Differences, TargetFile};
 pub(crate) use render::{Instance, Site};

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use harness_base::source::{SourceError, Text};
+use nemesis_core::agent::pattern;
 use nemesis_core::cluster::ProcessCommand;
 use nemesis_core::{Capability, FaultKind, Ports};
 
@@ -14,6 +15,9 @@ use harness_base::template::Template;
 
 /// The directory of a container's configuration files.
 pub const CONTAINER_CONFIG: &str = "/etc/harness";
+
+/// A line before these does not explain an exit. They have room for a few stack traces.
+const LAST_LINES: usize = 200;
 
 /// A parsed target file.
 #[derive(Clone, Debug)]
@@ -38,6 +42,9 @@ pub struct TargetFile {
     pub(super) timers: Vec<(String, RangeInclusive<u64>)>,
     pub(super) aging: Vec<(String, String)>,
     pub(super) suspicious: Vec<String>,
+    pub(crate) expected_exits: Vec<ExpectedExit>,
+    /// It is the file of `--target kafka`.
+    pub(crate) is_built_in: bool,
     /// The broker of the second release, if `[upgrade]` changes anything.
     pub(super) upgraded: Option<Process>,
     pub(super) tasks: BTreeMap<Task, Vec<Template>>,
@@ -55,6 +62,25 @@ pub struct Differences {
     pub visibility_delay: Option<Duration>,
     /// A search by time may find a record that is this much too old.
     pub search_tolerance: Option<Duration>,
+}
+
+/// A way in which a broker ends by design, as when it finds that it has been fenced.
+#[derive(Clone, Debug)]
+pub(crate) struct ExpectedExit {
+    pub code: Option<i32>,
+    /// Covers a part of a line near the end of the process's output. `*` is any text.
+    pub log: Option<String>,
+}
+
+impl ExpectedExit {
+    pub fn covers(&self, code: Option<i32>, output: &str) -> bool {
+        let is_logged = |text: &String| {
+            let pattern = format!("*{text}*");
+            let mut last_lines = output.lines().rev().take(LAST_LINES);
+            last_lines.any(|line| pattern::matches(&pattern, line))
+        };
+        self.code.is_none_or(|it| Some(it) == code) && self.log.as_ref().is_none_or(is_logged)
+    }
 }
 
 /// A command that runs beside a process, and ends.

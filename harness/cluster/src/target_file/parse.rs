@@ -14,7 +14,7 @@ use nemesis_core::Ports;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use super::model::{Differences, Process, TargetFile, Task};
+use super::model::{Differences, ExpectedExit, Process, TargetFile, Task};
 use crate::target::DurabilityName;
 use harness_base::template::Template;
 
@@ -56,7 +56,7 @@ const PROCESS_KEYS: [&str; 9] = [
     "data",
     "user",
 ];
-const CLUSTER_KEYS: [&str; 18] = [
+const CLUSTER_KEYS: [&str; 19] = [
     "name",
     "ports",
     "brokers",
@@ -75,10 +75,11 @@ const CLUSTER_KEYS: [&str; 18] = [
     "suspicious",
     "upgrade",
     "membership",
+    "expected-exit",
 ];
 const SERVICE_KEYS: [&str; 5] = ["name", "count", "port", "proxy", "durable"];
 /// Files from before these keys may have a variable or a file of such a name.
-const NEWER_KEYS: [&str; 9] = [
+const NEWER_KEYS: [&str; 10] = [
     "leaderless",
     "coordinators-on-disk",
     "differences",
@@ -88,6 +89,7 @@ const NEWER_KEYS: [&str; 9] = [
     "suspicious",
     "upgrade",
     "membership",
+    "expected-exit",
 ];
 const UPGRADE_KEYS: [&str; 6] = ["image", "entrypoint", "command", "env", "files", "finish"];
 const ROLES: [&str; 4] = ["client", "replication", "controller", "admin"];
@@ -114,6 +116,7 @@ impl TargetFile {
     pub fn kafka() -> Result<Self, SourceError> {
         let mut file = Self::parse_if_changed(Path::new("targets/kafka/kraft.toml"), KAFKA)?;
         file.dir = PathBuf::from("/");
+        file.is_built_in = true;
         Ok(file)
     }
 
@@ -193,6 +196,8 @@ impl TargetFile {
             timers: top.timers()?,
             aging: top.aging()?,
             suspicious: top.suspicious()?,
+            expected_exits: top.expected_exits()?,
+            is_built_in: false,
             shown: shown.clone(),
             text: text.clone(),
         })
@@ -300,15 +305,36 @@ impl<'a> Table<'a> {
     fn suspicious(&self) -> Parsed<Vec<String>> {
         let example = r#"["Invariant violated", "my.broker.*Exception"]"#;
         let patterns = self.get("suspicious", |value| self.list(value, example))?;
-        let pattern = |value| {
-            let text = self.string(value)?.trim_start_matches('*');
-            if text.trim().is_empty() {
-                let why = "this pattern matches every line of a log; give some text of the line";
+        let patterns = patterns.into_iter().flatten();
+        patterns.map(|value| self.log_pattern(value)).collect()
+    }
+
+    fn log_pattern(&self, value: &'a Value<'a>) -> Parsed<String> {
+        let text = self.string(value)?.trim_start_matches('*');
+        if text.trim().is_empty() {
+            let why = "this pattern matches every line of a log; give some text of the line";
+            return Err(self.file.error_at(value.span(), why));
+        }
+        Ok(text.to_owned())
+    }
+
+    fn expected_exits(&self) -> Parsed<Vec<ExpectedExit>> {
+        const EXAMPLE: &str = "[[expected-exit]]";
+        let list = self.get("expected-exit", |value| self.list(value, EXAMPLE))?;
+        let mut exits = Vec::new();
+        for value in list.into_iter().flatten() {
+            let entries = self.table(value, EXAMPLE)?;
+            let table = Table::new(self.file, entries, value.span(), &[&["code", "log"]])?;
+            let code = table.number("code", 0..=255)?.map(u32::cast_signed);
+            let log = table.get("log", |value| table.log_pattern(value))?;
+            if code.is_none() && log.is_none() {
+                let why = "this would hide every crash; give the exit's `code`, or as `log` some \
+                           text that the broker prints before it, or both";
                 return Err(self.file.error_at(value.span(), why));
             }
-            Ok(text.to_owned())
-        };
-        patterns.into_iter().flatten().map(pattern).collect()
+            exits.push(ExpectedExit { code, log });
+        }
+        Ok(exits)
     }
 
     fn template(&self, value: &Value<'_>) -> Parsed<Template> {

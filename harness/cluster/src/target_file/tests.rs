@@ -264,3 +264,31 @@ fn a_file_is_parsed_again_after_an_edit_or_under_another_path() {
     assert_eq!(write_and_read("b.toml", 2).unwrap().name, "b");
     assert!(write_and_read("b.toml", 0).is_err());
 }
+
+#[test]
+fn an_expected_exit_needs_its_code_and_its_line_near_the_end_of_the_output() {
+    let file = |keys: &str| {
+        parse(&format!(
+            "command = ['b']\n{PORTS}[[expected-exit]]\n{keys}"
+        ))
+    };
+    let cluster = file("code = 1\nlog = 'is * fenced'").unwrap();
+    let exit = &cluster.file.expected_exits[0];
+    let output = "ERROR The log is now fenced.\n\tat Storage.append\n";
+    assert!(exit.covers(Some(1), output));
+    assert!(!exit.covers(Some(2), output));
+    assert!(!exit.covers(Some(1), "ERROR Out of memory.\n"));
+    assert!(!exit.covers(Some(1), &format!("{output}{}", "later\n".repeat(300))));
+
+    for (keys, error) in [
+        ("", "would hide every crash"),
+        ("log = '*'", "matches every line"),
+        ("cod = 1", "did you mean `code`"),
+    ] {
+        let found = file(keys).err().expect("an error");
+        assert!(
+            found.starts_with("my.toml:") && found.contains(error),
+            "{found}"
+        );
+    }
+}

@@ -26,7 +26,7 @@ use async_trait::async_trait;
 use bollard::Docker;
 use harness_base::limits::Limits;
 use harness_security::Connector;
-use nemesis_core::agent::disk::{PointReport, PointRequest};
+use nemesis_core::agent::disk::{DiskUsage, PointReport, PointRequest, UsageRequest};
 use nemesis_core::agent::{AgentReply, AgentRequest};
 use nemesis_core::cluster::ProcessCommand;
 use nemesis_core::journal::Lease;
@@ -611,6 +611,17 @@ impl Driver for ComposeDriver {
             self.restarts.forget(node).await;
         }
         self.disks(node)?.disks.points(node, request).await
+    }
+
+    async fn disk_usage(
+        &self,
+        node: NodeId,
+        request: UsageRequest,
+    ) -> Result<Option<DiskUsage>, ClusterError> {
+        match self.disks(node) {
+            Ok(session) => session.disks.usage(node, request).await,
+            Err(_) => Ok(None),
+        }
     }
 
     async fn disk_report(&self, node: NodeId) -> Result<Option<DiskReport>, ClusterError> {

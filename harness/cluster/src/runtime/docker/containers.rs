@@ -183,11 +183,16 @@ impl Containers {
     }
 
     /// Starts one of a node's containers, whose output goes to the node's log.
-    pub(super) async fn start_logged(&self, id: NodeId, name: &str) -> Result<(), ClusterError> {
+    pub(super) async fn start_logged(
+        &self,
+        id: NodeId,
+        name: &str,
+    ) -> Result<logs::Output, ClusterError> {
         let followed = logs::follow(&self.docker, name, &self.layout.log_file(id)).await;
-        followed.map_err(|why| refused("following the container's log", id, why))?;
+        let output = followed.map_err(|why| refused("following the container's log", id, why))?;
         let started = self.docker.start_container(name, None).await;
-        ignore_already_in_state(started).map_err(engine::on(id, "starting the container"))
+        ignore_already_in_state(started).map_err(engine::on(id, "starting the container"))?;
+        Ok(output)
     }
 
     /// Runs the target file's `init` in a container of its own, if the node's data is new.

@@ -1,16 +1,25 @@
 //! Streams a broker's log to the run's folder, so that it survives a killed harness.
 
 use std::path::Path;
+use std::time::Duration;
 
 use bollard::Docker;
 use bollard::query_parameters::AttachContainerOptionsBuilder;
 use futures_util::StreamExt;
 use tokio::fs::OpenOptions;
 use tokio::io::AsyncWriteExt;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep};
+
+const POLL: Duration = Duration::from_millis(10);
+const SLOWEST_POLL: Duration = Duration::from_millis(500);
+
+/// The task that writes a container's output. It goes on if this is dropped.
+pub struct Output(JoinHandle<()>);
 
 /// Appends a container's output to a file until it exits. Call it before each start, so that no
 /// output is lost or repeated.
-pub async fn follow(docker: &Docker, container: &str, file: &Path) -> Result<(), String> {
+pub async fn follow(docker: &Docker, container: &str, file: &Path) -> Result<Output, String> {
     let opened = OpenOptions::new()
         .create(true)
         .append(true)
@@ -24,7 +33,7 @@ pub async fn follow(docker: &Docker, container: &str, file: &Path) -> Result<(),
         .build();
     let attached = docker.attach_container(container, Some(options)).await;
     let mut attached = attached.map_err(|error| super::engine::message(&error))?;
-    tokio::spawn(async move {
+    let task = tokio::spawn(async move {
         while let Some(Ok(piece)) = attached.output.next().await {
             // A full disk ends the log, but not the run.
             let written = file.write_all(piece.as_ref()).await;
@@ -33,5 +42,20 @@ pub async fn follow(docker: &Docker, container: &str, file: &Path) -> Result<(),
             }
         }
     });
-    Ok(())
+    Ok(Output(task))
+}
+
+/// Waits until a container has exited and its output is in the file, and returns its exit code.
+pub async fn until_exit(docker: Docker, container: String, output: Output) -> Option<i32> {
+    let _ = output.0.await;
+    // The engine learns of the exit a moment later, and a process may close its output early.
+    let began = Instant::now();
+    loop {
+        if let Ok(state) = super::engine::state(&docker, &container).await
+            && state.running == Some(false)
+        {
+            return state.exit_code.and_then(|code| i32::try_from(code).ok());
+        }
+        sleep((POLL + began.elapsed() / 10).min(SLOWEST_POLL)).await;
+    }
 }

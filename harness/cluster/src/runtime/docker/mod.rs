@@ -38,7 +38,7 @@ use async_trait::async_trait;
 use bollard::Docker;
 use bollard::models::ContainerStateStatusEnum;
 use futures_util::future::join_all;
-use nemesis_core::agent::disk::{PointReport, PointRequest};
+use nemesis_core::agent::disk::{DiskUsage, PointReport, PointRequest, UsageRequest};
 use nemesis_core::agent::{AgentCommand, AgentReply, AgentRequest};
 use nemesis_core::{
     ClockReading, Cluster, ClusterChange, ClusterError, DiskOrder, DiskReport, Listener, NodeId,
@@ -52,6 +52,7 @@ use self::engine::Engine;
 use self::image::{Images, PROGRAM};
 use self::network::Access;
 use self::signals::PausedBy;
+use super::exits::LogStart;
 use super::layout::Layout;
 use super::plan::{self, API_VERSIONS, Disks, KILL_TIMEOUT, Node};
 use super::proxies::ClientProxies;
@@ -273,6 +274,10 @@ impl Cluster for Containers {
         self.layout.target.is_none()
     }
 
+    fn watches_exits(&self) -> bool {
+        true
+    }
+
     fn question(&self) -> (Listener, String) {
         self.layout.spec.program.liveness_request()
     }
@@ -328,6 +333,7 @@ impl Cluster for Containers {
 
     async fn kill(&self, node: NodeId) -> Result<(), ClusterError> {
         self.known(node)?;
+        self.layout.exits.expect_end(node).await;
         // A frozen process receives the signal only when it is thawed.
         let _ = self.docker.unpause_container(&self.broker(node)).await;
         let killed = signals::send(&self.docker, &self.broker(node), "KILL").await;
@@ -346,6 +352,7 @@ impl Cluster for Containers {
 
     async fn stop(&self, node: NodeId, grace: Duration) -> Result<(), ClusterError> {
         self.known(node)?;
+        self.layout.exits.expect_end(node).await;
         let seconds = i32::try_from(grace.as_secs().max(1)).unwrap_or(i32::MAX);
         let stopped = signals::stop(&self.docker, &self.broker(node), seconds).await;
         self.layout.note_end(node);
@@ -353,6 +360,7 @@ impl Cluster for Containers {
     }
 
     async fn start(&self, node: NodeId) -> Result<(), ClusterError> {
+        let _start = self.layout.exits.begin_start(node).await;
         if !matches!(self.state(node).await?, NodeState::Stopped { .. }) {
             return Ok(());
         }
@@ -360,7 +368,11 @@ impl Cluster for Containers {
         self.disks.power_on(self, node).await?;
         self.layout.restart_delay(node).await;
         self.init(node).await?;
-        self.start_logged(node, &self.broker(node)).await
+        let log = LogStart::of(self.layout.log_file(node));
+        let output = self.start_logged(node, &self.broker(node)).await?;
+        let end = logs::until_exit(self.docker.clone(), self.broker(node), output);
+        self.layout.exits.watch(node, log, end);
+        Ok(())
     }
 
     async fn pause(&self, node: NodeId) -> Result<(), ClusterError> {
@@ -404,6 +416,14 @@ impl Cluster for Containers {
         request: &PointRequest,
     ) -> Result<PointReport, ClusterError> {
         self.disks.points(node, request).await
+    }
+
+    async fn disk_usage(
+        &self,
+        node: NodeId,
+        request: UsageRequest,
+    ) -> Result<Option<DiskUsage>, ClusterError> {
+        self.disks.usage(node, request).await
     }
 
     async fn disk_report(&self, node: NodeId) -> Result<Option<DiskReport>, ClusterError> {

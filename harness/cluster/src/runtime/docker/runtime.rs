@@ -17,7 +17,9 @@ use nemesis_core::{Cluster, ClusterError, NodeId, NodeState};
 use super::containers::DATA;
 use super::{Containers, engine, heal};
 use crate::runtime::changes::Host;
+use crate::runtime::exits::Exits;
 use crate::runtime::layout::Layout;
+use crate::runtime::proxies::ClientProxies;
 use crate::runtime::{Healed, Runtime, RuntimeError, RuntimeKind, data, refused, startup};
 use crate::target_file::Task;
 
@@ -33,6 +35,10 @@ impl Runtime for Containers {
 
     fn limits(&self) -> Limits {
         self.layout.limits.clone()
+    }
+
+    fn exits(&self) -> Option<&Exits> {
+        Some(&self.layout.exits)
     }
 
     async fn own_failures(&self) -> Vec<String> {
@@ -142,6 +148,9 @@ impl Runtime for Containers {
     }
 
     async fn down(&self) -> Result<(), RuntimeError> {
+        for node in Vec::from_iter(self.layout.ids()) {
+            self.layout.exits.expect_end(node).await;
+        }
         heal::remove_run(&self.docker, &self.layout.spec.run_id).await?;
         self.disks.unmount().await?;
         data::remove(&self.layout.spec.dir, &mut Healed::default())
@@ -152,7 +161,8 @@ impl Containers {
     /// Restarts the brokers without what ends with this process, if they use any of it.
     async fn restart_detached(&self) -> Result<(), RuntimeError> {
         let (spec, all) = (&self.layout.spec, Vec::from_iter(self.layout.ids()));
-        let advertises_proxies = spec.wire && !self.layout.advertises_own_address();
+        let advertises_proxies =
+            spec.wire && matches!(self.kafka_proxies, ClientProxies::Advertised(_));
         self.detached.store(true, Ordering::Relaxed);
         if !spec.disks && !spec.clocks && !advertises_proxies {
             return Ok(());

@@ -8,7 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures_util::future::join_all;
 use harness_base::limits::Limits;
-use nemesis_core::agent::disk::{PointReport, PointRequest};
+use nemesis_core::agent::disk::{DiskUsage, PointReport, PointRequest, UsageRequest};
 use nemesis_core::agent::{AgentCommand, AgentReply, AgentRequest};
 use nemesis_core::cluster::ProcessCommand;
 use nemesis_core::wire::{WireOrder, WireStatus};
@@ -156,6 +156,14 @@ impl Cluster for Driven {
         request: &PointRequest,
     ) -> Result<PointReport, ClusterError> {
         self.driver.disk_points(node, request).await
+    }
+
+    async fn disk_usage(
+        &self,
+        node: NodeId,
+        request: UsageRequest,
+    ) -> Result<Option<DiskUsage>, ClusterError> {
+        self.driver.disk_usage(node, request).await
     }
 
     async fn disk_report(&self, node: NodeId) -> Result<Option<DiskReport>, ClusterError> {

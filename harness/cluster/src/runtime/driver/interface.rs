@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use harness_base::limits::Limits;
-use nemesis_core::agent::disk::{PointReport, PointRequest};
+use nemesis_core::agent::disk::{DiskUsage, PointReport, PointRequest, UsageRequest};
 use nemesis_core::agent::{AgentReply, AgentRequest};
 use nemesis_core::cluster::ProcessCommand;
 use nemesis_core::journal::Lease;
@@ -279,6 +279,15 @@ pub trait Driver: Send + Sync {
         _request: &PointRequest,
     ) -> Result<PointReport, ClusterError> {
         Err(refused("watching the points of the disk", node, NO_DISKS))
+    }
+
+    /// See [`Cluster::disk_usage`].
+    async fn disk_usage(
+        &self,
+        _node: NodeId,
+        _request: UsageRequest,
+    ) -> Result<Option<DiskUsage>, ClusterError> {
+        Ok(None)
     }
 
     /// See [`Cluster::disk_report`].
