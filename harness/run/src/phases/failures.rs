@@ -1,17 +1,18 @@
 //! Failures that no client operation shows: those of the test bed, and brokers that exited or did
 //! not come back. Each is recorded as an observation, from which the checker concludes.
 //!
-//! On a real cluster an exit goes unnoticed if a fault restarts the broker before the loop looks.
+//! On an external cluster an exit goes unnoticed if a fault restarts the broker first.
 
 use std::time::Duration;
 
 use checker_history::observation::{BROKER_EXIT, NOTE, TESTBED_FAILURE};
 use harness_base::history::{Proof, Stall};
 use harness_cluster::runtime::driver::NodeEvent;
-use nemesis_core::{NodeId, NodeState};
+use nemesis_core::{Cluster, NodeId, NodeState};
 use serde_json::json;
 
 use super::Run;
+use super::exits::with_exit_code;
 use crate::event::Event;
 use crate::hints;
 
@@ -39,6 +40,7 @@ impl Run<'_> {
 
     /// Records the crashes that the backend has seen since the last call.
     pub(super) fn record_crashes(&mut self) {
+        self.summary.exits.extend(self.exits.take_unsummarised());
         for crash in self.backend.crashes() {
             if self.crashes.contains(&crash) {
                 continue;
@@ -133,8 +135,8 @@ impl Run<'_> {
                 continue;
             };
             any = true;
-            if self.crashes.iter().all(|crash| crash.node != node) {
-                let how = code.map_or(String::new(), |code| format!(" (exit code {code})"));
+            if self.is_exit_unrecorded(&*cluster, node).await {
+                let how = with_exit_code(code);
                 let what = format!("{node:#} exited unexpectedly{how}, and was found down");
                 self.emit(Event::BrokerFailed(&format!("{what}; restarting it")));
                 let recorder = &self.session.recorder;
@@ -147,6 +149,17 @@ impl Run<'_> {
             }
         }
         any
+    }
+
+    async fn is_exit_unrecorded(&self, cluster: &dyn Cluster, node: NodeId) -> bool {
+        let Some(exits) = self.testbed.runtime.as_ref().and_then(|it| it.exits()) else {
+            return self.crashes.iter().all(|crash| crash.node != node);
+        };
+        match exits.last(node).await {
+            Some(exit) => !exit.is_expected && self.exits.claim(&exit),
+            // It may have been started again meanwhile, after an expected exit.
+            None => matches!(cluster.state(node).await, Ok(NodeState::Stopped { .. })),
+        }
     }
 
     /// Records what the platform of an external cluster has done to its nodes.

@@ -19,6 +19,7 @@ use tokio::time::Instant;
 
 use super::Run;
 use super::changes::{MoveWatch, UpgradeReminders};
+use super::exits::ExitWatch;
 use super::failover::FailoverWatch;
 use crate::admin::{Elections, TopicAdmin};
 use crate::event::{Event, Observer};
@@ -38,6 +39,7 @@ struct StepRecorder {
     upgrades: UpgradeReminders,
     moves: MoveWatch,
     returns: Returns,
+    exits: ExitWatch,
     limits: Limits,
 }
 
@@ -46,6 +48,7 @@ impl nemesis_core::Observer for StepRecorder {
         let name = step.fault.action.kind().name();
         let event = |it| history::Event::new(Process::Nemesis, Kind::Info, name, Value::Json(it));
         self.limits.begin_faults();
+        self.exits.step(step);
         if step.kind == StepKind::Healed {
             let wait = self.limits.start().wait(&|| false);
             lock(&self.returns).insert(step.fault.id, wait);
@@ -210,6 +213,7 @@ impl Run<'_> {
             upgrades: self.upgrades.clone(),
             moves: MoveWatch::default(),
             returns: self.returns.clone(),
+            exits: self.exits.clone(),
             limits: self.limits().clone(),
         })
     }
@@ -241,9 +245,11 @@ impl Run<'_> {
             upgrades: self.upgrades.clone(),
             moves: MoveWatch::default(),
             returns: self.returns.clone(),
+            exits: self.exits.clone(),
             limits: self.limits().clone(),
         };
         let executor = self.executor(clients, of_others, Arc::new(steps));
+        self.exits.set_faults_running(true);
         let (stop, stopped) = watch::channel(false);
         let (schedule, stopping) = (session.schedule.clone(), stopped.clone());
         let (chains, foreign) = (
@@ -279,6 +285,7 @@ impl Run<'_> {
             execution = ambush.await.and(execution);
         }
         self.limits().end_faults();
+        self.exits.set_faults_running(false);
         self.topics[0].end_disturbances();
         if let Some(note) = lock(&nemesis.failover).note() {
             notice!("note: {note}");
@@ -308,6 +315,7 @@ impl Run<'_> {
         self.emit(Event::FaultsEnded(&faults));
         self.summary.executed = Some(faults);
         self.restart_exited().await;
+        self.check_disks_are_used().await;
     }
 
     /// Records a failure of the nemesis as the broker's or the test bed's.
@@ -361,7 +369,9 @@ impl Run<'_> {
             _ => false,
         };
         // A fault cannot be applied to a broker that has exited, and the test bed is not to blame.
-        if (an_exit_explains_it || found_down) && self.restart_exited().await {
+        let was_restarted =
+            matches!(error, NemesisError::NoEffect { .. }) && self.exits.has_recorded_any();
+        if (an_exit_explains_it || found_down) && (self.restart_exited().await || was_restarted) {
             self.session.recorder.observe(NOTE, error);
         } else {
             self.nemesis_failed(error.to_string());

@@ -7,6 +7,8 @@ mod broker_ids;
 mod cases;
 mod changes;
 mod cleaning;
+mod disks;
+mod exits;
 mod failover;
 mod failures;
 mod faults;
@@ -121,6 +123,7 @@ impl Session<'_> {
             nothing_to_read: false,
             socket: None,
             returns: faults::Returns::default(),
+            exits: exits::ExitWatch::default(),
             upgrades: UpgradeReminders::new(self.config.is_external()),
         };
         if let Err(error) = Box::pin(run.phases(began)).await {
@@ -152,6 +155,7 @@ impl Session<'_> {
             run.testbed_failed(format!("{error:#}{hint}"));
         }
         run.record_unanswered_request();
+        run.note_refused_calls().await;
         if let Some(why) = run.limits().own_failure() {
             run.testbed_failed(why);
         }
@@ -200,6 +204,7 @@ struct Run<'a> {
     socket: Option<manual::Socket>,
     upgrades: UpgradeReminders,
     returns: faults::Returns,
+    exits: exits::ExitWatch,
 }
 
 impl<'a> Run<'a> {
@@ -223,6 +228,8 @@ impl<'a> Run<'a> {
         if let Some(cluster) = self.backend.cluster() {
             broker_ids::check(self.session.schedule, &cluster.nodes())?;
         }
+        self.sync_disks().await;
+        let _exits = self.watch_exits();
         self.backend.prepare_nodes(self.session.schedule).await?;
         let workload = self.create_topics().await?;
 

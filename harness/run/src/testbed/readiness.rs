@@ -9,7 +9,7 @@ use harness_base::limits::Wait;
 use harness_cluster::runtime::RuntimeKind;
 use harness_kafka::kafka::{ClusterView, RequestError};
 use harness_kafka::secure::admission;
-use nemesis_core::{Cluster, NodeState};
+use nemesis_core::{Cluster, NodeId, NodeState};
 use tokio::time::Instant;
 
 use super::{NotReady, Testbed, WITHIN};
@@ -211,11 +211,27 @@ impl Testbed {
             None => self.simulated.as_deref()?,
         };
         for node in cluster.nodes() {
-            if let Ok(NodeState::Stopped { code: Some(code) }) = cluster.state(node).await {
+            if let Ok(NodeState::Stopped { code: Some(code) }) = cluster.state(node).await
+                && !self.is_being_restarted(node).await
+            {
                 return Some((node.0, format!("{node:#} exited with code {code}")));
             }
         }
         None
+    }
+
+    /// Whether a broker that was found down had an exit that its target file expects.
+    async fn is_being_restarted(&self, node: NodeId) -> bool {
+        let Some(runtime) = &self.runtime else {
+            return false;
+        };
+        let Some(exits) = runtime.exits() else {
+            return false;
+        };
+        match exits.last(node).await {
+            Some(exit) => exit.is_expected,
+            None => !matches!(runtime.state(node).await, Ok(NodeState::Stopped { .. })),
+        }
     }
 
     /// Fails if a broker rejects the clients, so that the caller stops waiting. Without a login,
