@@ -74,7 +74,10 @@ impl Proxy for InAgent {
     }
 
     fn senders(&self) -> Vec<SocketAddrV4> {
-        self.kafka.iter().flat_map(PeerProxy::senders).collect()
+        let kafka = self.kafka.iter().flat_map(PeerProxy::senders);
+        kafka
+            .chain(self.http.iter().flat_map(HttpProxy::senders))
+            .collect()
     }
 
     fn fetches(&self, topics: &[String]) -> Vec<FollowerFetches> {

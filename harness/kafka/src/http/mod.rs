@@ -7,8 +7,9 @@ mod body;
 #[cfg(test)]
 mod http_test;
 
+use std::collections::BTreeSet;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, SocketAddrV4};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -57,6 +58,8 @@ struct State {
     /// The method and target of each delayed request. Dropping its sender lets it land.
     delayed: Vec<(String, oneshot::Sender<()>)>,
     points: ObjectPoints,
+    /// Of the connections that pass through the proxy.
+    senders: BTreeSet<SocketAddr>,
 }
 
 struct Active {
@@ -82,14 +85,20 @@ impl HttpProxy {
         let serve = async move {
             let mut connections = JoinSet::new();
             loop {
-                let Ok((client, _)) = listener.accept().await else {
+                let Ok((client, sender)) = listener.accept().await else {
                     sleep(ACCEPT_BACKOFF).await;
                     continue;
                 };
                 // A direct connection to the proxy would be forwarded in a circle.
                 let original = client.local_addr().ok().filter(|it| *it != address);
                 if let Some(service) = behind.or(original) {
-                    connections.spawn(connection(client, service, shared.clone()));
+                    let state = shared.clone();
+                    lock(&state).senders.insert(sender);
+                    connections.spawn(async move {
+                        // The client learns of an error when its connection closes.
+                        let _ = connection(client, service, state.clone()).await;
+                        lock(&state).senders.remove(&sender);
+                    });
                 }
                 while connections.try_join_next().is_some() {}
             }
@@ -127,6 +136,20 @@ impl HttpProxy {
     #[must_use]
     pub fn points(&self, command: HttpPoints) -> PointReport {
         lock(&self.state).points.execute(command)
+    }
+
+    /// The senders of its connections, which a later fault need not reset.
+    #[must_use]
+    pub fn senders(&self) -> Vec<SocketAddrV4> {
+        let version_4 = |sender: &SocketAddr| match sender {
+            SocketAddr::V4(sender) => Some(*sender),
+            SocketAddr::V6(_) => None,
+        };
+        lock(&self.state)
+            .senders
+            .iter()
+            .filter_map(version_4)
+            .collect()
     }
 
     /// The counters of the active faults.
@@ -363,15 +386,16 @@ pub async fn check_protocol(service: SocketAddr) -> Result<(), String> {
     }
 }
 
-/// A TLS server responds to an empty ClientHello with an alert.
+/// A TLS server responds to an empty ClientHello with a record, which is usually an alert.
 async fn speaks_tls(service: SocketAddr) -> bool {
     const EMPTY_HELLO: &[u8] = b"\x16\x03\x01\x00\x04\x01\x00\x00\x00";
     const ALERT: &[u8] = b"\x15\x03";
+    const HANDSHAKE: &[u8] = b"\x16\x03";
     let mut start = [0; 2];
     let exchange = async {
         let mut stream = connect(service).await?;
         stream.write_all(EMPTY_HELLO).await?;
         stream.read_exact(&mut start).await
     };
-    timeout(CHECK_WITHIN / 3, exchange).await.is_ok() && start == ALERT
+    timeout(CHECK_WITHIN / 3, exchange).await.is_ok() && (start == ALERT || start == HANDSHAKE)
 }
