@@ -48,6 +48,11 @@ pub(crate) fn descendants(root: u32) -> Vec<(u32, char)> {
     found
 }
 
+/// The ids of the living descendants of a process.
+pub fn descendant_ids(root: u32) -> Vec<u32> {
+    descendants(root).into_iter().map(|(pid, _)| pid).collect()
+}
+
 /// The letter of a process's state, and its parent.
 pub(crate) fn status(pid: u32) -> Option<(char, u32)> {
     let stat = fs::read(format!("/proc/{pid}/stat")).ok()?;

@@ -12,6 +12,7 @@ mod lists;
 mod pipeline;
 mod process;
 mod progress;
+mod reach;
 mod resumption;
 mod totals;
 mod trial;

@@ -1,5 +1,6 @@
 //! The processes of the user's application: started, signalled by the nemesis, and watched.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
@@ -23,6 +24,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::commands::Environment;
+use super::reach;
 use super::resumption::{Resumption, SESSION};
 use crate::workloads::Context;
 
@@ -40,6 +42,10 @@ const RESTARTS_AT_START: u32 = 5;
 const FENCED_WITHIN: Duration = Duration::from_secs(30);
 /// How often a wait for output adds to the time by which the schedule is postponed.
 const POSTPONE_EVERY: Duration = Duration::from_millis(100);
+
+/// An application that works has a connection to the cluster at some moment of this time.
+const CONNECTED_WITHIN: Duration = Duration::from_secs(5);
+const CONNECTION_POLL: Duration = Duration::from_millis(10);
 
 /// How an application may end.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -79,6 +85,9 @@ pub(super) struct Application {
     /// Its output has not resumed although all instances ran, so further waits would be in vain.
     is_stuck: AtomicBool,
     time_awaited: Mutex<Duration>,
+    broker_ports: BTreeSet<u16>,
+    /// One of its processes has been seen with a connection to the cluster.
+    was_connected: AtomicBool,
 }
 
 /// One instance of the application, through all its starts.
@@ -116,6 +125,13 @@ impl Slot {
     fn may_have_been_fenced(&self) -> bool {
         lock(&self.zombie_since).is_some_and(|since| since.elapsed() < FENCED_WITHIN)
     }
+}
+
+fn broker_ports(context: &Context) -> BTreeSet<u16> {
+    let addresses = context.brokers.addresses().map(|(_, address)| address);
+    let addresses = addresses.chain(context.clients.settings.bootstrap.split(','));
+    let port = |address: &str| address.trim().rsplit_once(':')?.1.parse().ok();
+    addresses.filter_map(port).collect()
 }
 
 impl Application {
@@ -158,6 +174,8 @@ impl Application {
                 resumption,
                 is_stuck: AtomicBool::new(false),
                 time_awaited: Mutex::default(),
+                broker_ports: broker_ports(context),
+                was_connected: AtomicBool::new(false),
             }
         });
         for slot in &application.slots {
@@ -405,6 +423,10 @@ impl ApplicationControl for Slot {
         done.map_err(|error| format!("`{}` of the application failed: {error}", command.name()))
     }
 
+    async fn why_out_of_reach(&self) -> Option<String> {
+        self.application.upgrade()?.why_out_of_reach().await
+    }
+
     fn state(&self) -> Option<NodeState> {
         if self.application.upgrade()?.has_ended() || self.has_finished() {
             return None;
@@ -427,6 +449,32 @@ impl ApplicationControl for Application {
 
     fn state(&self) -> Option<NodeState> {
         self.slots.iter().find_map(Slot::state)
+    }
+
+    /// Without described output or a launcher, nothing suggests that the work is done elsewhere.
+    async fn why_out_of_reach(&self) -> Option<String> {
+        let deadline = Instant::now() + CONNECTED_WITHIN;
+        while !self.was_connected.load(Ordering::Acquire) {
+            let supervisor = self.slots.iter().find_map(Slot::process)?.pid();
+            let ports = self.broker_ports.clone();
+            let found = on_thread("application", move || reach::examine(supervisor, &ports)).await;
+            if found.is_connected {
+                self.was_connected.store(true, Ordering::Release);
+            } else if found.launcher.is_none() && self.resumption.is_none() {
+                break;
+            } else if Instant::now() >= deadline {
+                let launcher = found.launcher.map(|name| format!(" with `{name}`"));
+                return Some(format!(
+                    "no process of the command is connected to the cluster, so it only launches \
+                     the application{}, and a signal would not reach that; run the application \
+                     itself as the command",
+                    launcher.unwrap_or_default()
+                ));
+            } else {
+                sleep(CONNECTION_POLL).await;
+            }
+        }
+        None
     }
 
     fn next_instance(&self) -> Option<u32> {
