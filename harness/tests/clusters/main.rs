@@ -28,6 +28,7 @@ mod leaderless;
 mod libraries;
 mod librdkafka;
 mod managed;
+mod missed_faults;
 mod points;
 mod programs;
 #[path = "../project/mod.rs"]
@@ -39,4 +40,5 @@ mod target;
 mod target_file;
 mod terminal;
 mod throttling;
+mod unusual_brokers;
 mod verdicts;

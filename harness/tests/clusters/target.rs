@@ -15,13 +15,13 @@ use crate::support::{
 const SOLE_REPLICA: &str = "--replication-factor 1 --min-insync-replicas 1 --no-idempotence";
 
 /// A directory with a target file of the reference broker.
-struct Target {
+pub struct Target {
     dir: tempfile::TempDir,
-    file: PathBuf,
+    pub file: PathBuf,
 }
 
 impl Target {
-    async fn new(kind: RuntimeKind) -> Self {
+    pub async fn new(kind: RuntimeKind) -> Self {
         let mut image = None;
         if kind == RuntimeKind::Docker {
             let harness = Executable::open(Path::new(HARNESS)).expect("it can be read");
@@ -33,12 +33,12 @@ impl Target {
         Self { dir, file }
     }
 
-    fn out(&self) -> PathBuf {
+    pub fn out(&self) -> PathBuf {
         self.dir.path().join("results")
     }
 
     #[track_caller]
-    fn assert_run(&self, flags: &str, code: i32, text: &str) {
+    pub fn assert_run(&self, flags: &str, code: i32, text: &str) {
         let flags = format!("{LIGHT} --target {} {flags}", self.file.display());
         assert_exit(&run(&flags, &self.out()), code, text);
     }
@@ -52,20 +52,29 @@ impl Target {
         std::fs::write(&self.file, original).expect("written");
     }
 
-    fn edit(&self, from: &str, to: &str) {
+    pub fn edit(&self, from: &str, to: &str) {
         let text = std::fs::read_to_string(&self.file).expect("a file");
         assert!(text.contains(from), "{from}");
         std::fs::write(&self.file, text.replacen(from, to, 1)).expect("written");
     }
 
     /// Starts each broker through a shell script, which ends by running it.
-    fn wrap(&self, script: &str) {
+    pub fn wrap(&self, script: &str) {
         self.edit(
             "entrypoint = [",
             &format!(
                 "env.DATA = '{{{{ data }}}}'\nentrypoint = ['sh', '-c', '{script} \"$0\" \"$@\"', "
             ),
         );
+    }
+
+    /// The flags of a short run with one fault, which has these lines of a schedule file.
+    pub fn one_fault(&self, lines: &str) -> String {
+        let path = self.dir.path().join("one.toml");
+        let text = format!("[run]\ntime = 7\n[[fault]]\nat-ms = 500\nfor-ms = 3_000\n{lines}\n");
+        std::fs::write(&path, text).expect("written");
+        let path = path.display();
+        format!("--schedule {path} --no-restart --compare-replicas off")
     }
 
     fn kill_of_leader(&self) -> String {
@@ -80,7 +89,7 @@ impl Target {
         format!("--schedule {}", faults.display())
     }
 
-    fn power_loss(&self) -> String {
+    pub fn power_loss(&self) -> String {
         let path = self.dir.path().join("power.toml");
         std::fs::write(&path, POWER_LOSS).expect("written");
         format!("--schedule {} {SOLE_REPLICA}", path.display())

@@ -206,3 +206,18 @@ fn the_group_coordinator_of_a_run_without_members_is_that_of_its_processors() {
     let role = &schedule["executed"][0]["measured"]["about"]["role"];
     assert_eq!(role, "group-coordinator");
 }
+
+#[test]
+fn a_chained_fault_that_meets_nothing_does_not_count() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let chain = "[[chain]]\nat-ms = 500\n[[chain.fault]]\nkind = 'wire'\nwire = 'drop-response'\n\
+                 request = 'end-txn'\npercent = 100\nfor-ms = 500\n";
+    let (code, errors) = run(dir.path(), chain, "");
+    assert_eq!(code, 3, "{errors}");
+    let schedule = read(dir.path(), "out/latest/schedule.json");
+    let schedule: Json = serde_json::from_str(&schedule).expect("JSON");
+    assert_eq!(
+        schedule["executed"][0]["skipped"],
+        "no request was affected"
+    );
+}

@@ -1,6 +1,10 @@
 //! Every kind of fault that a simulation offers, each in a short run of its own.
 
 use checker::verdict::Conclusion;
+use checker_history::fault_effects::FaultEffect;
+use checker_history::script::script;
+use nemesis_core::FaultKind;
+use serde_json::{Value as Json, json};
 
 use super::{arguments, run, run_for_json};
 
@@ -30,4 +34,21 @@ fn every_fault_is_survived_and_repeats_itself_byte_by_byte() {
         assert!(lines[0] == lines[1], "{kind} differs from itself");
     }
     assert!(skipped.len() * 4 < kinds.len(), "{skipped:?}");
+}
+
+/// The nemesis and the checker do not depend on each other, so each has its own type for effects.
+#[test]
+fn the_checker_reads_each_kinds_effects_and_guesses_the_same_for_older_histories() {
+    let effects_in = |name: &str, value: Json| {
+        let event = json!({"process": "nemesis", "type": "info", "f": name, "value": value});
+        script(&event.to_string()).nemesis[0].effects()
+    };
+    for kind in FaultKind::every() {
+        let name = kind.name();
+        let recorded = json!({"fault": "x", "id": 1, "step": "asked", "effects": kind.effects()});
+        let recorded = effects_in("x", recorded);
+        assert!(!recorded.has(FaultEffect::Unknown), "{name}");
+        let guessed = effects_in(name, json!({"fault": name, "id": 1, "step": "asked"}));
+        assert_eq!(recorded, guessed, "{name}");
+    }
 }

@@ -21,6 +21,9 @@ static PROGRAMS: LazyLock<[clap::Command; 3]> = LazyLock::new(|| {
 /// Flags that sentences name and our programs do not declare.
 const OTHER_FLAGS: &[&str] = &[
     "--help",
+    "--mode",
+    "--unsafe-no-fsync",
+    "--unsafe-bypass-fsync",
     "--password",
     "--bootstrap-server",
     "--producer.config",
