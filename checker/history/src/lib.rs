@@ -391,23 +391,30 @@ impl History {
                 it.step == FaultStage::Verified && it.value["measured"]["finished"].is_null()
             })
         };
-        let moves = |step: &&NemesisStep| match step.fault.as_str() {
-            "reassign" => {
-                let is_its = key.is_none_or(|it| step.value["partition"] == self.keys().name(it));
-                is_its && step.step == FaultStage::Asked && !was_refused(step)
-            }
-            fault => fault == "add-broker",
+        let moves = |step: &&NemesisStep| {
+            let is_of_one_partition = step.value["partition"].is_string();
+            step.step == FaultStage::Asked
+                && self.may_move(step, key)
+                && !(is_of_one_partition && was_refused(step))
         };
         Some(self.nemesis.iter().find(moves)?.at.seq)
+    }
+
+    /// Whether the step's fault moves that partition, or any. One that names none may move all.
+    fn may_move(&self, step: &NemesisStep, key: Option<KeyId>) -> bool {
+        let both = step.value["partition"].as_str().zip(key);
+        step.effects().has(fault_effects::FaultEffect::Move)
+            && both.is_none_or(|(name, key)| name == self.keys().name(key))
     }
 
     /// The events from [`Self::first_move`] until the last move of that partition was seen to end.
     #[must_use]
     pub fn moves(&self, key: KeyId) -> Option<(u32, u32)> {
-        let asked = self.nemesis.iter().filter(|it| {
-            let is_its = it.fault == "reassign" && it.value["partition"] == self.keys().name(key);
-            it.step == FaultStage::Asked && (is_its || it.fault == "add-broker")
-        });
+        let asked = self
+            .nemesis
+            .iter()
+            .filter(|it| it.step == FaultStage::Asked);
+        let asked = asked.filter(|it| self.may_move(it, Some(key)));
         let end = |step: &NemesisStep| {
             let mut steps = self.nemesis.iter().filter(|it| it.id == step.id);
             let last = steps.find(|it| it.step == FaultStage::Verified);

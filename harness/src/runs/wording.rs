@@ -63,11 +63,13 @@ pub fn fault_name(fault: &Fault) -> String {
     checker_verdict::fault_label(&fault.id.to_string(), fault.action.kind().name())
 }
 
-/// The one lasting line of a fault: what it did when it took effect, or why it was skipped.
+/// The lasting line of a fault: what it did when it took effect, or why it was skipped. A chained
+/// fault that turns out to have missed gets a second one.
 pub fn fault_line(step: &Step) -> Option<String> {
     let what = match step.kind {
         StepKind::Effective => effect(step),
         StepKind::Skipped => format!("was skipped: {}", step.value["why"].as_str()?),
+        StepKind::Verified => format!("does not count: {}", step.value["missed"].as_str()?),
         _ => return None,
     };
     Some(format!("{} {what}", fault_name(&step.fault)))

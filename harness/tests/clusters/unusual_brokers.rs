@@ -19,8 +19,8 @@ const EXITS_ON_REQUEST: &str = "run() { \"$@\" & \
 const LATENCY: &str = "kind = 'impair'\nlink = 'latency'\ndelay-ms = 10\njitter-ms = 0\n\
                        target = { role = 'node', node = 2 }";
 
-/// Lets broker 2 exit during a network fault.
-async fn run_with_exit(expected: &str) -> (Target, Output) {
+/// Lets broker 2 exit when the harness prints `cue`.
+async fn run_with_exit(fault: &str, cue: &str, expected: &str) -> (Target, Output) {
     let target = Target::new(RuntimeKind::Namespaces).await;
     target.wrap(EXITS_ON_REQUEST);
     // With a service, any broker may exit during a network fault.
@@ -29,7 +29,7 @@ async fn run_with_exit(expected: &str) -> (Target, Output) {
     let text = format!("{without_service}[[expected-exit]]\n{expected}\n");
     std::fs::write(&target.file, text).expect("written");
 
-    let mut command = harness(&format!("{LIGHT} {}", target.one_fault(LATENCY)));
+    let mut command = harness(&format!("{LIGHT} {}", target.one_fault(fault)));
     command.arg("--target").arg(&target.file);
     command.arg("--out").arg(target.out());
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -37,7 +37,7 @@ async fn run_with_exit(expected: &str) -> (Target, Output) {
     let mut printed = String::new();
     for line in BufReader::new(run.stderr.take().expect("piped")).lines() {
         let line = line.expect("text");
-        if line.contains("took effect") {
+        if line.contains(cue) {
             std::fs::write(target.file.with_file_name("exit-2"), "").expect("written");
         }
         printed += &format!("{line}\n");
@@ -50,7 +50,12 @@ async fn run_with_exit(expected: &str) -> (Target, Output) {
 #[needs(namespaces)]
 #[tokio::test]
 async fn a_broker_is_started_again_after_an_expected_exit() {
-    let (target, output) = run_with_exit("code = 7\nlog = 'fenced by*successor'").await;
+    let (target, output) = run_with_exit(
+        LATENCY,
+        "took effect",
+        "code = 7\nlog = 'fenced by*successor'",
+    )
+    .await;
     assert_exit(&output, 0, "broker 2 exited as its target file expects");
     let history = stored_text(&target.out(), "history.jsonl");
     assert!(history.contains("\"expected-exit\"") && history.contains("\"broker-returned\""));
@@ -59,7 +64,8 @@ async fn a_broker_is_started_again_after_an_expected_exit() {
 #[needs(namespaces)]
 #[tokio::test]
 async fn any_other_exit_fails_the_run_and_does_not_hold_up_the_healing() {
-    let (target, output) = run_with_exit("code = 7\nlog = 'out of disk'").await;
+    let (target, output) =
+        run_with_exit(LATENCY, "took effect", "code = 7\nlog = 'out of disk'").await;
     assert_exit(
         &output,
         STALLED,
@@ -91,7 +97,15 @@ async fn a_broker_reaches_its_advertised_address_while_clients_use_a_proxy() {
         &format!("ready = ['bash', '-c', '{connect}']\nentrypoint = ["),
     );
     let flags = target
-        .one_fault("kind = 'wire'\nwire = 'drop-response'\nrequest = 'produce'\npercent = 20");
+        .one_fault("kind = 'wire'\nwire = 'drop-response'\nrequest = 'produce'\nlinger-ms = 0\npercent = 20");
     target.assert_run(&flags, 0, "Valid");
     assert_eq!(healed_faults(&target.out()), ["wire"]);
+}
+
+#[needs(namespaces)]
+#[tokio::test]
+async fn a_rolling_restart_does_not_hide_the_exit_of_a_broker_before_its_turn() {
+    let fault = "kind = 'rolling-restart'\norder = [1, 3, 2]\ndown-ms = 1_000";
+    let (_, output) = run_with_exit(fault, "main phase", "code = 1").await;
+    assert_exit(&output, STALLED, "broker 2 exited unexpectedly");
 }

@@ -211,7 +211,7 @@ fn the_group_coordinator_of_a_run_without_members_is_that_of_its_processors() {
 fn a_chained_fault_that_meets_nothing_does_not_count() {
     let dir = tempfile::tempdir().expect("a folder");
     let chain = "[[chain]]\nat-ms = 500\n[[chain.fault]]\nkind = 'wire'\nwire = 'drop-response'\n\
-                 request = 'end-txn'\npercent = 100\nfor-ms = 500\n";
+                 request = 'end-txn'\nlinger-ms = 0\npercent = 100\nfor-ms = 500\n";
     let (code, errors) = run(dir.path(), chain, "");
     assert_eq!(code, 3, "{errors}");
     let schedule = read(dir.path(), "out/latest/schedule.json");

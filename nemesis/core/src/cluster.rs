@@ -136,6 +136,12 @@ pub trait Cluster: Send + Sync {
         false
     }
 
+    /// Whether a broker that was found down has exited by design, and is being started again.
+    async fn is_being_restarted(&self, node: NodeId) -> bool {
+        let _ = node;
+        false
+    }
+
     /// Returns a health check request (`GET /healthz`) and the listener to send it to. It
     /// distinguishes a running broker from a paused one, whose kernel still accepts connections.
     fn question(&self) -> (Listener, String);

@@ -172,7 +172,8 @@ fn brokers_of<'h>(steps: impl Iterator<Item = &'h NemesisStep>) -> Option<Vec<i6
         // A chase goes on to the next leaders, and only its measurement says which those were.
         let killed = step.value["measured"]["killed"].as_array();
         if step.step == FaultStage::Asked {
-            is_complete = step.fault != "chase";
+            let effects = step.effects();
+            is_complete = !(effects.has(FaultEffect::Kill) && effects.has(FaultEffect::Election));
         }
         is_complete |= killed.is_some();
         for target in step.targets.as_array().into_iter().chain(killed).flatten() {

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
-use nemesis_core::NodeId;
+use nemesis_core::{Cluster, NodeId, NodeState};
 use tokio::sync::{self, broadcast, watch};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -27,6 +27,8 @@ pub struct Exit {
     /// Tells the exits of one cluster apart.
     pub number: u64,
     pub node: NodeId,
+    /// When the process was started.
+    pub started: Instant,
     pub code: Option<i32>,
     /// The target file declares it.
     pub is_expected: bool,
@@ -110,6 +112,18 @@ impl Exits {
         *incarnation.exit.borrow()
     }
 
+    /// See [`Cluster::is_being_restarted`].
+    pub(super) async fn is_being_restarted(&self, cluster: &dyn Cluster, node: NodeId) -> bool {
+        if self.expected.is_empty() {
+            return false;
+        }
+        match self.last(node).await {
+            Some(exit) => exit.is_expected,
+            // Its next process may have been started meanwhile.
+            None => matches!(cluster.state(node).await, Ok(NodeState::Running)),
+        }
+    }
+
     /// Hold the result for the whole start of a node.
     pub(super) async fn begin_start(&self, node: NodeId) -> Option<sync::MutexGuard<'_, ()>> {
         Some(self.starts.get(&node)?.lock().await)
@@ -141,15 +155,15 @@ impl Exits {
             previous.is_wanted.send_replace(false);
         }
         let exits = self.clone();
+        let started = Instant::now();
         tokio::spawn(async move {
             let follow = async {
-                let began = Instant::now();
-                let exit = exits.examine(node, end.await, &log);
+                let exit = exits.examine(node, started, end.await, &log);
                 incarnation.exit.send_replace(Some(exit));
                 // Between two runs of a hunt, nobody listens.
                 let _ = exits.sender.send(exit);
                 if exit.is_expected {
-                    exits.restart(node, began).await;
+                    exits.restart(node, started).await;
                 }
             };
             tokio::select! {
@@ -160,11 +174,12 @@ impl Exits {
         });
     }
 
-    fn examine(&self, node: NodeId, code: Option<i32>, log: &LogStart) -> Exit {
+    fn examine(&self, node: NodeId, started: Instant, code: Option<i32>, log: &LogStart) -> Exit {
         let output = data::end_of_log(&log.file, log.position);
         Exit {
             number: self.count.fetch_add(1, Ordering::Relaxed),
             node,
+            started,
             code,
             is_expected: self.expected.iter().any(|it| it.covers(code, &output)),
         }

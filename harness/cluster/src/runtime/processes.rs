@@ -260,6 +260,10 @@ impl<N: Network> Cluster for ProcessCluster<N> {
         true
     }
 
+    async fn is_being_restarted(&self, node: NodeId) -> bool {
+        self.layout.exits.is_being_restarted(self, node).await
+    }
+
     fn question(&self) -> (Listener, String) {
         self.layout.spec.program.liveness_request()
     }

@@ -111,15 +111,23 @@ impl Addresses {
                 Some((host.to_owned(), port.parse().ok()?))
             });
             let wrong = || std::io::Error::other(format!("`{address}` is not HOST:PORT"));
-            let proxy = KafkaProxy::open(behind.ok_or_else(wrong)?, self.me.clone(), None)?;
+            let (host, port): (String, u16) = behind.ok_or_else(wrong)?;
+            // A known node's faults must reach its bootstrap connections too.
+            if let Some(&id) = self.nodes.get(address)
+                && let Some(proxy) = self.proxy_of(id, &host, port.into()).await
+            {
+                ours.push(proxy.to_string());
+                continue;
+            }
+            let proxy = KafkaProxy::open((host, port), self.me.clone(), None)?;
             ours.push(proxy.address.to_string());
             self.first.lock().await.push(proxy);
         }
         Ok(ours.join(","))
     }
 
-    /// See [`nemesis_core::Cluster::wire`]; node ids are broker ids. Fails until a response has
-    /// named that broker.
+    /// See [`nemesis_core::Cluster::wire`]; node ids are broker ids. Fails until the bootstrap
+    /// addresses or a response have named that broker.
     pub async fn obey(
         &self,
         node: NodeId,

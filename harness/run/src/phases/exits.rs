@@ -14,55 +14,65 @@ use nemesis_core::{FaultEffect, NodeId, Service, Step, StepKind};
 use serde_json::json;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::{Run, TICK};
 use crate::event::Event;
 
 const RESPONSE_WITHIN: Duration = Duration::from_secs(5);
 
-/// The brokers whose exits a fault accounts for. It starts them again, or reports them itself.
-enum Concerned {
-    All,
-    These(Vec<NodeId>),
+/// The exits that a fault accounts for, because it starts the broker again or reports it itself.
+struct Cover {
+    asked: Instant,
+    /// `None` stands for every broker.
+    nodes: Option<Vec<NodeId>>,
+    /// A fault that only restarts brokers does not explain the exit of an earlier process.
+    is_only_of_new_processes: bool,
+    /// Its healing has been verified.
+    is_over: bool,
 }
 
-impl Concerned {
-    fn by(step: &Step, has_services: bool) -> Self {
+impl Cover {
+    fn of(step: &Step, has_services: bool) -> Self {
         use FaultEffect::{Damage, DiskFailure, Election, Kill, PowerLoss, Shutdown};
         let kind = step.fault.action.kind();
         let has = |effect| kind.effects().contains(&effect);
         let hits_service = step.targets.iter().any(|it| it.0 >= Service::FIRST_NODE);
+        let cuts_off_service = hits_service || has_services && kind.is_of_links();
+        let breaks_disk = has(DiskFailure) || has(Damage) || has(Kill) && kind.is_at_points();
+        let restarts = has(Kill) || has(Shutdown) || has(PowerLoss);
         // A chase names only its first victim.
-        if hits_service || has_services && kind.is_of_links() || has(Kill) && has(Election) {
-            return Self::All;
-        }
-        match [Kill, Shutdown, PowerLoss, DiskFailure, Damage]
-            .into_iter()
-            .any(has)
-        {
-            true => Self::These(step.targets.clone()),
-            false => Self::These(Vec::new()),
+        let is_chase = has(Kill) && has(Election);
+        let nodes = match () {
+            () if cuts_off_service || is_chase => None,
+            () if breaks_disk || restarts => Some(step.targets.clone()),
+            () => Some(Vec::new()),
+        };
+        Self {
+            asked: Instant::now(),
+            nodes,
+            is_only_of_new_processes: !cuts_off_service && !breaks_disk,
+            is_over: false,
         }
     }
 
-    fn includes(&self, node: NodeId) -> bool {
-        match self {
-            Self::All => true,
-            Self::These(nodes) => nodes.contains(&node),
-        }
+    fn explains(&self, exit: &Exit) -> bool {
+        let mut nodes = self.nodes.iter();
+        !self.is_over
+            && nodes.all(|nodes| nodes.contains(&exit.node))
+            && (!self.is_only_of_new_processes || exit.started >= self.asked)
     }
 }
 
 #[derive(Default)]
 struct State {
     has_services: bool,
-    /// Outside the faults, the phases wait for each broker, and report one that is missing.
-    are_faults_running: bool,
-    /// The faults between their start and the verification of their healing.
-    faults: BTreeMap<u32, Concerned>,
+    /// After the faults, the phases wait for each broker, and report one that is missing.
+    records_crashes: bool,
+    faults: BTreeMap<u32, Cover>,
     /// The numbers of the exits that are in the history.
     recorded: BTreeSet<u64>,
+    last_recorded_at: Option<Instant>,
     /// The unexpected ones among them that the run's summary still lacks.
     unsummarised: Vec<String>,
 }
@@ -74,36 +84,43 @@ pub(super) struct ExitWatch(Arc<Mutex<State>>);
 impl ExitWatch {
     pub fn step(&self, step: &Step) {
         let mut state = lock(&self.0);
-        match step.kind {
-            StepKind::Asked => {
-                let concerned = Concerned::by(step, state.has_services);
-                state.faults.insert(step.fault.id, concerned);
-            }
-            StepKind::Verified => _ = state.faults.remove(&step.fault.id),
-            StepKind::Effective | StepKind::Healed | StepKind::Skipped => {}
+        if step.kind == StepKind::Asked {
+            let cover = Cover::of(step, state.has_services);
+            state.faults.insert(step.fault.id, cover);
+        } else if let Some(cover) = state.faults.get_mut(&step.fault.id) {
+            cover.is_over |= step.kind == StepKind::Verified;
         }
     }
 
-    pub fn set_faults_running(&self, are_running: bool) {
-        lock(&self.0).are_faults_running = are_running;
+    /// From now on, only expected exits are recorded when they happen.
+    pub fn end_faults(&self) {
+        lock(&self.0).records_crashes = false;
     }
 
     /// Returns whether the caller is the first to record this exit.
     pub fn claim(&self, exit: &Exit) -> bool {
-        lock(&self.0).recorded.insert(exit.number)
+        let mut state = lock(&self.0);
+        let is_first = state.recorded.insert(exit.number);
+        if is_first {
+            state.last_recorded_at = Some(Instant::now());
+        }
+        is_first
     }
 
-    pub fn has_recorded_any(&self) -> bool {
-        !lock(&self.0).recorded.is_empty()
+    /// Whether an exit was recorded after that fault had begun.
+    pub fn has_exit_since(&self, fault: u32) -> bool {
+        let state = lock(&self.0);
+        let cover = state.faults.get(&fault);
+        cover.is_some_and(|cover| state.last_recorded_at >= Some(cover.asked))
     }
 
     pub fn take_unsummarised(&self) -> Vec<String> {
         std::mem::take(&mut lock(&self.0).unsummarised)
     }
 
-    fn is_unexplained(&self, node: NodeId) -> bool {
+    fn is_crash(&self, exit: &Exit) -> bool {
         let state = lock(&self.0);
-        state.are_faults_running && !state.faults.values().any(|it| it.includes(node))
+        state.records_crashes && !state.faults.values().any(|cover| cover.explains(exit))
     }
 }
 
@@ -116,11 +133,16 @@ impl Run<'_> {
     pub(super) fn watch_exits(&self) -> JoinSet<()> {
         let mut task = JoinSet::new();
         let runtime = self.testbed.runtime.as_ref();
-        let runtime = runtime.filter(|_| self.session.sharing.is_primary());
         let Some((runtime, exits)) = runtime.and_then(|it| Some((it, it.exits()?))) else {
             return task;
         };
-        lock(&self.exits.0).has_services = !runtime.services().is_empty();
+        // A run that shares another's faults needs the expected exits, which excuse as a kill does.
+        let is_primary = self.session.sharing.is_primary();
+        *lock(&self.exits.0) = State {
+            has_services: !runtime.services().is_empty(),
+            records_crashes: is_primary,
+            ..State::default()
+        };
         let nodes = runtime.nodes();
         let mut exits = exits.subscribe();
         let watch = self.exits.clone();
@@ -138,11 +160,13 @@ impl Run<'_> {
                 let (node, how) = (exit.node, with_exit_code(exit.code));
                 if exit.is_expected && watch.claim(&exit) {
                     let what = format!("{node:#} exited as its target file expects{how}");
-                    notice!("{what}; starting it again");
+                    if is_primary {
+                        notice!("{what}; starting it again");
+                    }
                     recorder.observe_with(EXPECTED_EXIT, &what, json!({"broker": node.0}));
                     recorder.observe(NOTE, format!("The harness restarted a broker: {what}."));
                     returns.spawn(record_return(node, brokers.clone(), recorder.clone()));
-                } else if watch.is_unexplained(node) && watch.claim(&exit) {
+                } else if !exit.is_expected && watch.is_crash(&exit) && watch.claim(&exit) {
                     let what = format!("{node:#} exited unexpectedly{how}");
                     observer(Event::BrokerFailed(&what));
                     recorder.observe_with(BROKER_EXIT, &what, json!({"broker": node.0}));

@@ -249,7 +249,6 @@ impl Run<'_> {
             limits: self.limits().clone(),
         };
         let executor = self.executor(clients, of_others, Arc::new(steps));
-        self.exits.set_faults_running(true);
         let (stop, stopped) = watch::channel(false);
         let (schedule, stopping) = (session.schedule.clone(), stopped.clone());
         let (chains, foreign) = (
@@ -285,7 +284,7 @@ impl Run<'_> {
             execution = ambush.await.and(execution);
         }
         self.limits().end_faults();
-        self.exits.set_faults_running(false);
+        self.exits.end_faults();
         self.topics[0].end_disturbances();
         if let Some(note) = lock(&nemesis.failover).note() {
             notice!("note: {note}");
@@ -370,7 +369,7 @@ impl Run<'_> {
         };
         // A fault cannot be applied to a broker that has exited, and the test bed is not to blame.
         let was_restarted =
-            matches!(error, NemesisError::NoEffect { .. }) && self.exits.has_recorded_any();
+            matches!(error, NemesisError::NoEffect { id, .. } if self.exits.has_exit_since(*id));
         if (an_exit_explains_it || found_down) && (self.restart_exited().await || was_restarted) {
             self.session.recorder.observe(NOTE, error);
         } else {

@@ -9,7 +9,7 @@ use harness_base::limits::Wait;
 use harness_cluster::runtime::RuntimeKind;
 use harness_kafka::kafka::{ClusterView, RequestError};
 use harness_kafka::secure::admission;
-use nemesis_core::{Cluster, NodeId, NodeState};
+use nemesis_core::{Cluster, NodeState};
 use tokio::time::Instant;
 
 use super::{NotReady, Testbed, WITHIN};
@@ -212,26 +212,12 @@ impl Testbed {
         };
         for node in cluster.nodes() {
             if let Ok(NodeState::Stopped { code: Some(code) }) = cluster.state(node).await
-                && !self.is_being_restarted(node).await
+                && !cluster.is_being_restarted(node).await
             {
                 return Some((node.0, format!("{node:#} exited with code {code}")));
             }
         }
         None
-    }
-
-    /// Whether a broker that was found down had an exit that its target file expects.
-    async fn is_being_restarted(&self, node: NodeId) -> bool {
-        let Some(runtime) = &self.runtime else {
-            return false;
-        };
-        let Some(exits) = runtime.exits() else {
-            return false;
-        };
-        match exits.last(node).await {
-            Some(exit) => exit.is_expected,
-            None => !matches!(runtime.state(node).await, Ok(NodeState::Stopped { .. })),
-        }
     }
 
     /// Fails if a broker rejects the clients, so that the caller stops waiting. Without a login,

@@ -23,7 +23,7 @@ const OTHER_FLAGS: &[&str] = &[
     "--help",
     "--mode",
     "--unsafe-no-fsync",
-    "--unsafe-bypass-fsync",
+    "--unsafe-bypass-fsync=false",
     "--password",
     "--bootstrap-server",
     "--producer.config",

@@ -87,6 +87,8 @@ pub enum UsageRequest {
 pub struct DiskUsage {
     /// Whether a file has ever been created on it.
     pub is_used: bool,
+    /// The syncs that it has begun to delay.
+    pub slowed_syncs: u64,
     /// The system calls that it has refused, although ext4 and XFS support them.
     pub refused_calls: BTreeSet<String>,
     /// What the last power loss did that POSIX allows, and that ext4 and XFS rarely or never do.

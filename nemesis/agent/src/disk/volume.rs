@@ -188,6 +188,7 @@ impl Volume {
             }
             wrong.slow
         };
+        locked(&self.usage).slowed_syncs += u64::from(!slow.is_zero());
         std::thread::sleep(slow);
         let file = locked(content).file();
         file.sync_data()?;

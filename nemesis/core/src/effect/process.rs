@@ -169,10 +169,11 @@ pub(crate) async fn has_any_exited(context: &Context) -> bool {
 }
 
 async fn has_failed_by_itself(context: &Context, node: NodeId) -> bool {
-    matches!(
+    let has_failed = matches!(
         state(context, node).await,
         Ok(NodeState::Stopped { code: Some(1..128) })
-    )
+    );
+    has_failed && !context.cluster.is_being_restarted(node).await
 }
 
 /// A service does not speak Kafka's protocol, so it counts as up when its port is open.

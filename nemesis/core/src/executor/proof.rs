@@ -85,10 +85,12 @@ pub(super) async fn why_missed(
     kind: FaultKind,
     resolved: &Resolved,
 ) -> Option<String> {
-    // A firewall counts no packets.
-    if kind.is_of_links() && context.cluster.firewall().is_some() {
-        let measured = resolved.effect.verify_active(context).await;
-        return measured.err().map(|_| "the links were not cut".to_owned());
+    // A firewall counts no packets, and looking at a client takes no time.
+    if kind.is_of_links() && context.cluster.firewall().is_some() || kind.is_of_clients() {
+        return match resolved.effect.verify_active(context).await {
+            Err(Failure::Measured(why) | Failure::NoTarget(why)) => Some(why),
+            Ok(_) | Err(Failure::Cluster(_) | Failure::Unavailable(..)) => None,
+        };
     }
     // A disk has seen the broker reach a point.
     if !kind.stops_brokers() || kind.is_at_points() {

@@ -74,7 +74,7 @@ impl FaultTask {
             fault: self.fault.clone(),
             targets,
             asked_ms: at(StepKind::Asked),
-            effective_ms: at(StepKind::Effective),
+            effective_ms: at(StepKind::Effective).filter(|_| self.missed.is_none()),
             healed_ms: at(StepKind::Healed),
             verified_ms: at(StepKind::Verified),
             skipped,

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 
 use super::definition::{Behavior, Definition, InAll, InHunts, Nesting, Runtimes};
 use super::{Action, BitFlip, DiskFull, ReadError, SlowDisk, SyncError, Truncation};
-use crate::agent::disk::NO_RECORDS;
+use crate::agent::disk::{NO_RECORDS, UsageRequest};
 use crate::cluster::{ClusterError, DiskOrder, DiskReport, NodeState};
 use crate::effect::process::{start, state, verify_responsive, verify_stopped};
 use crate::effect::resolve::Resolution;
@@ -280,11 +280,16 @@ struct SlowDiskEffect {
     node: NodeId,
     sync: Duration,
     syncs_before: AtomicU64,
-    /// The disk counts its syncs, and has had none since the fault began.
+    /// The disk counts the syncs that it delays, and has delayed none for this fault.
     has_missed: AtomicBool,
 }
 
 impl SlowDiskEffect {
+    async fn slowed_syncs(&self, context: &Context) -> Option<u64> {
+        let usage = context.disk_usage(self.node, UsageRequest::Report).await;
+        usage.map(|usage| usage.slowed_syncs)
+    }
+
     async fn set(&self, context: &Context, sync: Duration) -> Result<(), Failure> {
         let command = context.cluster.disk(self.node, DiskOrder::Slow(sync));
         with_timeout(self.node, "slowing the disk", command).await
@@ -299,8 +304,8 @@ impl Effect for SlowDiskEffect {
     }
 
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
-        let before = report(context, self.node).await?.unwrap_or_default();
-        self.syncs_before.store(before.syncs, Ordering::Relaxed);
+        let before = self.slowed_syncs(context).await.unwrap_or(0);
+        self.syncs_before.store(before, Ordering::Relaxed);
         self.set(context, self.sync).await
     }
 
@@ -326,15 +331,14 @@ impl Effect for SlowDiskEffect {
     }
 
     async fn heal(&self, context: &Context) -> Result<(), Failure> {
-        self.set(context, Duration::ZERO).await
+        self.set(context, Duration::ZERO).await?;
+        let before = self.syncs_before.load(Ordering::Relaxed);
+        let has_missed = self.slowed_syncs(context).await == Some(before);
+        self.has_missed.store(has_missed, Ordering::Relaxed);
+        Ok(())
     }
 
     async fn verify_healed(&self, context: &Context) -> Measured {
-        if !context.is_reference(self.node) {
-            let syncs = report(context, self.node).await?.map(|disk| disk.syncs);
-            let has_missed = syncs == Some(self.syncs_before.load(Ordering::Relaxed));
-            self.has_missed.store(has_missed, Ordering::Relaxed);
-        }
         verify_recovered(context, self.node).await
     }
 }

@@ -278,6 +278,10 @@ impl Cluster for Containers {
         true
     }
 
+    async fn is_being_restarted(&self, node: NodeId) -> bool {
+        self.layout.exits.is_being_restarted(self, node).await
+    }
+
     fn question(&self) -> (Listener, String) {
         self.layout.spec.program.liveness_request()
     }
