@@ -212,8 +212,10 @@ fn a_chained_fault_that_meets_nothing_does_not_count() {
     let dir = tempfile::tempdir().expect("a folder");
     let chain = "[[chain]]\nat-ms = 500\n[[chain.fault]]\nkind = 'wire'\nwire = 'drop-response'\n\
                  request = 'end-txn'\nlinger-ms = 0\npercent = 100\nfor-ms = 500\n";
-    let (code, errors) = run(dir.path(), chain, "");
-    assert_eq!(code, 3, "{errors}");
+    let (_, errors) = run(dir.path(), chain, "");
+    let verdict = read(dir.path(), "out/latest/verdict.json");
+    let verdict: Json = serde_json::from_str(&verdict).expect("JSON");
+    assert_eq!(verdict["verdict"], "vacuous", "{errors}");
     let schedule = read(dir.path(), "out/latest/schedule.json");
     let schedule: Json = serde_json::from_str(&schedule).expect("JSON");
     assert_eq!(
