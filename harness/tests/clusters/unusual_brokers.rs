@@ -96,8 +96,9 @@ async fn a_broker_reaches_its_advertised_address_while_clients_use_a_proxy() {
         "entrypoint = [",
         &format!("ready = ['bash', '-c', '{connect}']\nentrypoint = ["),
     );
-    let flags = target
-        .one_fault("kind = 'wire'\nwire = 'drop-response'\nrequest = 'produce'\nlinger-ms = 0\npercent = 20");
+    let flags = target.one_fault(
+        "kind = 'wire'\nwire = 'drop-response'\nrequest = 'produce'\nlinger-ms = 0\npercent = 20",
+    );
     target.assert_run(&flags, 0, "Valid");
     assert_eq!(healed_faults(&target.out()), ["wire"]);
 }

@@ -285,7 +285,7 @@ fn an_expected_exit_needs_its_code_and_its_line_near_the_end_of_the_output() {
         ("log = '*'", "matches every line"),
         ("cod = 1", "did you mean `code`"),
     ] {
-        let found = file(keys).err().expect("an error");
+        let found = file(keys).expect_err("an error");
         assert!(
             found.starts_with("my.toml:") && found.contains(error),
             "{found}"

@@ -77,7 +77,7 @@ impl Run<'_> {
             }
             let note = format!(
                 "The harness's disk does not support {}, which {} has called. That is a limit of \
-                 the harness, and may have caused a failure of this run.",
+                 the harness. If this run has failed, it may be the cause.",
                 Vec::from_iter(disk.usage.refused_calls).join(" and "),
                 disk.owner
             );
