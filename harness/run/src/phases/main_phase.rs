@@ -26,6 +26,9 @@ const OVERTIME: Duration = Duration::from_secs(60);
 /// [`FAILED_ROUNDS`] times on average.
 const REFUSED_FOR: Duration = Duration::from_secs(5);
 const FAILED_ROUNDS: u32 = 3;
+/// Once the cluster acknowledges messages, the faults wait no longer than this for the remaining
+/// producers. One whose batches are too large for a busy machine may never succeed.
+const ALL_PRODUCERS_WITHIN: Duration = Duration::from_secs(60);
 
 fn count(counter: &AtomicU64) -> u64 {
     counter.load(Ordering::Relaxed)
@@ -116,7 +119,8 @@ impl Run<'_> {
             let refused = clients.failed_sends.load(Ordering::Relaxed) >= FAILED_ROUNDS * all
                 && wait.elapsed() >= REFUSED_FOR
                 && self.is_fruitless();
-            if refused || wait.is_over() {
+            let is_enough = wait.elapsed() >= ALL_PRODUCERS_WITHIN && !self.is_fruitless();
+            if refused || is_enough || wait.is_over() {
                 let begun = begun();
                 let what = format!(
                     "only {begun} of {all} producers have received an acknowledgement so far"
