@@ -152,6 +152,7 @@ fn section(definition: &Definition) -> String {
         name,
         what,
         only_if,
+        refuted_if,
         source,
         inside,
         outside,
@@ -164,6 +165,7 @@ fn section(definition: &Definition) -> String {
     };
     format!(
         "\n### `{name}`\n\n**{what}** This is {class}.\n\nConditions: {only_if}\n\n\
+         Refuted: {refuted_if}\n\n\
          Source: {source}. Example histories: [excused](../checker/tests/{inside}.jsonl), \
          [not excused](../checker/tests/{outside}.jsonl).\n"
     )

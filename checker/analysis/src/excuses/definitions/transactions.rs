@@ -1,0 +1,83 @@
+//! The excuses for fenced producers, and for transactions that are not atomic.
+
+use super::Definition;
+
+pub(super) const FENCING: Definition = Definition {
+    name: "fencing",
+    is_harmful: false,
+    what: "A producer is fenced.",
+    only_if: "Another process may have initialised the same transactional id after this \
+              producer, or such an InitProducerId request was in transit, or the transaction \
+              had lasted for at least half of its timeout. Half is enough because clocks may \
+              drift.",
+    refuted_if: "",
+    source: "KIP-98, KIP-360",
+    because: "the producer may have had a successor, or its transaction may have timed out",
+    events: &["{} may have caused the fencing"],
+    inside: "hard-cases/fenced-near-the-timeout",
+    outside: "hard-cases/fenced-long-before-the-timeout",
+};
+
+pub(super) const TIMEOUT_BY_CLOCK: Definition = Definition {
+    name: "timeout-by-a-wrong-clock",
+    is_harmful: false,
+    what: "A transaction times out early or late.",
+    only_if: "A fault changed a broker's clock while the producer, or a transaction on the \
+              partition, was active. If the fault records its `skew`, the skew was large \
+              enough to explain the timeout. Any broker's clock counts, because the history \
+              does not say which broker is the coordinator.",
+    refuted_if: "",
+    source: "Producer config `transaction.timeout.ms`, which a coordinator measures by its \
+             time of day",
+    because: "the coordinator's clock may have been wrong",
+    events: &["{} changed a clock"],
+    inside: "hard-cases/fenced-during-a-clock-fault",
+    outside: "hard-cases/fenced-before-a-clock-fault",
+};
+
+pub(super) const LATE_ABORT: Definition = Definition {
+    name: "late-abort",
+    is_harmful: true,
+    what: "A committed transaction's records or offsets are missing.",
+    only_if: "The profile is `txn`, the transaction version is below 2, and an earlier \
+              **abort** of the same producer epoch was [in transit](#requests-in-transit). In \
+              each partition, the late abort may hide the transaction's records before the \
+              abort marker, but no record after the marker. Each request in transit explains \
+              only one transaction.",
+    refuted_if: "",
+    source: "KAFKA-17754, KIP-890",
+    because: "the abort of an earlier transaction may have arrived late",
+    events: &["{} left the request in transit", "{} is the transaction that it ended"],
+    inside: "trials/excuses/v1-late-abort-tears-next",
+    outside: "hard-cases/late-abort-hides-only-the-tail",
+};
+
+pub(super) const LATE_COMMIT: Definition = Definition {
+    name: "late-commit",
+    is_harmful: true,
+    what: "An aborted or open transaction's records or offsets are visible.",
+    only_if: "The profile is `txn`, the transaction version is below 2, and an earlier \
+              **commit** of the same producer epoch was [in transit](#requests-in-transit). \
+              The late commit may expose only the records before the commit marker. A late \
+              TxnOffsetCommit request may also add its offsets to a later transaction.",
+    refuted_if: "",
+    source: "KAFKA-17754, KIP-890",
+    because: "a request of an earlier transaction may have arrived late",
+    events: &["{} left the request in transit", "{} is the transaction that it ended"],
+    inside: "trials/excuses/v1-late-commit-shows-next",
+    outside: "trials/excuses/v1-retried-abort-visible",
+};
+
+pub(super) const READ_UNCOMMITTED: Definition = Definition {
+    name: "read-uncommitted",
+    is_harmful: true,
+    what: "An aborted or open transaction's record is read.",
+    only_if: "The consumers use `read_uncommitted`, and the record was sent in a transaction. \
+              The history need not show any fault.",
+    refuted_if: "",
+    source: "Consumer config `isolation.level`",
+    because: "consumers used read_uncommitted",
+    events: &[],
+    inside: "hard-cases/ru-aborted-group",
+    outside: "hard-cases/g1a-plain-send-read-uncommitted",
+};
