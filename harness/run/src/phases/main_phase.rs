@@ -30,6 +30,24 @@ const FAILED_ROUNDS: u32 = 3;
 /// producers. One whose batches are too large for a busy machine may never succeed.
 const ALL_PRODUCERS_WITHIN: Duration = Duration::from_secs(60);
 
+/// What the producers have achieved while the faults wait for them.
+#[derive(Clone, Copy)]
+struct FirstSends {
+    producers: u32,
+    failures: u32,
+    has_acknowledgement: bool,
+}
+
+impl FirstSends {
+    /// Whether it is pointless to wait longer for the producers without an acknowledgement.
+    fn is_hopeless_after(self, waited: Duration) -> bool {
+        match self.has_acknowledgement {
+            true => waited >= ALL_PRODUCERS_WITHIN,
+            false => self.failures >= FAILED_ROUNDS * self.producers && waited >= REFUSED_FOR,
+        }
+    }
+}
+
 fn count(counter: &AtomicU64) -> u64 {
     counter.load(Ordering::Relaxed)
 }
@@ -116,11 +134,12 @@ impl Run<'_> {
         let all = spec.producers + spec.trickles;
         let begun = || clients.stats.begun.load(Ordering::Relaxed);
         while begun() < all && !workload.is_ready_for_library() && !self.is_interrupted() {
-            let refused = clients.failed_sends.load(Ordering::Relaxed) >= FAILED_ROUNDS * all
-                && wait.elapsed() >= REFUSED_FOR
-                && self.is_fruitless();
-            let is_enough = wait.elapsed() >= ALL_PRODUCERS_WITHIN && !self.is_fruitless();
-            if refused || is_enough || wait.is_over() {
+            let sends = FirstSends {
+                producers: all,
+                failures: clients.failed_sends.load(Ordering::Relaxed),
+                has_acknowledgement: !self.is_fruitless(),
+            };
+            if sends.is_hopeless_after(wait.elapsed()) || wait.is_over() {
                 let begun = begun();
                 let what = format!(
                     "only {begun} of {all} producers have received an acknowledgement so far"
@@ -277,5 +296,28 @@ impl Run<'_> {
             self.recover(0).await;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_unlucky_producer_delays_the_faults_by_a_minute_and_a_slow_cluster_by_its_limit() {
+        let slow_cluster = FirstSends {
+            producers: 4,
+            failures: 2,
+            has_acknowledgement: false,
+        };
+        assert!(!slow_cluster.is_hopeless_after(Duration::from_secs(1_000)));
+
+        let unlucky_producer = FirstSends {
+            failures: 100,
+            has_acknowledgement: true,
+            ..slow_cluster
+        };
+        assert!(!unlucky_producer.is_hopeless_after(Duration::from_secs(59)));
+        assert!(unlucky_producer.is_hopeless_after(Duration::from_secs(60)));
     }
 }
