@@ -42,8 +42,9 @@ impl HarshState {
             None => clip(&in_words(&self.target), PATH_MAX),
         };
         format!(
-            "{} {what} {} on {node}. POSIX allows that, but ext4 and XFS rarely or never do \
-             it, and this incident may depend on it.",
+            "{} {what} {} on {node}, and may have done the same elsewhere on that disk. POSIX \
+             allows that, but ext4 and XFS rarely or never do it, and this incident may depend on \
+             it.",
             fault.label(),
             clip(&self.path, PATH_MAX)
         )
