@@ -68,8 +68,28 @@ fn group_turn<'a>(turn: &Turn<'a, Key>) -> turn::Turn<'a> {
     }
 }
 
+/// Logs a group's offset, if this record has one. Simulations learn the true commits from this
+/// event.
+fn trace_offset(key: &Key, value: Option<&Bytes>) {
+    let Subject::Offset(topic, partition) = &key.subject else {
+        return;
+    };
+    // Every version of `OffsetCommitValue` has the offset after its own number of two bytes.
+    let offset = value.and_then(|value| value.get(2..)?.first_chunk::<8>());
+    tracing::trace!(
+        group = key.group.as_str(),
+        topic = topic.as_str(),
+        partition = *partition,
+        offset = offset.map(|bytes| i64::from_be_bytes(*bytes)),
+        "holds an offset"
+    );
+}
+
 impl GroupMachine {
     fn emit(&mut self, effects: Effects, turn: &mut Turn<Key>) {
+        for (key, value) in &effects.records {
+            trace_offset(key, value.as_ref());
+        }
         turn.records.extend(effects.records);
         turn.needs_leadership |= effects.told_offsets;
         for (ticket, response) in effects.answers {
@@ -93,6 +113,9 @@ impl StateMachine for GroupMachine {
         records: &BTreeMap<Key, Bytes>,
         turn: &Turn<Key>,
     ) -> Result<Self, Key> {
+        for (key, value) in records {
+            trace_offset(key, Some(value));
+        }
         Ok(Self {
             groups: Groups::restore(records, *max_size, &mut group_turn(turn))?,
             waiting: BTreeMap::new(),

@@ -34,7 +34,7 @@ use crate::cleaned::Reports;
 use crate::partition::transactions::TransactionalAppend;
 use crate::partition::{FollowOutcome, Message, ProduceFailure, ProduceOutcome, Produced};
 use crate::publication::Publication;
-use crate::publish::{facts_of, view_of};
+use crate::publish::{facts_of, trace_view, view_of};
 use crate::repeated_fetches::RepeatedFetches;
 use crate::sequences::{Producers, sequenced, unreadable};
 use crate::shared::Shared;
@@ -599,6 +599,7 @@ impl Actor {
         let same_leadership = before.is_leader() && view.is_leader() && before.epoch == view.epoch;
         let monotone = !same_leadership || before.hw <= view.hw;
         uphold(Invariant::HwMonotone, bugs, monotone);
+        trace_view(&self.shared, &view);
         self.published
             .publish_with(Arc::new(view), || self.counter.increment());
     }

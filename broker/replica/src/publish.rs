@@ -57,6 +57,27 @@ pub(super) fn view_of(
     PartitionView::new(parts, bugs)
 }
 
+/// Logs what readers are about to see. Simulations learn a partition's true state from this event.
+pub(super) fn trace_view(shared: &Shared, view: &PartitionView) {
+    if !tracing::enabled!(tracing::Level::TRACE) {
+        return;
+    }
+    let image = shared.meta.image();
+    let Some(topic) = image.topics.get(&view.tp.topic) else {
+        return;
+    };
+    tracing::trace!(
+        topic = topic.name.as_str(),
+        partition = view.tp.partition,
+        is_leader = view.is_leader(),
+        epoch = view.epoch.get(),
+        log_start = view.log_start().0,
+        lso = view.lso().0,
+        high_watermark = view.hw.0,
+        "published a view"
+    );
+}
+
 /// The inputs to the alarms, if this replica leads.
 pub(super) fn facts_of(core: &ReplicaCore, log: &PartitionLog) -> Option<Facts> {
     let leader = core.as_leader()?;
