@@ -32,7 +32,11 @@ pub(super) const RETENTION_BY_CLOCK: Definition = Definition {
     refuted_if: "",
     source: "Topic config `retention.ms`, which a broker measures by its time of day",
     because: "retention deleted it by a wrong clock",
-    events: &["{} sent the record", "{} showed the deletion", "{} changed the clock"],
+    events: &[
+        "{} sent the record",
+        "{} showed the deletion",
+        "{} changed the clock",
+    ],
     inside: "hard-cases/clock-jump-expires-records",
     outside: "hard-cases/deleted-before-the-clock-fault",
 };

@@ -47,7 +47,10 @@ pub(super) const LATE_ABORT: Definition = Definition {
     refuted_if: "",
     source: "KAFKA-17754, KIP-890",
     because: "the abort of an earlier transaction may have arrived late",
-    events: &["{} left the request in transit", "{} is the transaction that it ended"],
+    events: &[
+        "{} left the request in transit",
+        "{} is the transaction that it ended",
+    ],
     inside: "trials/excuses/v1-late-abort-tears-next",
     outside: "hard-cases/late-abort-hides-only-the-tail",
 };
@@ -63,7 +66,10 @@ pub(super) const LATE_COMMIT: Definition = Definition {
     refuted_if: "",
     source: "KAFKA-17754, KIP-890",
     because: "a request of an earlier transaction may have arrived late",
-    events: &["{} left the request in transit", "{} is the transaction that it ended"],
+    events: &[
+        "{} left the request in transit",
+        "{} is the transaction that it ended",
+    ],
     inside: "trials/excuses/v1-late-commit-shows-next",
     outside: "trials/excuses/v1-retried-abort-visible",
 };

@@ -1,0 +1,159 @@
+//! Records that are lost, or that one read skips.
+
+use harness_base::rng::Rng;
+use serde_json::json;
+
+use super::{Planted, Stored, pick, position_below, some_read, up_to};
+use crate::blind_spots::{self, BlindSpot};
+use crate::draft::Draft;
+use crate::history::{Message, Read, Record, Source};
+use crate::runs::Run;
+
+/// No producer of the harness gets this far.
+const UNUSED_VALUE: i64 = 1_000_000_000;
+
+pub fn lose_everywhere<'r>(run: &'r Run, rng: &mut Rng) -> Option<Planted<'r>> {
+    let stored = Stored::some(run, rng)?;
+    remove(run, &stored.reads, &[stored.record])
+}
+
+pub fn lose_in_last_restart<'r>(run: &'r Run, rng: &mut Rng) -> Option<Planted<'r>> {
+    let mut stored = Stored::some(run, rng)?;
+    let began = run
+        .history
+        .last_final_read(stored.key())
+        .first()?
+        .final_read?;
+    stored.reads.retain(|read| read.op.invocation > began);
+    remove(run, &stored.reads, &[stored.record])
+}
+
+pub fn skip_in_poll<'r>(run: &'r Run, rng: &mut Rng) -> Option<Planted<'r>> {
+    let poll = some_read(run, rng, Source::Poll)?;
+    let skipped = some_records(rng, poll);
+    let is_head = skipped.contains(&poll.first());
+    // A poll may return fewer records, if the next poll has the rest.
+    if skipped.contains(&poll.last()) && run.history.poll_after(poll).is_none() {
+        return None;
+    }
+    let planted = remove(run, &[poll], skipped)?;
+    let is_start = is_head && run.history.poll_before(poll).is_none();
+    let has_unknown_start = is_start && blind_spots::starts_anywhere(&run.history, poll);
+    let blind_spot = (planted.blind_spot).or(BlindSpot::UnknownStart.when(has_unknown_start));
+    Some(planted.hidden_by(blind_spot))
+}
+
+pub fn skip_in_fetch<'r>(run: &'r Run, rng: &mut Rng) -> Option<Planted<'r>> {
+    let fetch = some_read(run, rng, Source::Fetch)?;
+    remove(run, &[fetch], some_records(rng, fetch))
+}
+
+/// Consecutive records from the head, the middle or the tail of a read.
+fn some_records<'r>(rng: &mut Rng, read: &'r Read) -> &'r [Record] {
+    let count = match rng.percent(50) {
+        true => 1,
+        false => up_to(rng, read.records.len()),
+    };
+    let last_start = read.records.len() - count;
+    let starts = [0, position_below(rng, last_start + 1), last_start];
+    let start = rng.pick(&starts);
+    &read.records[start..start + count]
+}
+
+/// Removes records from reads, unless the log cleaner was entitled to remove them all.
+fn remove<'r>(run: &'r Run, reads: &[&'r Read], records: &[Record]) -> Option<Planted<'r>> {
+    let history = &run.history;
+    let key = &reads.first()?.key;
+    let mut draft = Draft::of(history);
+    let mut is_error = false;
+    let mut is_hidden = true;
+    for &record in records {
+        let message = history.message_of(key, record)?;
+        let mut other_reads = history.reads_with(key, record);
+        other_reads.retain(|other| !reads.iter().any(|read| std::ptr::eq(*read, *other)));
+        for &read in reads {
+            draft.remove_record(read, record.offset);
+            // Each replica removes records by itself, but none gets them back.
+            let is_served_again = other_reads.iter().any(|other| {
+                let span = *read.op.span.start()..=*other.op.span.end();
+                let is_of_same_leader = !run.truth.has_election(key, &span);
+                other.source != Source::Audit && read.op.precedes(&other.op) && is_of_same_leader
+            });
+            let is_allowed = !is_served_again && is_cleanable(run, read, message);
+            if read.source == Source::Audit || is_allowed {
+                continue;
+            }
+            is_error = true;
+            let has_predecessor = read.first().offset < records[0].offset;
+            let may_be_removed =
+                blind_spots::may_be_deleted(history, read, record, has_predecessor)
+                    || blind_spots::may_be_compacted(history, read, message);
+            is_hidden &= may_be_removed && !is_served_again;
+        }
+    }
+    let lines: Vec<usize> = reads.iter().map(|read| read.op.completion).collect();
+    let (first, last) = (records.first()?.offset, records.last()?.offset);
+    let what = format!("events {lines:?} lack offsets {first} to {last} of {key}");
+    let planted = Planted::new(draft, what);
+    is_error.then(|| planted.hidden_by(BlindSpot::EarlyRemoval.when(is_hidden)))
+}
+
+/// Whether, in truth, the log cleaner was entitled to remove this message before the read ended.
+fn is_cleanable(run: &Run, read: &Read, message: &Message) -> bool {
+    if message.record_key.is_none() {
+        return false;
+    }
+    let stable = run.truth.stable_by(&message.key, *read.op.span.end());
+    if message.is_tombstone && message.offset.is_some_and(|offset| offset < stable) {
+        return true;
+    }
+    run.history.messages_of(&message.key).any(|later| {
+        let is_successor = later.record_key == message.record_key && later.offset > message.offset;
+        is_successor && later.offset.is_some_and(|offset| offset < stable)
+    })
+}
+
+/// A send gets one more message, which is acknowledged at the offset of another record. That is
+/// how a truncation looks.
+pub fn overwrite<'r>(run: &'r Run, rng: &mut Rng) -> Option<Planted<'r>> {
+    let history = &run.history;
+    let drawn = pick(rng, &history.messages)?;
+    let of_send = |message: &&Message| message.op.completion == drawn.op.completion;
+    let last = Stored::of(run, history.messages_of(&drawn.key).filter(of_send).last()?)?;
+    let next = last.after(run, 1)?;
+    let (key, op, offset) = (last.key(), &last.message.op, next.record.offset);
+
+    let has_weak_settings = blind_spots::has_weak_settings(history);
+    let until_reused = *op.span.start()..=*next.reads[0].op.span.end();
+    if has_weak_settings && run.truth.has_election(key, &until_reused) {
+        return None;
+    }
+
+    let mut draft = Draft::of(history);
+    let position = last.message.micro_op + 1;
+    let invoked = draft.list(op.invocation, "/value")?;
+    invoked.insert(
+        position.min(invoked.len()),
+        json!(["send", key, UNUSED_VALUE]),
+    );
+    let completed = draft.list(op.completion, "/value")?;
+    completed.insert(position, json!(["send", key, [offset, UNUSED_VALUE]]));
+    if let Some(times) = draft.list(op.completion, "/ack-times") {
+        times.insert(position, times[position - 1].clone());
+    }
+    if let Some(record_keys) = draft.list(op.invocation, &format!("/record-keys/{key}")) {
+        record_keys.push(json!([UNUSED_VALUE, "unused"]));
+    }
+
+    // Until the old leader's next response, clients cannot know that it has kept its place.
+    let mut later = history
+        .samples_of(key)
+        .filter(|sample| next.reads[0].op.precedes(&sample.op));
+    let until_confirmed = *op.span.start()..=*later.next()?.op.span.end();
+    let is_hidden = has_weak_settings && run.truth.has_election(key, &until_confirmed);
+    let what = format!(
+        "event {} acknowledges another message at offset {offset}",
+        op.completion
+    );
+    Some(Planted::new(draft, what).hidden_by(BlindSpot::LossBesideElection.when(is_hidden)))
+}
