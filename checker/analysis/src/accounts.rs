@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use checker_history::{KeyId, Value};
 
 use crate::evidence::full_reads::FullReads;
-use crate::evidence::losses::ProvenLosses;
 use crate::excuses::{Excuse, Excuses, Lack, Ruling};
 use crate::facts::{Dialect, Facts, Message, NONE};
 use crate::findings::Findings;
+use crate::findings::losses::ProvenLosses;
 use crate::kind::Kind;
 
 /// What became of a message.

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use checker_history::application::Destination;
 
-use crate::evidence::aggregation;
-use crate::evidence::losses::ProvenLosses;
-use crate::evidence::pipeline::{Order, Pipeline};
+use crate::anomalies::shared::aggregation;
+use crate::anomalies::shared::pipeline::{Order, Pipeline};
 use crate::facts::Facts;
+use crate::findings::losses::ProvenLosses;
 
 /// What was compared in one destination.
 #[derive(Debug, Default)]

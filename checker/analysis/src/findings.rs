@@ -1,12 +1,14 @@
 //! The results of the analyses. Every finding is classified as allowed or forbidden, and counted;
 //! details are kept for a bounded number.
 
+pub(crate) mod losses;
+
 use std::collections::BTreeMap;
 
 use checker_history::{History, KeyId, OpId, Value};
 use serde_json::{Map, Value as Json};
 
-pub(crate) use crate::about::About;
+pub(crate) use crate::excuses::About;
 use crate::excuses::{Excuse, Lack, Ruling};
 use crate::kind::Kind;
 

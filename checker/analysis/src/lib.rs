@@ -9,9 +9,9 @@
 //! The analyses are independent, with one exception: a message that is proven lost is not also
 //! reported as `unseen` ([`ProvenLosses`]).
 
-mod about;
 pub mod accounts;
 pub mod anomalies;
+mod claim;
 pub mod comparisons;
 pub mod consume_counts;
 pub mod coverage;
@@ -34,17 +34,17 @@ pub mod recheck;
 mod run;
 pub mod wording;
 
-pub use about::About;
 pub use anomalies::final_end;
 pub use cycles::read_skew;
 pub use evidence::full_reads::{FullRead, FullReads};
 pub use evidence::leaders::{Term, leader_terms};
-pub use evidence::losses::ProvenLosses;
 pub use evidence::reported_watermarks::ReportedWatermarks;
 pub use evidence::retention;
 pub use evidence::settings::acknowledges_one_copy;
 pub use evidence::timeouts::limit_of_check;
 pub use evidence::watermarks::{KeyResponses, ListOffsetsResponse, Watermarks};
+pub use excuses::About;
+pub use findings::losses::ProvenLosses;
 pub use findings::{Case, Details, Finding, Findings, Found, Judge, REASON};
 pub use kind::Kind;
 pub use run::{Evidence, run};

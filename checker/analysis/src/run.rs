@@ -20,7 +20,6 @@ use crate::definition::{
 };
 use crate::evidence::full_reads::FullReads;
 use crate::evidence::group_offsets::GroupOffsets;
-use crate::evidence::losses::ProvenLosses;
 use crate::evidence::reach;
 use crate::evidence::rebalances::Rebalances;
 use crate::evidence::reported_watermarks::ReportedWatermarks;
@@ -28,6 +27,7 @@ use crate::evidence::timeouts::stated_recovery_limit;
 use crate::evidence::watermarks::Watermarks;
 use crate::excuses::{Excuses, Lack, Ruling};
 use crate::facts::{Dialect, Facts};
+use crate::findings::losses::ProvenLosses;
 use crate::findings::{Findings, Judge};
 use crate::kind::Kind;
 use crate::realtime_lag::RealtimeLag;

@@ -198,7 +198,7 @@ pub fn exports(source: &Source) -> Vec<String> {
 
 /// The files that read the words of another program, or of a released format.
 const READERS_OF_FOREIGN_TEXT: &[&str] = &[
-    "checker/analysis/src/evidence/observed/released_messages.rs",
+    "checker/analysis/src/anomalies/shared/observed/released_messages.rs",
     // Key files, and the logs of brokers.
     "harness/security/src/",
     "harness/src/bundle/excerpts.rs",

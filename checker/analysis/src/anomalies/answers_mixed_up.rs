@@ -3,8 +3,8 @@
 //! A broker responds to the requests of a connection in their order. The simulated clients record
 //! a violation as an observation; librdkafka does not report one.
 
+use super::shared::observed;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
-use crate::evidence::observed;
 use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::promise::{Allowed, rule};

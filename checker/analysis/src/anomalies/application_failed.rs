@@ -2,8 +2,8 @@
 //!
 //! Only the test bed sees the process, so it records this as an observation.
 
+use super::shared::observed;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
-use crate::evidence::observed;
 use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::promise::{Allowed, rule, source};

@@ -2,8 +2,8 @@
 //!
 //! Only the test bed can see this, and records it as an observation.
 
+use super::shared::observed;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
-use crate::evidence::observed;
 use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::need::Need;

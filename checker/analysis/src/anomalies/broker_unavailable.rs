@@ -3,8 +3,8 @@
 //! The test bed healed the fault or started the process, and the broker did not serve clients
 //! within the limit. A command that fails is not this, but a failure of the test bed.
 
+use super::shared::observed;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
-use crate::evidence::observed;
 use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::need::Need;

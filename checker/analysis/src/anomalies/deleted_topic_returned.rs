@@ -5,6 +5,7 @@
 
 use serde_json::Value as Json;
 
+use super::shared::topics::contradiction_details;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
 use crate::evidence::topics;
 use crate::findings::{Finding, Findings};
@@ -47,7 +48,7 @@ fn find(context: &Context, findings: &mut Findings) {
                 topic.contradiction(history, change, |reported| reported.exists == Some(true))
         {
             findings.add_whole(Kind::DeletedTopicReturned, 1, || {
-                topics::details(history, name, contradiction).finish()
+                contradiction_details(history, name, contradiction).finish()
             });
         }
     }

@@ -4,10 +4,10 @@
 
 use serde_json::Value as Json;
 
+use super::shared::pipeline::{self, Input, Pipeline};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
 use crate::evidence::full_reads::FullReads;
-use crate::evidence::losses::ProvenLosses;
-use crate::evidence::pipeline::{self, Input, Pipeline};
+use crate::findings::losses::ProvenLosses;
 use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim};

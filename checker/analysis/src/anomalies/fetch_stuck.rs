@@ -12,9 +12,9 @@ use checker_history::{FaultStage, History};
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
-use crate::evidence::random_reads::Read;
 use crate::evidence::read_witnesses::{EXCEPTIONS, raw_read, request, was_stored};
 use crate::evidence::timeouts::{self, Timer};
+use crate::facts::random_reads::Read;
 use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim};

@@ -3,8 +3,8 @@
 //! The kernel may have dropped the pages that it could not write, so that a later fsync succeeds
 //! without them. A simulation records this as an observation.
 
+use super::shared::observed;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
-use crate::evidence::observed;
 use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::promise::{Allowed, rule};

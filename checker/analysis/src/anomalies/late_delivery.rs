@@ -3,8 +3,8 @@
 //! Only a simulation knows how long its network takes. It records this as an observation, in runs
 //! without faults.
 
+use super::shared::observed;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
-use crate::evidence::observed;
 use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::promise::{Allowed, rule};

@@ -8,12 +8,12 @@
 use checker_history::{Function, OpId, Outcome};
 use serde_json::Value as Json;
 
+use super::shared::observed;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::full_reads::{FullReads, read_is_proof};
-use crate::evidence::losses::ProvenLosses;
-use crate::evidence::observed;
 use crate::evidence::presence::known_since;
 use crate::facts::NONE;
+use crate::findings::losses::ProvenLosses;
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim};

@@ -22,12 +22,12 @@ use checker_history::{Acks, KeyId, OpId, Outcome};
 use serde_json::Value as Json;
 
 use super::lost_write;
+use super::shared::observed;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::full_reads::{FullRead, FullReads, UNPROVEN};
-use crate::evidence::losses::ProvenLosses;
-use crate::evidence::observed;
 use crate::evidence::watermarks::{ListOffsetsResponse, Watermarks};
 use crate::facts::{Message, NONE};
+use crate::findings::losses::ProvenLosses;
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::samples;

@@ -1,6 +1,8 @@
 //! One file per anomaly, with its [`Anomaly`] definition, analysis, recheck and description.
 //! `list.rs` registers them; `docs/dev/add-an-anomaly.md` explains how to add one.
 
+pub(crate) mod shared;
+
 use std::cmp::Ordering;
 
 use checker_base::text::capitalised;

@@ -5,8 +5,8 @@
 
 use checker_history::conformance::{CaseResult, Status};
 
+use super::shared::observed;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
-use crate::evidence::observed;
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim};

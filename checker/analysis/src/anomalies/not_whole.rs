@@ -6,8 +6,8 @@
 
 use checker_history::{Acks, KeyId};
 
+use super::shared::observed;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
-use crate::evidence::observed;
 use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::need::Need;

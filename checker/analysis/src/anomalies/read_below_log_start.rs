@@ -13,8 +13,8 @@ use checker_history::{OpId, Outcome};
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
-use crate::evidence::random_reads::Read;
 use crate::evidence::read_witnesses::{has_returned, request, who_read};
+use crate::facts::random_reads::Read;
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::samples;

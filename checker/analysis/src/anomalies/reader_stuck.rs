@@ -11,7 +11,7 @@ use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::full_reads::{FullRead, FullReads};
-use crate::evidence::losses::ProvenLosses;
+use crate::findings::losses::ProvenLosses;
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::samples;

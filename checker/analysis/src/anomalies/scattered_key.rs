@@ -7,10 +7,10 @@
 use rustc_hash::FxHashSet;
 use serde_json::Value as Json;
 
+use super::shared::pipeline::{self, Pipeline};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
 use crate::evidence::full_reads::FullReads;
-use crate::evidence::losses::ProvenLosses;
-use crate::evidence::pipeline::{self, Pipeline};
+use crate::findings::losses::ProvenLosses;
 use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim, text};

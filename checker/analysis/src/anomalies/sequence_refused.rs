@@ -3,8 +3,8 @@
 //! The batch was the next in order, or a retry of one of the last five. The simulated producers
 //! record this as an observation; librdkafka does not report sequence numbers.
 
+use super::shared::observed;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
-use crate::evidence::observed;
 use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::promise::{Allowed, rule, source};

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use checker_history::TopicState;
 use serde_json::Value as Json;
 
+use super::shared::topics::contradiction_details;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
 use crate::evidence::topics;
 use crate::findings::{Finding, Findings};
@@ -61,7 +62,7 @@ fn find(context: &Context, findings: &mut Findings) {
                 let last = history.topic_state(history.op(contradiction.1[2]));
                 let reported = last.and_then(|last| last.settings.get(setting).cloned());
                 findings.add_whole(Kind::SettingForgotten, 1, || {
-                    topics::details(history, name, contradiction)
+                    contradiction_details(history, name, contradiction)
                         .json("setting", setting.as_str())
                         .json("set", set.as_str())
                         .json("told", reported)

@@ -10,9 +10,9 @@
 use checker_history::{Acks, RunKind};
 use serde_json::Value as Json;
 
+use super::shared::uncovered::{End, uncovered};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::reach::Reached;
-use crate::evidence::uncovered::{End, uncovered};
 use crate::evidence::visibility_delay::VisibilityDelay;
 use crate::findings::{Finding, Findings};
 use crate::kind::Kind;

@@ -5,10 +5,10 @@
 
 use serde_json::Value as Json;
 
+use super::shared::pipeline::Pipeline;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
 use crate::evidence::full_reads::FullReads;
-use crate::evidence::losses::ProvenLosses;
-use crate::evidence::pipeline::Pipeline;
+use crate::findings::losses::ProvenLosses;
 use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim, integer};

@@ -21,9 +21,9 @@ use serde_json::{Map, Value as Json};
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::full_reads::FullReads;
-use crate::evidence::losses::ProvenLosses;
 use crate::excuses::{Lack, Ruling};
 use crate::facts::{Dialect, Facts, KeyFacts, NONE};
+use crate::findings::losses::ProvenLosses;
 use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim, unseen_messages};

@@ -5,8 +5,8 @@
 //! shrinks the ISR, and accepts writes again before the fault is healed. Only the harness knows
 //! what a fault took away, so it records this as an observation.
 
+use super::shared::observed;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
-use crate::evidence::observed;
 use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::promise::{Allowed, rule};

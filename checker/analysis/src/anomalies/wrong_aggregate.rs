@@ -9,11 +9,11 @@
 use checker_history::application::{END_OF_OUTPUT, LISTING};
 use serde_json::Value as Json;
 
+use super::shared::aggregation::{self, KeyTotals};
+use super::shared::pipeline;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
-use crate::evidence::aggregation::{self, KeyTotals};
 use crate::evidence::full_reads::FullReads;
-use crate::evidence::losses::ProvenLosses;
-use crate::evidence::pipeline;
+use crate::findings::losses::ProvenLosses;
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim, integer, text};

@@ -13,12 +13,12 @@ use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::evidence::full_reads::FullReads;
-use crate::evidence::losses::ProvenLosses;
 use crate::evidence::presence::{known_since, proven_at};
 use crate::evidence::watermarks::ListOffsetsResponse;
 use crate::excuses::Ruling;
 use crate::excuses::removal::Removal;
 use crate::facts::Message;
+use crate::findings::losses::ProvenLosses;
 use crate::findings::{Details, Finding, Findings, Repeats};
 use crate::kind::Kind;
 use crate::lookup::logs::samples;

@@ -4,8 +4,8 @@
 //! `--random-arguments` the metadata follows from the offset, and the harness's own client records
 //! any other as an observation.
 
+use super::shared::observed;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
-use crate::evidence::observed;
 use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::promise::{Allowed, rule};

@@ -10,8 +10,8 @@ use std::collections::BTreeSet;
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
-use crate::evidence::random_reads::Read;
 use crate::evidence::read_witnesses::{EXCEPTIONS, raw_read, request};
+use crate::facts::random_reads::Read;
 use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::samples;

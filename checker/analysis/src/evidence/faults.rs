@@ -8,7 +8,7 @@ use checker_history::{FaultStage, History, KeyId, Moment, NemesisStep};
 use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
-use crate::excuses::Event;
+use super::event::Event;
 pub(crate) use effect::Effect;
 
 /// The exit codes after SIGTERM. The second is that of the JVM, whose shutdown hooks have run.

@@ -19,9 +19,9 @@ use checker_history::{
 };
 use rustc_hash::FxHashMap;
 
-use super::late_requests::{InTransit, LateRequests};
 use crate::excuses::late_end_txn::has_successor;
 use crate::facts::Facts;
+use crate::facts::late_requests::{InTransit, LateRequests};
 
 /// One commit attempt, fetched offset or resume position.
 #[derive(Clone, Copy, Debug)]

@@ -1,20 +1,15 @@
 //! Evidence that several analyses need besides the facts, collected once. Nothing here reports a
 //! finding.
 
-pub mod aggregation;
 pub mod elections;
+pub mod event;
 pub mod faults;
 pub mod full_reads;
 pub mod group_offsets;
 pub mod jumps;
-pub mod late_requests;
 pub mod leaders;
-pub mod losses;
-pub mod observed;
-pub mod pipeline;
 pub mod presence;
 mod probes;
-pub(crate) mod random_reads;
 pub mod reach;
 pub(crate) mod read_witnesses;
 pub mod rebalances;
@@ -24,6 +19,5 @@ pub mod settings;
 pub mod terms;
 pub mod timeouts;
 pub mod topics;
-pub(crate) mod uncovered;
 pub(crate) mod visibility_delay;
 pub mod watermarks;

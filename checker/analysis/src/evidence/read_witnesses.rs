@@ -1,4 +1,4 @@
-//! Shared code for the anomalies of [`super::random_reads`]: which messages a read must find.
+//! Shared code for the anomalies of random reads: which messages a read must find.
 //!
 //! A witness was polled, or acknowledged with acks=all, and so committed. It has one offset, which
 //! no other message ever had, so every replica whose high watermark covers that offset holds it,
@@ -10,11 +10,11 @@ use checker_history::random_reads::{FETCH_AT, RandomRead};
 use checker_history::{Acks, KeyId, Op, OpId, Value};
 use serde_json::Value as Json;
 
-use super::random_reads::Read;
 use super::watermarks::ListOffsetsResponse;
 use crate::definition::Context;
 use crate::excuses::removal::Removal;
 use crate::facts::Message;
+use crate::facts::random_reads::Read;
 use crate::findings::{About, Details, Finding};
 use crate::lookup::{Claim, Lookup, claim, integer};
 use crate::promise::{Allowed, ProfileId, Rule, rule, source};

@@ -10,8 +10,6 @@ use std::collections::BTreeMap;
 
 use checker_history::{FaultStage, Function, History, OpId, Outcome, TopicState};
 
-use crate::findings::Details;
-
 /// The time in nanoseconds within which a healthy broker learns of a change.
 pub(crate) const SETTLED: i64 = 10_000_000_000;
 
@@ -96,18 +94,6 @@ impl<'h> Topic<'h> {
                 .then_some((*broker, [change, first, last]))
         })
     }
-}
-
-/// The detail of a [`Topic::contradiction`].
-pub(crate) fn details<'h>(
-    history: &'h History,
-    topic: &str,
-    (broker, ops): (Option<i64>, [OpId; 3]),
-) -> Details<'h> {
-    Details::new(history)
-        .json("topic", topic)
-        .json("asked", broker)
-        .ops("ops", &ops)
 }
 
 #[cfg(test)]

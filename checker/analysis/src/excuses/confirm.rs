@@ -6,12 +6,11 @@
 use checker_history::client_library::may_have_retried;
 use checker_history::{Acks, Function, History, NemesisStep, Op, OpId, Outcome, RunKind, Sample};
 
-use super::{Event, Excuse, Reason};
+use super::{About, Event, Excuse, Reason};
+use crate::claim::{Claim, claim};
 use crate::evidence::faults::Effect;
 use crate::evidence::retention::{Period, Retention};
 use crate::evidence::settings::elects_uncleanly;
-use crate::findings::About;
-use crate::lookup::{Claim, claim};
 
 /// One reason, and what it is to excuse.
 struct Case<'h> {

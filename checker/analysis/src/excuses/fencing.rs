@@ -3,9 +3,8 @@
 use checker_history::{History, KeyId, Op, OpId};
 use serde_json::Value as Json;
 
-use super::{Excuse, Excuses, Ruling};
-use crate::evidence::late_requests::InTransit;
-use crate::findings::About;
+use super::{About, Excuse, Excuses, Ruling};
+use crate::facts::late_requests::InTransit;
 
 pub(crate) struct Fencing<'h> {
     history: &'h History,

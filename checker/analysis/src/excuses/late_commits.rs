@@ -4,9 +4,8 @@
 use checker_history::KeyId;
 use rustc_hash::FxHashMap;
 
-use super::{Excuse, Ruling};
+use super::{About, Excuse, Ruling};
 use crate::evidence::group_offsets::{Entry, Source};
-use crate::findings::About;
 
 /// How often the requests of one commit are known to have arrived late.
 #[derive(Clone, Copy, Default)]

@@ -14,7 +14,7 @@ use std::sync::{Mutex, OnceLock};
 use checker_history::{History, Op, OpId, Outcome, ProcessId};
 use rustc_hash::FxHashMap;
 
-use crate::evidence::late_requests::InTransit;
+use crate::facts::late_requests::InTransit;
 pub(crate) use blame::{blaming, blaming_for};
 
 /// What an EndTxn request asks for.

@@ -2,11 +2,10 @@
 
 use checker_history::{KeyId, OpId, Sample};
 
-use super::{Excuse, Excuses, Lack, Ruling};
+use super::{About, Excuse, Excuses, Lack, Ruling};
 use crate::evidence::elections::Election;
 use crate::evidence::faults::Effect;
 use crate::evidence::watermarks::ListOffsetsResponse;
-use crate::findings::About;
 
 impl Excuses<'_> {
     /// About the response at `position`, in which the offset that `end` selects does not cover a

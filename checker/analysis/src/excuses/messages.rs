@@ -6,13 +6,12 @@ use checker_history::{Acks, KeyId};
 
 use super::late_end_txn::blaming;
 use super::removal::Removal;
-use super::{Excuse, Excuses, Lack, Ruling};
+use super::{About, Excuse, Excuses, Lack, Ruling};
 use crate::evidence::full_reads::FullReads;
 use crate::evidence::presence::proven_at;
 use crate::evidence::watermarks::ListOffsetsResponse;
 use crate::facts::compaction::END;
 use crate::facts::{Message, NONE};
-use crate::findings::About;
 
 impl<'h> Excuses<'h> {
     /// About a message that is missing. No removal is considered.

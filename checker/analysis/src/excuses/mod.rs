@@ -6,9 +6,10 @@
 //! finding stands.
 //!
 //! Ordinary behaviour, such as retention, is excused under every profile, and is no anomaly at all.
-//! [`Excuses`] puts such a ruling into the finding's [`About`](crate::About). An excuse that harms
-//! users counts only if the [profile](crate::profile) accepts it for that type of anomaly.
+//! [`Excuses`] puts such a ruling into the finding's [`About`]. An excuse that harms users
+//! counts only if the [profile](crate::profile) accepts it for that type of anomaly.
 
+mod about;
 mod confirm;
 mod definitions;
 mod describe;
@@ -26,11 +27,12 @@ mod skips;
 
 use std::sync::OnceLock;
 
+pub(crate) use crate::evidence::event::Event;
+pub use about::About;
 pub(crate) use confirm::confirm;
 pub use definitions::{Definition, Excuse};
 pub use describe::Description;
 pub use lack::Lack;
-pub(crate) use ruling::Event;
 pub use ruling::{Reason, Ruling};
 
 use crate::evidence::watermarks::Watermarks;

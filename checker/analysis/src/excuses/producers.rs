@@ -2,11 +2,10 @@
 
 use checker_history::{KeyId, OpId};
 
-use super::{Event, Excuse, Excuses, Reason, Ruling};
+use super::{About, Event, Excuse, Excuses, Reason, Ruling};
 use crate::evidence::faults::{ClockError, Effect, Fault};
 use crate::evidence::watermarks::ListOffsetsResponse;
 use crate::facts::Message;
-use crate::findings::About;
 
 impl Excuses<'_> {
     /// About a message that was stored again after its copy at the offset `earlier`.

@@ -2,12 +2,11 @@
 
 use checker_history::{History, KeyId};
 
-use super::{Event, Excuse, Lack, Ruling};
+use super::{About, Event, Excuse, Lack, Ruling};
 use crate::evidence::elections::{Election, Elections};
 use crate::evidence::faults::{Effect, Fault, Faults};
 use crate::evidence::settings::{elects_uncleanly, syncs_all_topics, syncs_records};
 use crate::evidence::watermarks::Watermarks;
-use crate::findings::About;
 
 /// A run's faults and elections, and the settings that say what they can cost.
 #[derive(Clone, Debug)]

@@ -1,11 +1,10 @@
 //! Why a consumer may go on at another offset than the one after its last record.
 
 use super::removal::Removal;
-use super::{Event, Excuse, Excuses};
+use super::{About, Event, Excuse, Excuses};
 use crate::evidence::jumps::Jump;
 use crate::evidence::rebalances::Rebalances;
 use crate::facts::Dialect;
-use crate::findings::About;
 
 impl<'h> Excuses<'h> {
     /// About a jump within one operation, or between two sends.

@@ -7,9 +7,11 @@
 //! of the batch, so one timed-out message cannot hide a lost batch (section 8).
 
 pub(crate) mod compaction;
+pub(crate) mod late_requests;
 mod log;
 mod numbering;
 mod offsets;
+pub(crate) mod random_reads;
 mod shards;
 
 pub use compaction::Compaction;
@@ -28,10 +30,10 @@ use checker_history::{
 };
 use rustc_hash::FxHashMap;
 
-use crate::evidence::random_reads::RandomReads;
 use crate::excuses::late_end_txn::{End, LateEndTxn};
 use log::LogBuilder;
 use numbering::Span;
+use random_reads::RandomReads;
 
 /// The set of definitions that applies where this checker and jepsen.tests.kafka differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -11,14 +11,8 @@ use checker_history::{History, KeyId, Op, OpId, RunKind, Value};
 use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
+pub use crate::claim::{Claim, claim};
 use crate::findings::{Finding, Findings, OPERATIONS};
-
-/// The result of a recheck: `Err` names the claim that does not hold.
-pub type Claim = Result<(), &'static str>;
-
-pub fn claim(holds: bool, what: &'static str) -> Claim {
-    if holds { Ok(()) } else { Err(what) }
-}
 
 /// Where one message was sent and polled: operations with offsets.
 #[derive(Debug, Default)]

@@ -13,9 +13,9 @@ use checker_history::{Audit, History, KeyId, Outcome, RunKind};
 use rustc_hash::FxHashSet;
 
 use crate::definition::Context;
-use crate::evidence::losses::ProvenLosses;
 use crate::evidence::presence::{known_since, proven_at};
 use crate::facts::Facts;
+use crate::findings::losses::ProvenLosses;
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 

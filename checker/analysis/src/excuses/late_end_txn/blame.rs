@@ -7,9 +7,8 @@ use checker_history::{KeyId, Op, OpId, RunKind};
 use rustc_hash::FxHashMap;
 
 use super::{End, LateEndTxn, Requests};
-use crate::excuses::{Excuse, Reason};
+use crate::excuses::{About, Excuse, Reason};
 use crate::facts::{Facts, NONE};
-use crate::findings::About;
 
 impl LateEndTxn {
     /// The reason why one of these transactions may have been ended. If only one is possible, it

@@ -16,8 +16,8 @@ use checker_history::{History, KeyId, OpId, Value};
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::{Value as Json, json};
 
-use crate::evidence::losses::ProvenLosses;
 use crate::facts::{Facts, NONE};
+use crate::findings::losses::ProvenLosses;
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Lookup, integer};

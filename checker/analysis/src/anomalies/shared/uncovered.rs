@@ -2,10 +2,10 @@
 
 use checker_history::{History, OpId, Sample};
 
-use super::random_reads::Read;
-use super::visibility_delay::VisibilityDelay;
-use super::watermarks::{Frontiers, Watermarks};
 use crate::definition::Context;
+use crate::evidence::visibility_delay::VisibilityDelay;
+use crate::evidence::watermarks::{Frontiers, Watermarks};
+use crate::facts::random_reads::Read;
 use crate::findings::{About, Details, Finding};
 
 /// A response in which the high watermark or the last stable offset does not cover an offset that

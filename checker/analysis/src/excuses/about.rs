@@ -2,7 +2,7 @@
 
 use checker_history::{KeyId, OpId, Value};
 
-use crate::excuses::{Reason, Ruling};
+use super::{Reason, Ruling};
 
 /// The properties of a finding on which its ruling depends.
 #[derive(Clone, Copy, Debug)]

@@ -7,8 +7,8 @@ use checker_history::application::{Destination, Total, rounding_of};
 use checker_history::{KeyId, OpId};
 use rustc_hash::FxHashMap;
 
-use crate::evidence::losses::ProvenLosses;
 use crate::facts::Facts;
+use crate::findings::losses::ProvenLosses;
 
 /// The totals that some inputs allow.
 #[derive(Clone, Copy, Default)]

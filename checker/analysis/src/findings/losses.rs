@@ -4,8 +4,7 @@
 use checker_history::KeyId;
 use rustc_hash::FxHashMap;
 
-use crate::excuses::Ruling;
-use crate::findings::About;
+use crate::excuses::{About, Ruling};
 
 /// The messages that an analysis has found missing, by key and message number.
 #[derive(Debug, Default)]
