@@ -17,7 +17,7 @@ use crate::excuses::Excuses;
 use crate::facts::Facts;
 use crate::findings::losses::ProvenLosses;
 use crate::findings::{Finding, Findings};
-use crate::list_append::index::Lists;
+use crate::list_facts::Lists;
 use crate::lookup::{Claim, Lookup};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, Rule, rule};
@@ -123,7 +123,7 @@ impl InLogs {
     }
 }
 
-/// An anomaly in lists. [`crate::list_append::models`] defines which consistency models rule it
+/// An anomaly in lists. [`crate::models`] defines which consistency models rule it
 /// out.
 #[derive(Clone, Copy, Debug)]
 pub struct InLists {

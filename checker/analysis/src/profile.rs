@@ -20,7 +20,7 @@ use crate::evidence::watermarks::Watermarks;
 use crate::excuses::replication::Timeline;
 use crate::facts::{Dialect, Facts};
 use crate::kind::Kind;
-use crate::list_append::models;
+use crate::models;
 use crate::promise::{ProfileId, source};
 
 pub use crate::evidence::settings::elects_uncleanly;

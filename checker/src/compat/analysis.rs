@@ -84,7 +84,7 @@ pub mod recheck {
 /// The list-append model.
 pub mod list_append {
     use checker_analysis::list_append as lists;
-    pub use checker_analysis::list_append::{index, models};
+    pub use checker_analysis::{list_facts as index, models};
     use checker_base::CheckError;
     use checker_history::History;
 

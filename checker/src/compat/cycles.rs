@@ -145,7 +145,8 @@ pub mod elle {
     pub mod exists {
         use std::collections::BTreeSet;
 
-        use checker_analysis::list_append::{ALL_CLASSES, models};
+        use checker_analysis::list_append::ALL_CLASSES;
+        use checker_analysis::models;
 
         use super::{Component, Cycle, violations};
         use crate::compat::freeze::each;

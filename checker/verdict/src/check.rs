@@ -4,7 +4,7 @@
 
 use checker_analysis::facts::Facts;
 use checker_analysis::list_append::Demand;
-use checker_analysis::list_append::index::Lists;
+use checker_analysis::list_facts::Lists;
 use checker_analysis::profile::AppliedProfile;
 use checker_analysis::{Findings, Kind};
 use checker_base::{CheckError, Model, Options, parallel};

@@ -10,7 +10,7 @@ use std::path::Path;
 
 use checker_analysis::Kind;
 use checker_analysis::definition::Tag;
-use checker_analysis::list_append::models;
+use checker_analysis::models;
 use checker_base::text::capitalised;
 use checker_base::{CheckError, Model, Options};
 use checker_history::History;

@@ -3,7 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use checker_analysis::list_append::{Demand, models};
+use checker_analysis::list_append::Demand;
+use checker_analysis::models;
 use checker_analysis::{Findings, Judge as _, Kind};
 use checker_history::{History, RunKind};
 use serde_json::Value as Json;

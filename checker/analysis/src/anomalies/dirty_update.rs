@@ -13,7 +13,7 @@ use crate::facts::NONE;
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::list_append::detail::elements;
-use crate::list_append::index::{KeyLists, Lists};
+use crate::list_facts::{KeyLists, Lists};
 use crate::lookup::{Claim, Lookup, claim};
 use crate::wording::{field, operations_of};
 

@@ -9,7 +9,7 @@ use crate::definition::{Anomaly, InLists, ListContext, ListSearch};
 use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
 use crate::list_append::detail::{detail, element};
-use crate::list_append::index::Lists;
+use crate::list_facts::Lists;
 use crate::lookup::lists::named_read;
 use crate::lookup::{Claim, Lookup, claim};
 use crate::wording::{field, micro_op};

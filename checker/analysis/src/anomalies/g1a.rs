@@ -18,7 +18,7 @@ use crate::facts::{Dialect, Message, NONE};
 use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::list_append::detail::{detail, element};
-use crate::list_append::index::Lists;
+use crate::list_facts::Lists;
 use crate::lookup::lists::named_read;
 use crate::lookup::logs::among;
 use crate::lookup::{Claim, Lookup, claim};

@@ -10,7 +10,7 @@ use crate::definition::{Anomaly, InLists, ListContext, ListSearch};
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::list_append::detail::elements;
-use crate::list_append::index::{KeyLists, Lists, Read};
+use crate::list_facts::{KeyLists, Lists, Read};
 use crate::lookup::lists::reads;
 use crate::lookup::{Claim, Lookup, claim, text};
 use crate::wording::field;

@@ -11,7 +11,7 @@ use crate::definition::{Anomaly, InLists, ListContext, ListSearch};
 use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
 use crate::list_append::detail::{detail, elements};
-use crate::list_append::index::Lists;
+use crate::list_facts::Lists;
 use crate::lookup::lists::named_read;
 use crate::lookup::{Claim, Lookup};
 use crate::wording::{few, field, micro_op};

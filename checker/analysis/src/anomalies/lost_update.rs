@@ -12,7 +12,7 @@ use crate::definition::{Anomaly, InLists, ListContext, ListSearch};
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::list_append::detail::elements;
-use crate::list_append::index::Lists;
+use crate::list_facts::Lists;
 use crate::lookup::lists::{appends, reads};
 use crate::lookup::{Claim, Lookup, claim, text};
 use crate::wording::{field, has};

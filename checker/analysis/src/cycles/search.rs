@@ -24,7 +24,7 @@ use super::graph::{Graph, Rels};
 use super::scc::Components;
 use crate::findings::{Details, Finding};
 use crate::kind::Kind;
-use crate::list_append::models;
+use crate::models;
 use budget::Budget;
 use pattern::{Labelling, Pattern, Step};
 use probe::probe;

@@ -3,9 +3,9 @@
 use checker_history::{KeyId, OpId, Run, RunKind};
 use serde_json::{Value as Json, json};
 
-use super::index::{Element, Lists};
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
+use crate::list_facts::{Element, Lists};
 
 /// An element as it appears in the history.
 pub(crate) fn element(lists: &Lists, key: KeyId, number: u32) -> Json {

@@ -15,11 +15,11 @@ use checker_history::{KeyId, Op, OpId, Outcome, Process, Run, RunKind};
 use serde_json::{Value as Json, json};
 
 use super::detail::element;
-use super::index::Lists;
 use crate::cycles::graph::{Graph, GraphBuilder, Rels};
 use crate::cycles::points;
 use crate::cycles::search::Cycle;
 use crate::findings::Finding;
+use crate::list_facts::Lists;
 
 /// The temporal order that the graph includes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

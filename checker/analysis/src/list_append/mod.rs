@@ -9,9 +9,6 @@ mod classes;
 pub use classes::ALL as ALL_CLASSES;
 pub(crate) mod detail;
 pub mod graph;
-pub mod index;
-pub mod models;
-mod readers;
 #[cfg(test)]
 pub(crate) mod testing;
 pub mod violations;
@@ -25,8 +22,9 @@ use crate::cycles::component::Component;
 use crate::definition::{ListContext, ListSearch};
 use crate::findings::{About, Details, Findings, Judge};
 use crate::kind::Kind;
+use crate::list_facts::Lists;
+use crate::models;
 use graph::Clock;
-use index::Lists;
 
 /// The required consistency models, and the anomalies that they prohibit.
 #[derive(Clone, Debug)]

@@ -8,12 +8,13 @@
 
 use std::sync::LazyLock;
 
-use super::{classes, models};
+use super::classes;
 use crate::cycles::class::Class;
 use crate::cycles::component::Component;
 use crate::cycles::graph::Rels;
 use crate::cycles::search::{Cycle, RealTime, Search, shortest_by_any_relation};
 use crate::kind::Kind;
+use crate::models;
 
 static SEARCH: LazyLock<Search> = LazyLock::new(|| Search::new(classes::ALL, RealTime::Neighbours));
 static CRITERIA: LazyLock<Vec<Criterion>> = LazyLock::new(criteria);

@@ -289,7 +289,7 @@ fn item_12_every_name_that_an_option_lists_can_be_given() {
         let options = Options::default().with_anomalies(vec![kind.name().to_owned()]);
         check(&history(SENT), &options).expect("its own name");
     }
-    for model in checker_analysis::list_append::models::names() {
+    for model in checker_analysis::models::names() {
         let options = Options::default()
             .with_model(checker::api::Model::ListAppend)
             .with_consistency_models(vec![model.to_owned()]);

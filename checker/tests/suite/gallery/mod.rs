@@ -12,7 +12,7 @@ use std::path::Path;
 
 use checker::api::{History, Model, Options, Verdict, check};
 use checker_analysis::Kind;
-use checker_analysis::list_append::models;
+use checker_analysis::models;
 use checker_analysis::profile::Profile;
 use checker_draw::{Scene, Shape, TextStyle, Theme, png, svg};
 use checker_explain::{Explanation, explain};

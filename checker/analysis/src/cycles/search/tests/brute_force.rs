@@ -12,7 +12,8 @@ use crate::cycles::graph::{Graph, GraphBuilder, Rels};
 use crate::cycles::scc::Components;
 use crate::cycles::search::{Cycle, RealTime, Search, search, shortest};
 use crate::kind::Kind;
-use crate::list_append::{ALL_CLASSES, models, violations};
+use crate::list_append::{ALL_CLASSES, violations};
+use crate::models;
 
 const OPS: u32 = 7;
 

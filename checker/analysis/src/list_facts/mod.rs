@@ -4,12 +4,14 @@
 //! prefix of it (`orders`). If all reads are empty and a single element was appended, that element
 //! is the order. Of several longest reads that contradict each other, the first one counts.
 
+mod readers;
+
 use checker_base::parallel;
 use checker_history::arena::{self, Column};
 use checker_history::{History, KeyId, Op, OpId, Outcome, Run, RunKind, Value};
 
-use super::readers::{Readers, Reads};
 use crate::facts::{NONE, Numbering, Shards, ValueSpan};
+use readers::{Readers, Reads};
 
 /// One element of one key.
 #[derive(Clone, Copy, Debug)]
