@@ -1,6 +1,7 @@
 //! The results of the analyses. Every finding is classified as allowed or forbidden, and counted;
 //! details are kept for a bounded number.
 
+mod deferred;
 pub(crate) mod losses;
 
 use std::collections::BTreeMap;
@@ -11,6 +12,7 @@ use serde_json::{Map, Value as Json};
 pub(crate) use crate::excuses::About;
 use crate::excuses::{Excuse, Lack, Ruling};
 use crate::kind::Kind;
+use deferred::Deferred;
 
 /// The detail of an allowed finding that describes its ruling.
 pub const REASON: &str = "reason";
@@ -127,6 +129,8 @@ pub struct Findings<'j> {
     not_judged: BTreeMap<(Lack, Kind), Case>,
     /// The allowed findings whose ruling is yet to be described, each by its place in the list.
     undescribed: Vec<(Kind, usize, KeyId, Ruling)>,
+    /// The findings that are not counted until [`Findings::settle`] has ruled on them.
+    deferred: Vec<Deferred>,
 }
 
 impl<'j> Findings<'j> {
@@ -141,11 +145,13 @@ impl<'j> Findings<'j> {
             excused: BTreeMap::new(),
             not_judged: BTreeMap::new(),
             undescribed: Vec::new(),
+            deferred: Vec::new(),
         }
     }
 
     /// Merges in the findings of another analysis.
     pub fn absorb(&mut self, other: Findings) {
+        self.deferred.extend(other.deferred);
         for (place, case) in other.excused {
             self.excused.entry(place).or_default().absorb(case);
         }
@@ -200,6 +206,16 @@ impl<'j> Findings<'j> {
             Some(about) => self.rule(kind, about),
             None => self.judge.rule(kind, None),
         };
+        if let Some(about) = about.filter(|about| Deferred::is_needed(about, ruling)) {
+            self.deferred.push(Deferred {
+                kind,
+                total,
+                about,
+                provisional: ruling,
+                finding: detail(),
+            });
+            return ruling;
+        }
         let is_explained = !matches!(ruling, Ruling::Forbidden | Ruling::Allowed);
         let about = is_explained.then(|| about.unwrap_or(About::from(KeyId(0))));
         if let Some(about) = about {

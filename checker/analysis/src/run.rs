@@ -78,14 +78,6 @@ impl Evidence {
 /// Runs every analysis of the dialect.
 #[must_use]
 pub fn run<'j>(facts: &Facts, judge: &'j dyn Judge, options: &Options) -> (Findings<'j>, Evidence) {
-    let found = analyse(facts, judge, options);
-    match facts.late_end_txn() {
-        Some(late) if late.share_out() => analyse(facts, judge, options),
-        _ => found,
-    }
-}
-
-fn analyse<'j>(facts: &Facts, judge: &'j dyn Judge, options: &Options) -> (Findings<'j>, Evidence) {
     let watermarks = Watermarks::collect(facts.history);
     let excuses = Excuses::new(
         facts,
@@ -108,7 +100,7 @@ fn analyse<'j>(facts: &Facts, judge: &'j dyn Judge, options: &Options) -> (Findi
     let reach = || searches.reach(context, &mut of_reach);
     let others = || searches.others(context, &mut of_others);
     let threads = facts.history.is_worth_threads();
-    let (((), worst_lag), (read_skew, (full_reads, losses, accounts))) = both_if(
+    let (((), worst_lag), (read_skew, (full_reads, mut losses, accounts))) = both_if(
         threads,
         || both_if(threads, jumps, reach),
         || both_if(threads, others, messages),
@@ -118,6 +110,9 @@ fn analyse<'j>(facts: &Facts, judge: &'j dyn Judge, options: &Options) -> (Findi
         other.describe_rulings(facts.history);
         findings.absorb(other);
     }
+    findings.settle(facts, &mut losses);
+    let accounts = accounts
+        .unwrap_or_else(|| Accounts::of(&excuses, facts, &full_reads, &losses, &mut findings));
     let evidence = Evidence {
         watermarks,
         passes: full_reads,
@@ -156,12 +151,13 @@ impl Searches {
         all
     }
 
-    /// Runs the analyses of lost and unseen messages.
+    /// Runs the analyses of lost and unseen messages. Unless a ruling on one of them may yet
+    /// change, it also accounts for all messages, while the other analyses are still running.
     fn messages(
         &self,
         context: &Context,
         findings: &mut Findings,
-    ) -> (FullReads, ProvenLosses, Accounts) {
+    ) -> (FullReads, ProvenLosses, Option<Accounts>) {
         let full_reads = match context.facts.dialect {
             Dialect::Own => FullReads::collect(context.facts),
             Dialect::Jepsen => FullReads::default(),
@@ -172,7 +168,9 @@ impl Searches {
         }
         let excuses = context.excuses;
         let facts = context.facts;
-        let accounts = Accounts::of(excuses, facts, &full_reads, &losses, findings);
+        let is_settled = findings.is_settled();
+        let accounts =
+            is_settled.then(|| Accounts::of(excuses, facts, &full_reads, &losses, findings));
         (full_reads, losses, accounts)
     }
 

@@ -8,7 +8,8 @@ use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
-use crate::excuses::late_end_txn::{End, blaming_for};
+use crate::excuses::late_end_txn::blaming_for;
+use crate::facts::late_end_txn::End;
 use crate::facts::{Facts, NONE};
 use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;

@@ -19,8 +19,8 @@ use checker_history::{
 };
 use rustc_hash::FxHashMap;
 
-use crate::excuses::late_end_txn::has_successor;
 use crate::facts::Facts;
+use crate::facts::late_end_txn::has_successor;
 use crate::facts::late_requests::{InTransit, LateRequests};
 
 /// One commit attempt, fetched offset or resume position.

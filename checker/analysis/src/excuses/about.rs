@@ -3,6 +3,7 @@
 use checker_history::{KeyId, OpId, Value};
 
 use super::{Reason, Ruling};
+use crate::facts::late_end_txn::Victim;
 
 /// The properties of a finding on which its ruling depends.
 #[derive(Clone, Copy, Debug)]
@@ -37,6 +38,8 @@ pub struct About {
     pub(crate) dismissal: Option<Ruling>,
     /// A reason that counts if the profile accepts it.
     pub(crate) candidate: Option<Reason>,
+    /// That reason holds only if this transaction gets a late EndTxn request of its own.
+    pub(crate) victim: Option<Victim>,
 }
 
 impl About {
@@ -118,6 +121,7 @@ impl From<KeyId> for About {
             writer: None,
             dismissal: None,
             candidate: None,
+            victim: None,
         }
     }
 }

@@ -1,162 +1,65 @@
-//! The transactions that a late EndTxn request may have ended (KAFKA-17754).
+//! Which [request in transit](crate::facts::late_end_txn), if any, ended the transaction that a
+//! finding blames (KAFKA-17754).
 //!
-//! In transaction version 1, a producer keeps its epoch from one transaction to the next, so the
-//! coordinator cannot tell which of them an EndTxn request is meant for. A request that got no
-//! response may still be in transit, and end one later transaction of that epoch. A late commit can
-//! expose records and offsets, and a late abort can hide them, but not the reverse. Either acts on
-//! the records before its marker, and the transaction's later records form a new one.
+//! A late commit can expose records and offsets, and a late abort can hide them, but not the
+//! reverse. Either acts on the records before its marker, and the transaction's later records form
+//! a new one.
+//!
+//! Only all findings together show whether the requests suffice. So [`blaming`] gives a provisional
+//! reason, which [`Shares`] settles when the analyses have ended.
 
-mod blame;
+mod requests;
+mod shares;
 
-use std::collections::BTreeSet;
-use std::sync::{Mutex, OnceLock};
+use checker_history::{History, Op, OpId};
 
-use checker_history::{History, Op, OpId, Outcome, ProcessId};
-use rustc_hash::FxHashMap;
+use super::{About, Excuse, Reason};
+use crate::facts::Facts;
+use crate::facts::late_end_txn::{End, Victim};
+use requests::{Requests, needed_for_records};
+pub(crate) use shares::Shares;
 
-use crate::facts::late_requests::InTransit;
-pub(crate) use blame::{blaming, blaming_for};
-
-/// What an EndTxn request asks for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) enum End {
-    Commit,
-    Abort,
-    Either,
+/// Adds what a profile needs to know about the operations that a finding blames: whether they are
+/// transactions, and whether a late EndTxn may have ended one of them.
+pub(crate) fn blaming(facts: &Facts, about: About, ops: &[OpId]) -> About {
+    blaming_for(facts, about, ops, End::against)
 }
 
-impl End {
-    /// What a transaction's own requests asked for. A client that did not mean to abort may have
-    /// tried to commit first.
-    fn requested_by(history: &History, op: &Op) -> End {
-        match op.outcome {
-            Outcome::Ok => End::Commit,
-            Outcome::Fail if history.aborted_on_purpose(op) => End::Abort,
-            _ => End::Either,
-        }
-    }
-
-    /// The request that can contradict a transaction's outcome, or tear an indeterminate one.
-    pub fn against(op: &Op) -> End {
-        match op.outcome {
-            Outcome::Ok => End::Abort,
-            Outcome::Fail => End::Commit,
-            Outcome::Info | Outcome::Open => End::Either,
-        }
-    }
-}
-
-/// A number of requests for each [`End`].
-#[derive(Clone, Copy, Debug, Default)]
-struct Requests([u64; 3]);
-
-impl Requests {
-    fn plus(mut self, end: End, count: u64) -> Self {
-        self.0[end as usize] += count.min(u32::MAX.into());
-        self
-    }
-
-    fn cover(self, needed: Self) -> bool {
-        let [commits, aborts, either] = self.0;
-        needed.0[End::Commit as usize] <= commits + either
-            && needed.0[End::Abort as usize] <= aborts + either
-            && needed.0.iter().sum::<u64>() <= commits + aborts + either
+/// Like [`blaming`], for a finding that only the request `end` explains.
+pub(crate) fn blaming_for(facts: &Facts, about: About, ops: &[OpId], end: fn(&Op) -> End) -> About {
+    let about = about.transactional(ops.iter().any(|&op| facts.history.op(op).transactional));
+    let Some(late) = facts.late_end_txn() else {
+        return about;
+    };
+    let with_sender = |&transaction: &OpId| {
+        let end = end(facts.history.op(transaction));
+        let sender = late.sender(transaction, end)?;
+        let needed = needed_for_records(facts, transaction)?;
+        let suffice = Requests::among(late.before(transaction)).cover(needed);
+        suffice.then_some((sender, Victim { transaction, end }))
+    };
+    let mut possible = ops.iter().filter_map(with_sender);
+    let Some((sender, victim)) = possible.next() else {
+        return about.inexcusable(true);
+    };
+    // If several transactions are possible, none is known to have used a request.
+    let is_only_one = possible.next().is_none();
+    About {
+        victim: is_only_one.then_some(victim),
+        ..about.because(reason(facts.history, sender, victim))
     }
 }
 
-/// One epoch of one producer, as exactly as the history identifies it.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-enum Producer<'h> {
-    Epoch(i64, i64),
-    TransactionalId(&'h str),
-    Process(ProcessId),
-}
-
-fn producer<'h>(history: &'h History, op: &Op) -> Producer<'h> {
-    let detail = history.detail(op);
-    let epoch = detail.and_then(|it| it.producer);
-    let id = detail.and_then(|it| it.transactional_id.as_deref());
-    match (epoch, id) {
-        (Some((id, epoch)), _) => Producer::Epoch(id, epoch),
-        (None, Some(id)) => Producer::TransactionalId(id),
-        (None, None) => Producer::Process(op.process),
-    }
-}
-
-/// The requests that one transaction left in transit.
-#[derive(Clone, Copy, Debug)]
-struct Left {
-    by: OpId,
-    end: End,
-    count: u64,
-}
-
-impl Left {
-    fn can(&self, end: End) -> bool {
-        self.count > 0 && (self.end == end || self.end == End::Either || end == End::Either)
-    }
-}
-
-/// Decides which transactions a late request excuses.
-///
-/// Only the analyses know which transactions were harmed. So they first [`claim`](Self::claim) a
-/// request for each, and run again when the requests have been [shared out](Self::share_out).
-#[derive(Debug, Default)]
-pub(crate) struct LateEndTxn {
-    /// By producer epoch, in order.
-    left: Vec<Vec<Left>>,
-    /// By transaction, its producer epoch, and how many entries of that precede it.
-    in_transit: FxHashMap<OpId, (usize, usize)>,
-    claimed: Mutex<BTreeSet<(OpId, End)>>,
-    /// For each claim, the transaction whose request it got, if one was left.
-    shares: OnceLock<FxHashMap<(OpId, End), Option<OpId>>>,
-}
-
-impl LateEndTxn {
-    pub fn of(history: &History) -> Self {
-        let end_txn = InTransit::of(history, "EndTxn", "end-txn");
-        let mut late = Self::default();
-        let mut producers = FxHashMap::default();
-        for (id, op) in history.iter().filter(|(_, op)| op.transactional) {
-            let number = *producers.entry(producer(history, op)).or_insert_with(|| {
-                late.left.push(Vec::new());
-                late.left.len() - 1
-            });
-            let left = &mut late.left[number];
-            if !left.is_empty() {
-                late.in_transit.insert(id, (number, left.len()));
-            }
-            let end = End::requested_by(history, op);
-            let count = end_txn.left_by(history, op);
-            left.extend((count > 0).then_some(Left { by: id, end, count }));
-        }
-        late
-    }
-
-    /// The requests that the earlier transactions of its epoch left in transit.
-    fn before(&self, op: OpId) -> &[Left] {
-        let place = self.in_transit.get(&op);
-        place.map_or(&[], |&(producer, count)| &self.left[producer][..count])
-    }
-
-    /// The earlier transaction whose late request may have ended this one in that way.
-    pub fn sender(&self, op: OpId, end: End) -> Option<OpId> {
-        match self.shares.get().and_then(|it| it.get(&(op, end))) {
-            Some(share) => *share,
-            None => Some(self.before(op).iter().rfind(|it| it.can(end))?.by),
-        }
-    }
-}
-
-/// Whether a later transaction of the same epoch may have committed, which a late request of `op`
-/// could have joined.
-pub(crate) fn has_successor(history: &History, op: &Op) -> bool {
-    history.iter().any(|(_, later)| {
-        later.transactional
-            && later.invoked.seq > op.invoked.seq
-            && later.outcome != Outcome::Fail
-            && producer(history, later) == producer(history, op)
-    })
+fn reason(history: &History, sender: OpId, victim: Victim) -> Reason {
+    let end = match victim.end {
+        End::Either => End::requested_by(history, history.op(sender)),
+        end => end,
+    };
+    let excuse = match end {
+        End::Commit => Excuse::LateCommit,
+        End::Abort | End::Either => Excuse::LateAbort,
+    };
+    excuse.because([Some(sender.into()), Some(victim.transaction.into())])
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@
 //! of the batch, so one timed-out message cannot hide a lost batch (section 8).
 
 pub(crate) mod compaction;
+pub(crate) mod late_end_txn;
 pub(crate) mod late_requests;
 mod log;
 mod numbering;
@@ -30,7 +31,7 @@ use checker_history::{
 };
 use rustc_hash::FxHashMap;
 
-use crate::excuses::late_end_txn::{End, LateEndTxn};
+use late_end_txn::{End, LateEndTxn};
 use log::LogBuilder;
 use numbering::Span;
 use random_reads::RandomReads;

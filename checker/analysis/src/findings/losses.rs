@@ -46,6 +46,17 @@ impl ProvenLosses {
         self.insert(false, (key, number), ruling);
     }
 
+    /// Replaces the provisional ruling on a message that is proven lost.
+    pub(super) fn revise(&mut self, message: (KeyId, u32), provisional: Ruling, ruling: Ruling) {
+        let Some(&position) = self.proven.get(&message) else {
+            return;
+        };
+        if self.rulings[position as usize] == provisional {
+            self.proven.remove(&message);
+        }
+        self.insert(true, message, ruling);
+    }
+
     fn insert(&mut self, is_proven: bool, message: (KeyId, u32), ruling: Ruling) {
         if self.rulings.last() != Some(&ruling) {
             self.rulings.push(ruling);
