@@ -17,6 +17,7 @@ use harness_results::stored::Run;
 use nemesis_core::FaultKind;
 
 use crate::investigation::ShrinkFile;
+use crate::is_failure;
 
 /// What a failure shows of its cause.
 #[derive(Clone, Debug)]
@@ -132,11 +133,6 @@ pub(crate) fn join_variants<G: Joinable>(mut groups: Vec<G>) -> Vec<Vec<G>> {
         findings.push(finding);
     }
     findings
-}
-
-/// Whether a verdict blames the cluster or the application.
-pub(crate) fn is_failure(verdict: Conclusion) -> bool {
-    matches!(verdict, Conclusion::Invalid | Conclusion::Stalled)
 }
 
 /// Faults of one sort can stand in for each other.

@@ -32,6 +32,7 @@ pub mod situations;
 pub mod statistics;
 mod subject;
 
+use checker_verdict::Conclusion;
 use harness_base::exit::Exit;
 
 pub use accepted::Accepted;
@@ -44,6 +45,11 @@ pub use subject::{Ran, Subject};
 
 /// Why a command cannot go on, with the exit code that this calls for.
 pub type Refusal = (Exit, String);
+
+/// Whether a verdict blames the cluster or the application.
+fn is_failure(verdict: Conclusion) -> bool {
+    matches!(verdict, Conclusion::Invalid | Conclusion::Stalled)
+}
 
 fn usage(why: impl std::fmt::Display) -> Refusal {
     (Exit::Usage, format!("{why:#}"))

@@ -12,7 +12,7 @@ use harness_options::flags::*;
 use super::Hunt;
 use crate::draw::Exclusion;
 use crate::executor::Executor;
-use crate::{Event, Plan, Ran, Trial, groups};
+use crate::{Event, Plan, Ran, Trial, is_failure};
 
 /// The cases whose names begin alike, and the flags that would meet their bugs.
 struct Area {
@@ -238,7 +238,7 @@ impl Hunt {
 
     /// After a failed run, stops drawing those of its flags whose area has a failed case.
     pub(super) fn exclude_suspects(&mut self, ran: &Ran) {
-        if !groups::is_failure(ran.outcome.verdict.verdict) {
+        if !is_failure(ran.outcome.verdict.verdict) {
             return;
         }
         let was_on = |suspect: &mut Suspect| {

@@ -14,8 +14,7 @@ use harness_results::stored::series::{self, Writer};
 use harness_results::stored::{ACCEPTED, Run, Setup, Suspicion};
 use serde_json::{Value as Json, json};
 
-use crate::Ran;
-use crate::groups::is_failure;
+use crate::{Ran, is_failure};
 
 /// What is no news about a run.
 #[derive(Default)]

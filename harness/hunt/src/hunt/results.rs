@@ -15,8 +15,8 @@ use nemesis_core::FaultKind;
 use super::record::Known;
 use super::{Group, Hunt, Suspected, application, client_library, suspicions, unsupported};
 use crate::draw::Exclusion;
-use crate::groups::{self, Symptoms};
-use crate::{Event, Ran, situations};
+use crate::groups::Symptoms;
+use crate::{Event, Ran, is_failure, situations};
 
 /// A hunt gives up after this many runs in a row whose test bed failed.
 const TESTBED_FAILURES_IN_A_ROW: u32 = 5;
@@ -202,7 +202,7 @@ impl Hunt {
     fn known_anomalies(&self, ran: &Ran) -> Known {
         let verdict = &ran.outcome.verdict;
         let mut known = Known::default();
-        if !groups::is_failure(verdict.verdict) {
+        if !is_failure(verdict.verdict) {
             return known;
         }
         let given = &self.setup.subject.given;

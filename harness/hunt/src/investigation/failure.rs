@@ -18,11 +18,11 @@ use super::files::{SHRUNK, ShrinkFile};
 use crate::executor::Executor;
 use crate::ledger::narrow_points;
 use crate::subject::main_phase_ms;
-use crate::{Observer, Plan, Refusal, Subject, Trial, groups, infrastructure, usage};
+use crate::{Observer, Plan, Refusal, Subject, Trial, infrastructure, is_failure, usage};
 
 /// The anomalies for which a verdict blames the cluster, the most severe first.
 pub(super) fn anomalies(verdict: &Verdict) -> Vec<String> {
-    if !groups::is_failure(verdict.verdict) {
+    if !is_failure(verdict.verdict) {
         return Vec::new();
     }
     let mut names = Vec::from_iter(verdict.anomalies.keys().cloned());
