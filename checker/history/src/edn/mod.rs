@@ -5,7 +5,6 @@
 //! [`json`] converts between an operation map and an event of history.md.
 
 pub mod json;
-pub(crate) mod locate;
 pub mod parse;
 pub mod print;
 

@@ -11,13 +11,13 @@ use checker_base::CheckError;
 
 use super::companion::Companion;
 use super::forms::{Form, Forms, shown};
+use super::locate::{PathSegment, path_to, place};
 use super::printed::{Printed, is_printed};
 use super::scan::{Scanner, SyntaxError};
 use super::{FIRST_BYTES, event, unreadable};
 use crate::History;
 use crate::batch::Batch;
 use crate::build::Builder;
-use crate::edn::locate::{PathSegment, path_to, place};
 use crate::edn::{Edn, json};
 
 /// Reads a history in EDN; `name` is used in error messages.

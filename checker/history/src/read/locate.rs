@@ -1,13 +1,13 @@
 //! Maps a position in a JSON event back to the EDN text of its operation, to locate errors that are
 //! detected in the event.
 
-use super::Edn;
-use super::parse::Parser;
-use crate::read::scan::{Scan, Scanner};
+use super::scan::{Scan, Scanner};
+use crate::edn::Edn;
+use crate::edn::parse::Parser;
 
 /// One step into an event.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum PathSegment {
+pub(super) enum PathSegment {
     /// To a member of an object.
     Member(String),
     /// To an item of a list.
@@ -15,7 +15,7 @@ pub(crate) enum PathSegment {
 }
 
 /// The path to the value at a byte of an event.
-pub(crate) fn path_to(event: &[u8], at: usize) -> Vec<PathSegment> {
+pub(super) fn path_to(event: &[u8], at: usize) -> Vec<PathSegment> {
     let mut path = Vec::new();
     // Follow it as far as it is well-formed.
     let _ = walk(&mut Scanner::new(event), at, &mut path);
@@ -55,7 +55,7 @@ fn walk(scanner: &mut Scanner, at: usize, path: &mut Vec<PathSegment>) -> Scan<(
 }
 
 /// The position in a form's text at which a path ends, as far as the form matches the path.
-pub(crate) fn place(text: &[u8], path: &[PathSegment]) -> usize {
+pub(super) fn place(text: &[u8], path: &[PathSegment]) -> usize {
     let mut at = 0;
     let mut left = path.iter();
     loop {
