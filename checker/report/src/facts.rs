@@ -10,7 +10,7 @@ use crate::chart::{
 };
 use crate::data::availability::{Availability, GAP_FLOOR};
 use crate::data::errors::ErrorRow;
-use crate::data::faults::{Fault, faults};
+use crate::data::faults::{DRAWN, Fault, faults};
 use crate::data::latency::Latency;
 use crate::data::leaders::Leaders;
 use crate::data::lookup::Lookup;
@@ -25,8 +25,6 @@ use crate::witness;
 
 /// Columns of most pictures.
 const COLUMNS: usize = 480;
-/// The maximum number of faults drawn and listed. A remark mentions any others.
-pub const DRAWN: usize = 600;
 /// Phases drawn.
 const PHASES: usize = 100;
 

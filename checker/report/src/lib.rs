@@ -30,6 +30,7 @@ pub mod glossary;
 pub mod log_quotes;
 pub mod metrics;
 mod operations;
+pub mod overview;
 pub mod shell;
 pub mod view;
 pub mod witness;
@@ -263,7 +264,7 @@ const FILES: [(&str, &[&str]); 9] = [
 
 fn images(dir: &Path, facts: &Facts<'_>, pictures: &[Picture], cause: &Cause) -> Vec<Image> {
     let head = view::head(facts);
-    let overview = chart::overview::overview(&head, pictures);
+    let overview = overview::overview(&head, pictures);
     // Largest first, to balance the threads.
     let mut images = vec![
         Image {

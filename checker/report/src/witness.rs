@@ -3,13 +3,20 @@
 use checker_verdict::Verdict;
 use serde_json::Value as Json;
 
-use crate::chart::lanes::Sighting;
-
 pub use checker_analysis::anomalies::sentence;
 pub use checker_analysis::wording::{cells, points_at};
 
 /// Witnesses shown per type.
 pub const SHOWN: usize = 32;
+
+/// An occurrence of an anomaly.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Sighting {
+    /// The time, in ns.
+    pub time: i64,
+    /// The anomaly type.
+    pub anomaly: String,
+}
 
 /// The maximum number of witnesses per type marked on the time axis.
 const SIGHTED: usize = 20_000;

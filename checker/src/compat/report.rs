@@ -30,6 +30,7 @@ pub mod text {
 /// The charts.
 pub mod chart {
     pub use checker_report::chart::*;
+    pub use checker_report::overview;
 
     /// One message's evidence over time.
     pub mod story {
@@ -243,9 +244,9 @@ pub mod folder {
 pub mod facts {
     use checker_history::Keys;
     use checker_report::chart::{Picture, Timeline, lanes, scale};
+    pub use checker_report::data::faults::DRAWN;
     use checker_report::data::{self, lookup::Lookup};
     use checker_report::facts as product;
-    pub use checker_report::facts::DRAWN;
     use serde_json::Value as Json;
 
     use super::folder::Folder;

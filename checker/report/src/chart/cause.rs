@@ -6,8 +6,8 @@ use checker_draw::{Anchor, Dash, Fill, Frame, Ink, Mark, Point, Scene, Shape, Te
 use super::scale::Scale;
 use super::{Chart, Head, Key, RIGHT, Sample, Timeline, WIDTH, line};
 use crate::cause::{Effect, Experiments, Fork, Forks};
+use crate::data::faults::DRAWN;
 use crate::data::faults::Fault;
-use crate::facts::DRAWN;
 
 /// Room for the conditions' names.
 const NAMES: f64 = 380.0;

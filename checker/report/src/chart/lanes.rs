@@ -6,19 +6,11 @@ use checker_verdict::fault_name;
 
 use super::{Chart, Head, Key, Picture, Sample, Timeline, bands};
 use crate::data::faults::Fault;
+pub use crate::witness::Sighting;
 
 const ROW: f64 = 20.0;
 /// Faults of one kind that overlap get rows of their own, up to this many.
 const MOST_ROWS: usize = 4;
-
-/// An occurrence of an anomaly.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Sighting {
-    /// The time, in ns.
-    pub time: i64,
-    /// The anomaly type.
-    pub anomaly: String,
-}
 
 /// A lane: faults of one kind.
 struct Lane<'a> {

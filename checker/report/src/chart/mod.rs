@@ -10,7 +10,6 @@ pub mod latency;
 pub mod leaders;
 pub mod lines;
 pub mod operations;
-pub mod overview;
 pub mod rate;
 pub mod realtime_lag;
 pub mod scale;

@@ -6,6 +6,9 @@ use checker_history::{FaultStage, History, NemesisStep};
 use checker_verdict::{FaultWindow, Verdict, fault_label, timeline};
 use serde_json::Value as Json;
 
+/// The maximum number of faults drawn and listed. A remark mentions any others.
+pub const DRAWN: usize = 600;
+
 pub use checker_base::text::{in_words as people, message_value};
 
 /// One fault of the run.

@@ -7,8 +7,9 @@ use checker_history::{History, Op};
 use checker_verdict::fault_name;
 use serde::Serialize;
 
+use crate::data::faults::DRAWN;
 use crate::digest::{Digest, main_phase};
-use crate::facts::{DRAWN, Facts};
+use crate::facts::Facts;
 use crate::glossary;
 
 /// One property of both runs.

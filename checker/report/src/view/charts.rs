@@ -7,8 +7,8 @@ use checker_draw::svg;
 use serde_json::json;
 
 use crate::chart::{LEFT, Picture, RIGHT, Readout, WIDTH};
+use crate::data::faults::DRAWN;
 use crate::data::faults::Fault;
-use crate::facts::DRAWN;
 
 /// One picture on the page.
 pub struct ChartView {

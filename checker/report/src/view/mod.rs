@@ -142,11 +142,11 @@ pub(super) fn page_within(
 
 fn remarks(facts: &Facts<'_>) -> Vec<String> {
     let mut remarks = facts.folder.remarks.clone();
-    if facts.faults.len() > crate::facts::DRAWN {
+    if facts.faults.len() > crate::data::faults::DRAWN {
         remarks.push(format!(
             "Of {} faults, the first {} are drawn and listed; schedule.json has them all.",
             facts.faults.len(),
-            crate::facts::DRAWN
+            crate::data::faults::DRAWN
         ));
     }
     remarks

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use checker_base::text::{in_words, moment, visible};
 use serde_json::Value as Json;
 
-use crate::facts::{DRAWN, Facts};
+use crate::data::faults::DRAWN;
+use crate::facts::Facts;
 
 /// One fault of the schedule, as executed.
 pub struct ScheduleRow {

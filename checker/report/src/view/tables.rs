@@ -3,8 +3,9 @@
 use checker_base::text::{count, duration, moment};
 
 use crate::data::availability::Recovery;
+use crate::data::faults::DRAWN;
 use crate::data::names::Names;
-use crate::facts::{DRAWN, Facts};
+use crate::facts::Facts;
 
 /// The impact of one fault.
 pub struct AvailabilityRow {

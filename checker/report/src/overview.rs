@@ -2,7 +2,7 @@
 
 use checker_draw::{Fill, Frame, Ink, Scene, Shape, TextStyle, font};
 
-use super::{Picture, RIGHT, WIDTH};
+use crate::chart::{Picture, RIGHT, WIDTH};
 use crate::view::{Head, Tile};
 
 /// Pictures of the overview, in order.
