@@ -18,10 +18,10 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
-use self::pass::{Input, Pass};
+use self::pass::Pass;
 use crate::manager::ReplicaManager;
 use crate::partition::Partition;
-use crate::partition::compaction::Request;
+use crate::partition::compaction::{Input, Request};
 use crate::view::PartitionView;
 
 pub(crate) mod pass;

@@ -6,8 +6,9 @@
 
 use std::fmt::{self, Write};
 
+use broker_base::seeded_bug::SeededBug;
+
 use super::Invariant;
-use crate::chaos::seeded_bug::SeededBug;
 
 mod compaction;
 mod transactions;

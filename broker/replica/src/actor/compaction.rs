@@ -10,8 +10,7 @@ use tracing::warn;
 
 use super::Actor;
 use crate::cleaned::{Cleaned, CleaningView};
-use crate::cleaner::pass::{Input, Step};
-use crate::partition::compaction::{CompactionRequest, Request};
+use crate::partition::compaction::{CompactionRequest, Input, Request, Step};
 
 impl Actor {
     pub(super) fn handle_compaction(&mut self, CompactionRequest(request): CompactionRequest) {

@@ -12,16 +12,18 @@
 //! id too, or a new replica would take one of them for that producer's last batch.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use broker_base::seeded_bug::{BugSet, SeededBug};
-use broker_base::types::{Offset, ProducerId};
+use broker_base::types::Offset;
 use broker_log::{LogSnapshot, ReadError};
 use broker_records::batch::{self, BatchHeader};
 use broker_records::compaction::{self, Filtered, Gap};
 use broker_records::records::{self, Record, UNPACKED_MAX};
-use broker_txn::aborted::{AbortedIndex, AbortedTransaction};
+use broker_txn::aborted::AbortedTransaction;
 use bytes::Bytes;
+
+use crate::partition::compaction::{Input, Step};
 
 /// Bytes read in one step, and written in one.
 const STEP_BYTES: usize = 128 << 10;
@@ -29,30 +31,6 @@ const STEP_BYTES: usize = 128 << 10;
 const REPLACED_BYTES_MAX: usize = 8 << 20;
 /// The memory that a key takes in the offset map, besides its bytes.
 const ENTRY_BYTES: u64 = 64;
-
-/// The state of a partition at the start of a pass.
-pub(crate) struct Input {
-    pub log: LogSnapshot,
-    pub revision: u64,
-    /// The last stable offset.
-    pub stable: Offset,
-    pub aborted: AbortedIndex,
-    /// The base offsets of the batches and markers that the producer state consists of.
-    pub retained: BTreeSet<Offset>,
-    /// The producers whose sequence numbers are known.
-    pub producers: BTreeSet<ProducerId>,
-    pub bugs: BugSet,
-}
-
-/// A result of a cleaning pass.
-pub(crate) enum Step {
-    /// What is left of some batches.
-    Replace(Vec<u8>),
-    Finish {
-        cleaned: Offset,
-        first_expiring: Option<Offset>,
-    },
-}
 
 /// The offset at which cleaning must stop. A record above it could be truncated or aborted.
 pub(crate) fn bound(log: &LogSnapshot, stable: Offset, bugs: BugSet) -> Offset {

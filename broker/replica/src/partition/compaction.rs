@@ -1,12 +1,39 @@
 //! The part of a partition's handle that serves compaction.
 
-use broker_base::types::{BrokerId, LeaderEpoch};
+use std::collections::BTreeSet;
+
+use broker_base::seeded_bug::BugSet;
+use broker_base::types::{BrokerId, LeaderEpoch, Offset, ProducerId};
 use broker_log::LogSnapshot;
+use broker_txn::aborted::AbortedIndex;
 use tokio::sync::oneshot;
 
 use super::{Message, Partition};
 use crate::cleaned::Cleaned;
-use crate::cleaner::pass::{Input, Step};
+
+/// The state of a partition at the start of a cleaning pass.
+pub(crate) struct Input {
+    pub log: LogSnapshot,
+    pub revision: u64,
+    /// The last stable offset.
+    pub stable: Offset,
+    pub aborted: AbortedIndex,
+    /// The base offsets of the batches and markers that the producer state consists of.
+    pub retained: BTreeSet<Offset>,
+    /// The producers whose sequence numbers are known.
+    pub producers: BTreeSet<ProducerId>,
+    pub bugs: BugSet,
+}
+
+/// A result of a cleaning pass.
+pub(crate) enum Step {
+    /// What is left of some batches.
+    Replace(Vec<u8>),
+    Finish {
+        cleaned: Offset,
+        first_expiring: Option<Offset>,
+    },
+}
 
 /// A message about compaction to a partition's actor.
 pub struct CompactionRequest(pub(crate) Request);
