@@ -17,6 +17,7 @@ mod commands;
 mod compat;
 mod dry_run;
 mod hunt;
+mod in_pod;
 mod machine;
 pub mod matrix;
 mod pods;

@@ -5,23 +5,18 @@
 //! does neither for long, so a broker that spins is still found to have stalled.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::ffi::OsString;
 use std::sync::{LazyLock, Mutex};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
-use checker_history::limits::STARVED;
-use serde_json::json;
-
-use crate::history::Recorder;
 use crate::threads::lock;
 
 /// How often the watcher wakes up. So much of a freeze may go unnoticed.
-const TICK: Duration = Duration::from_millis(200);
+pub(crate) const TICK: Duration = Duration::from_millis(200);
 const TICKS_PER_SAMPLE: u32 = 5;
 /// A watcher that is less late than this has only met a busy machine.
-const LEAST_FREEZE: Duration = Duration::from_millis(500);
+pub(crate) const LEAST_FREEZE: Duration = Duration::from_millis(500);
 
 static CLOCK: LazyLock<Mutex<Clock>> = LazyLock::new(|| {
     thread::Builder::new()
@@ -60,21 +55,6 @@ impl Drop for Watched {
         let mut watched = lock(&WATCHED);
         if let Some(index) = watched.iter().position(|pid| *pid == self.pid) {
             watched.swap_remove(index);
-        }
-    }
-}
-
-/// Records starved time as soon as it has passed, so that the checker does not count it either.
-pub async fn record(recorder: &Recorder) -> Infallible {
-    let mut recorded = total();
-    loop {
-        tokio::time::sleep(TICK).await;
-        let lost = total().saturating_sub(recorded);
-        if lost >= LEAST_FREEZE {
-            let seconds = lost.as_secs_f64();
-            let message = format!("the harness or its clients could not run for {seconds:.1} s");
-            recorder.observe_with(STARVED, message, json!({"seconds": seconds}));
-            recorded += lost;
         }
     }
 }

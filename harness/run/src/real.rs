@@ -17,7 +17,6 @@ use harness_base::history::{self, FINAL_PHASE, Recorder};
 use harness_base::interrupt::{self, Leftover, Reminder};
 use harness_base::payload;
 use harness_base::seed::{self, Use};
-use harness_base::starvation;
 use harness_base::threads::lock;
 use harness_cluster::artifacts::Artifacts;
 use harness_cluster::runtime::driver::DriverRun;
@@ -527,7 +526,7 @@ impl Backend for RealRun<'_> {
         tokio::spawn(async move {
             tokio::select! {
                 _ = stop.wait_for(|is_stopped| *is_stopped) => {}
-                never = starvation::record(&recorder) => match never {},
+                never = history::record_starvation(&recorder) => match never {},
             }
             metrics
                 .await

@@ -7,6 +7,7 @@ use harness_options::settings::Origins;
 use harness_options::{RunOptions, driven, flags};
 
 use super::command::Command;
+use crate::in_pod::is_in_pod;
 use crate::pods::{self, Forwarded};
 use crate::{hunt, runs};
 
@@ -16,7 +17,7 @@ pub fn run_if_needed(command: &Command, origins: &Origins) -> Result<Option<Exit
         return Ok(None);
     };
     let is_dry_run = origins.taken.contains_key(flags::DRY_RUN.name);
-    if is_dry_run || !command.options.is_given(&flags::SELECTOR) || pods::inside::is_in_pod() {
+    if is_dry_run || !command.options.is_given(&flags::SELECTOR) || is_in_pod() {
         return Ok(None);
     }
     let Reach::OnlyFromPod { addresses } = driven::reach(&command.options)? else {

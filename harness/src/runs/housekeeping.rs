@@ -86,7 +86,7 @@ pub(crate) fn doctor_with(faults: &[Availability], json: bool) -> Exit {
             return Exit::Internal;
         }
     };
-    if crate::pods::inside::is_in_pod() {
+    if crate::in_pod::is_in_pod() {
         // These findings describe the pod, and the user would take them for their own machine's.
         findings.clear();
     }

@@ -9,6 +9,7 @@ mod memory;
 mod observation;
 mod recorder;
 mod stall;
+mod starved;
 
 pub use alarm::{OnlineChecker, Violation};
 pub use event::{Event, Kind, Polled, Process, Sent, Value};
@@ -16,6 +17,7 @@ pub use memory::Memory;
 pub use observation::{FINAL_PHASE, append_failure};
 pub use recorder::{HistoryError, Recorder, RecorderThread, in_memory, start, start_watched};
 pub use stall::{Proof, Stall};
+pub use starved::record_starvation;
 
 #[doc(hidden)]
 #[deprecated = "renamed to `OnlineChecker`"]

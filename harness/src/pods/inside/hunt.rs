@@ -12,12 +12,13 @@ use harness_results::ci::Shard;
 
 use super::state;
 use crate::hunt::{OnRunArgs, smallest_failure};
+use crate::in_pod::is_in_pod;
 use crate::pods::infrastructure;
 use crate::pods::protocol::{ASSIGNMENT, Assignment, LEDGER, Message, RESULTS};
 
 /// Does nothing outside the pods of `harness hunt --pods`.
 pub fn join_job(setup: &mut Setup) -> Result<(), Refusal> {
-    match state::is_in_pod() {
+    match is_in_pod() {
         true => join(setup).map_err(infrastructure),
         false => Ok(()),
     }

@@ -23,7 +23,6 @@ use harness_hunt::Refusal;
 use super::protocol::{RELEASE, RESULTS};
 use super::{archive, infrastructure};
 pub(crate) use hunt::join_job;
-pub(crate) use state::is_in_pod;
 
 #[derive(Debug, Subcommand)]
 pub enum InsideCommand {

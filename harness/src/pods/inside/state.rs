@@ -12,8 +12,6 @@ use serde::de::DeserializeOwned;
 use crate::pods::archive;
 use crate::pods::protocol::{Assignment, JOURNAL, Message, RESULTS, SETTINGS, WORK};
 
-/// Set for the pod's command.
-pub const IN_POD_VARIABLE: &str = "HARNESS_INTERNAL_IN_POD";
 pub const POLL_PERIOD: Duration = Duration::from_millis(200);
 
 /// Has the position up to which the launcher has stored the journal. It is written at every read.
@@ -21,10 +19,6 @@ const ACKNOWLEDGED: &str = "acknowledged";
 const STOP: &str = "stop";
 /// Has a file for each run that the launcher has uploaded, with the anomaly to shrink it for.
 const UPLOADS: &str = "uploads";
-
-pub fn is_in_pod() -> bool {
-    std::env::var_os(IN_POD_VARIABLE).is_some()
-}
 
 /// The pod's index in its Job, from 0.
 pub fn index() -> anyhow::Result<u64> {

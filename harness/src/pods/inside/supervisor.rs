@@ -20,6 +20,7 @@ use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
 
 use super::{handover, state};
+use crate::in_pod::IN_POD_VARIABLE;
 use crate::pods::archive;
 use crate::pods::protocol::{
     ASSIGNMENT, Assignment, COMMAND_LINE, CommandLine, EVICTION_GRACE, Ending, INPUTS, Message,
@@ -226,9 +227,7 @@ fn prepare(line: CommandLine) -> anyhow::Result<Command> {
 
     let mut command = Command::new(image::PROGRAM);
     command.args(line.arguments).envs(line.variables);
-    command
-        .env(state::IN_POD_VARIABLE, "1")
-        .env("TMPDIR", temporary);
+    command.env(IN_POD_VARIABLE, "1").env("TMPDIR", temporary);
     if let Some(mut image) = line.image {
         image.directory = std::env::current_dir()?;
         command.env(in_image::VARIABLE, serde_json::to_string(&image)?);
