@@ -22,6 +22,7 @@
 //! This crate knows nothing about Kafka's protocol, the checker or Docker.
 
 pub mod admin;
+mod aim;
 mod capability;
 mod chain;
 pub mod clients;

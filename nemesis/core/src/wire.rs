@@ -3,7 +3,6 @@
 //! A Kafka proxy injects them; see [`crate::Cluster::wire`]. Percentages refer to the matching
 //! requests that pass while the fault is active.
 
-mod aim;
 mod errors;
 mod request;
 

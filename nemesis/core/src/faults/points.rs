@@ -12,7 +12,7 @@ use crate::draw::Draw;
 use crate::effect::resolve::Resolution;
 use crate::effect::{Context, Failure, with_timeout};
 use crate::executor::ExecutedFault;
-use crate::fault::Action;
+use crate::faults::Action;
 use crate::faults::definition::Runtimes;
 use crate::node::NodeId;
 use crate::shape::Target;

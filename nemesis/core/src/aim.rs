@@ -3,10 +3,10 @@
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
-use super::{InjectedError, Request, WireFault};
 use crate::draw::Deck;
 use crate::fault::{Action, FaultKind, Target};
 use crate::schedule::Schedule;
+use crate::wire::{InjectedError, Request, WireFault};
 
 impl FaultKind {
     /// Whether a fault of this kind can be aimed at this type of request.
