@@ -1,13 +1,21 @@
 //! Finds the anomalies in a history, and decides whether they are allowed.
 //!
-//! The [`facts`] are derived once, as is the further `evidence` that several analyses share. Each
-//! of the [`anomalies`] is one file, which fills in a [`definition`] and has a line in `list.rs`.
-//! [`run()`] runs the analyses for logs, and [`list_append`] those for lists. [`excuses`] looks for
-//! a reason for each finding, a [`profile`] says which excuses count, and [`recheck`] verifies
+//! A history passes through these stages once, and each imports only those before it:
+//!
+//! 1. [`facts`]: what clients sent and read, and the log of each partition.
+//! 2. `evidence`: what several analyses need besides, such as faults, elections and full reads.
+//! 3. [`excuses`]: the reasons for which Kafka's rules allow what an analysis may see.
+//! 4. `findings`: what the analyses have seen, each with its ruling. A [`profile`] says which
+//!    excuses count.
+//! 5. [`anomalies`]: the analyses. Each is one file, which fills in a [`definition`] and has a line
+//!    in `list.rs`.
+//!
+//! [`run()`] runs the analyses for logs, and [`list_append`] those for lists. [`recheck`] verifies
 //! findings and reasons against the raw history. [`accounts`] says what became of each message.
 //!
-//! The analyses are independent, with one exception: a message that is proven lost is not also
-//! reported as `unseen` ([`ProvenLosses`]).
+//! The analyses are independent, with two exceptions. A message that is proven lost is not also
+//! reported as `unseen` ([`ProvenLosses`]). And the findings of several analyses may need the same
+//! late EndTxn request, so those are ruled on when all analyses have ended.
 
 pub mod accounts;
 pub mod anomalies;

@@ -1,5 +1,5 @@
-//! Evidence that several analyses need besides the facts, collected once. Nothing here reports a
-//! finding.
+//! Evidence that several analyses need besides the facts, collected once. Nothing here knows an
+//! excuse or a finding.
 
 pub mod elections;
 pub mod event;
