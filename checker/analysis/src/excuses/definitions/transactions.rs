@@ -42,9 +42,14 @@ pub(super) const LATE_ABORT: Definition = Definition {
     only_if: "The profile is `txn`, the transaction version is below 2, and an earlier \
               **abort** of the same producer epoch was [in transit](#requests-in-transit). In \
               each partition, the late abort may hide the transaction's records before the \
-              abort marker, but no record after the marker. Each request in transit explains \
-              only one transaction.",
-    refuted_if: "",
+              abort marker, but no record after the marker.",
+    refuted_if: "The transaction has another producer epoch, which fences the request. The \
+                 request is known to have arrived, because a fault dropped its response while no \
+                 other fault was in effect. A consumer had polled the missing record. No offset \
+                 is free for a marker between a hidden record and a visible one. Each request \
+                 ends one transaction, or one part of it, so a transaction uses up a request for \
+                 each of its parts that must have ended late. If any of several transactions \
+                 would explain a finding, none of them uses up a request for it.",
     source: "KAFKA-17754, KIP-890",
     because: "the abort of an earlier transaction may have arrived late",
     events: &[
@@ -63,7 +68,11 @@ pub(super) const LATE_COMMIT: Definition = Definition {
               **commit** of the same producer epoch was [in transit](#requests-in-transit). \
               The late commit may expose only the records before the commit marker. A late \
               TxnOffsetCommit request may also add its offsets to a later transaction.",
-    refuted_if: "",
+    refuted_if: "The transaction has another producer epoch, the request is known to have \
+                 arrived, no offset is free for its marker, or other transactions have used it \
+                 up, all as for `late-abort`. A late TxnOffsetCommit request explains only the \
+                 offsets of its own transaction, and none if no later transaction of that epoch \
+                 may have committed.",
     source: "KAFKA-17754, KIP-890",
     because: "a request of an earlier transaction may have arrived late",
     events: &[
@@ -80,7 +89,10 @@ pub(super) const READ_UNCOMMITTED: Definition = Definition {
     what: "An aborted or open transaction's record is read.",
     only_if: "The consumers use `read_uncommitted`, and the record was sent in a transaction. \
               The history need not show any fault.",
-    refuted_if: "",
+    refuted_if: "Nothing refutes it, and it is never used up. Such consumers get every record \
+                 below the high watermark, and any record of a transaction may have been stored, \
+                 however the transaction ended. A single fetch that asked for `read_committed` \
+                 is judged by that level, and is not excused.",
     source: "Consumer config `isolation.level`",
     because: "consumers used read_uncommitted",
     events: &[],
