@@ -18,7 +18,7 @@
 
 use std::collections::BTreeMap;
 
-use checker_history::{KeyId, OpId, ProcessId};
+use checker_history::{KeyId, OpId, Outcome, ProcessId};
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::Value as Json;
 
@@ -26,6 +26,7 @@ use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::full_reads::read_is_proof;
 use crate::evidence::group_offsets::{Delivery, Entry, GroupOffsets, Source};
 use crate::excuses::Excuses;
+use crate::excuses::late_end_txn::blaming;
 use crate::facts::Facts;
 use crate::facts::compaction::END;
 use crate::findings::{About, Details, Finding, Findings};
@@ -53,12 +54,20 @@ const IN_LOGS: InLogs = InLogs {
         "a committed offset covers only messages that the group polled",
         source::GROUPS,
     ),
-    exceptions: &[rule(
-        Allowed::LeaderChanged,
-        "a committed offset may be beyond the messages that replaced the lost ones",
-        source::KIP_966,
-    )
-    .under(ProfileId::OneCopy)],
+    exceptions: &[
+        rule(
+            Allowed::LeaderChanged,
+            "a committed offset may be beyond the messages that replaced the lost ones",
+            source::KIP_966,
+        )
+        .under(ProfileId::OneCopy),
+        rule(
+            Allowed::BeforeKip890,
+            "a delayed commit of an earlier transaction may commit the offsets of an aborted one",
+            source::KIP_890,
+        )
+        .under(ProfileId::Txn),
+    ],
     guarantee: Some(Guarantee::TransactionsAndGroups),
     tags: &[Tag::Compaction],
     needs: &[Need::Commits],
@@ -80,7 +89,7 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
         if polls.is_empty() {
             continue;
         }
-        let failed_offsets = entries.iter().filter(|one| one.source == Source::Failed);
+        let failed_offsets = entries.iter().filter(|one| has_failed(facts, one));
         let failed_offsets: FxHashSet<i64> = failed_offsets.map(|one| one.offset).collect();
         let attempts = Attempts::of(entries);
         let mut progress = Progress {
@@ -125,6 +134,10 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
             let skipped = ahead.flatten().or(above.map(|(_, first)| first));
             let delivered = progress.delivered_below(skipped.unwrap_or(entry.offset));
             let about = About::from(key).missed(facts.history.op(entry.op).completed.seq);
+            let about = match &failed_commit {
+                Some(commit) => blaming(facts, about, &commit.maybe_ended_late),
+                None => about,
+            };
             findings.add(Kind::CommittedOffsetOverrun, about, || {
                 let details = Details::new(facts.history)
                     .key(key)
@@ -135,7 +148,7 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
                     .json("committed", above.map(|(committed, _)| committed))
                     .op("op", Some(entry.op));
                 match failed_commit {
-                    Some(failed_commit) => details.op("writer", Some(failed_commit)).finish(),
+                    Some(commit) => details.op("writer", Some(commit.op)).finish(),
                     None => details.finish(),
                 }
             });
@@ -359,6 +372,20 @@ fn above_all_commits(
     Some((committed, first))
 }
 
+/// Whether the client was told that this commit had failed. A request in transit has its own entry.
+fn has_failed(facts: &Facts, entry: &Entry) -> bool {
+    matches!(entry.source, Source::Attempt | Source::Failed)
+        && entry.requests_in_transit == 0
+        && facts.history.op(entry.op).outcome == Outcome::Fail
+}
+
+/// A commit that failed, although the group has its offset.
+struct FailedCommit {
+    op: OpId,
+    /// The aborted transactions that lead to that offset, and that a late commit may have ended.
+    maybe_ended_late: Vec<OpId>,
+}
+
 /// The only attempt to commit the offset of entry `at`, if that attempt definitely failed.
 fn failed_commit<'h>(
     (entries, failed_offsets): (&[Entry], &FxHashSet<i64>),
@@ -366,7 +393,8 @@ fn failed_commit<'h>(
     offsets: &GroupOffsets<'h>,
     progress: &Progress<'_, '_>,
     of: (&'h str, KeyId),
-) -> Option<OpId> {
+) -> Option<FailedCommit> {
+    let facts = progress.facts;
     let observed = entries[at];
     if !failed_offsets.contains(&observed.offset) {
         return None;
@@ -398,13 +426,13 @@ fn failed_commit<'h>(
     };
     let mut others = entries.iter().filter(leads_there);
     let explained = others.any(|entry| {
-        entry.source == Source::Attempt
+        (entry.source == Source::Attempt && !has_failed(facts, entry))
             || (entry.source == Source::Fetched
                 && entry.op != observed.op
                 && entry.completed < observed.completed)
     });
     let mut failed_commit = entries[..at].iter().filter(same);
-    let failed_commit = failed_commit.find(|entry| entry.source == Source::Failed)?;
+    let failed_commit = failed_commit.find(|entry| has_failed(facts, entry))?;
     let since = (failed_commit.completed, observed.completed);
     // Auto-commit commits the current position, however long ago the consumer reached it.
     let at_offset =
@@ -412,7 +440,15 @@ fn failed_commit<'h>(
     let (group, key) = of;
     let auto_committed = offsets.may_auto_commit(of, since, |next| next == observed.offset)
         || offsets.auto_commit_enabled() && offsets.delivered(group, key).iter().any(at_offset);
-    (!explained && !auto_committed).then_some(failed_commit.op)
+    if explained || auto_committed {
+        return None;
+    }
+    let leading_there = entries.iter().filter(leads_there);
+    let attempts = leading_there.filter(|entry| entry.source == Source::Attempt);
+    Some(FailedCommit {
+        op: failed_commit.op,
+        maybe_ended_late: attempts.map(|entry| entry.op).collect(),
+    })
 }
 
 /// Confirms that the committed offset is above everything delivered to the group before.
