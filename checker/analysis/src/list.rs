@@ -79,6 +79,7 @@ macro_rules! every_anomaly {
             unprocessed_input: UnprocessedInput;
             search_past_lso: SearchPastLso;
             wrongly_fenced: WronglyFenced;
+            fatal_error: FatalError;
             hanging_transaction: HangingTransaction;
             resurrected_key: ResurrectedKey;
             log_start_regression: LogStartRegression;

@@ -109,9 +109,20 @@ pub fn of_total(history: &History, detail: &Json) -> Option<Vec<(Moment, String)
     Some(steps)
 }
 
-/// Draws the observation or the input that a finding names, if it names one.
+/// The moment at which an operation got a fatal error.
+fn of_error(history: &History, kind: Kind, detail: &Json) -> Option<Vec<(Moment, String)>> {
+    let code = detail["error"]
+        .as_str()
+        .filter(|_| kind == Kind::FatalError)?;
+    let op = history.ops().iter().find(|op| detail["op"] == op.index)?;
+    let client = detail["client"].as_str().unwrap_or("a client");
+    Some(vec![(op.completed, format!("{client} got {code}"))])
+}
+
+/// Draws the observation, the error or the input that a finding names, if it names one.
 pub fn picture(history: &History, kind: Kind, detail: &Json) -> Option<Scene> {
-    let named = of_input(history, detail).or_else(|| {
+    let named = of_error(history, kind, detail).or_else(|| of_input(history, detail));
+    let named = named.or_else(|| {
         let mut all = history.observations();
         let observed = all.find(|one| Some(one.op.index) == detail["op"].as_i64())?;
         Some(vec![(observed.op.completed, observed.message().to_owned())])

@@ -17,6 +17,7 @@ pub mod declarations;
 pub mod deletion;
 pub mod edn;
 pub mod events;
+pub mod fatal_errors;
 pub mod fault_effects;
 mod key;
 pub mod limits;

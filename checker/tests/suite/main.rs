@@ -4,6 +4,7 @@
 mod agreement;
 mod controls;
 mod excuses;
+mod fatal_errors;
 mod gallery;
 mod released;
 mod usage;

@@ -2,8 +2,8 @@
 //!
 //! Findings on one partition belong together if they concern overlapping or adjacent offsets. Of
 //! the resulting groups, those that began under one leader are joined if they are of one family or
-//! overlap in time. Findings without a partition are grouped by broker, or else by type.
-//! Those of a user's application are grouped by type and fault.
+//! overlap in time. Findings without a partition are grouped by broker, or else by type, and fatal
+//! errors by their code. Those of a user's application are grouped by type and fault.
 
 use std::collections::BTreeMap;
 
@@ -225,11 +225,13 @@ fn joined(mut groups: Vec<Group>, leaders: &Leaders) -> Vec<Group> {
 }
 
 fn by_subject(members: Vec<Member>) -> Vec<Group> {
-    let mut subjects: BTreeMap<Result<i64, Kind>, Vec<Member>> = BTreeMap::new();
+    let mut subjects: BTreeMap<_, Vec<Member>> = BTreeMap::new();
     for member in members {
         let broker = member.field("broker");
         let broker = broker.filter(|_| member.kind.is(Tag::Liveness));
-        let subject = broker.ok_or(member.kind);
+        let code = member.details["error"].as_str().map(str::to_owned);
+        let code = code.filter(|_| member.kind == Kind::FatalError);
+        let subject = broker.ok_or((member.kind, code));
         subjects.entry(subject).or_default().push(member);
     }
     let group = |members| Group { key: None, members };

@@ -136,7 +136,7 @@ impl<'a> Attribution<'a> {
             kind if kind.is_of_application() => true,
             Kind::InconsistentOffsets => rivals() < Some(2),
             Kind::Duplicate => was_sent_by_library || places() < Some(2),
-            Kind::LostPartition => false,
+            Kind::LostPartition | Kind::FatalError => false,
             // The library may have changed a record before it sent it.
             Kind::UnwrittenRead if self.has_unread_message(key) => true,
             Kind::Unseen => self.has_unread_message(key),

@@ -110,7 +110,9 @@ fn writer(sources: &Sources, group: &Group, sightings: &Sightings) -> Option<OpI
     let of_message = || sources.facts.key(group.key?).messages[lead.message? as usize].writer();
     match lead.kind {
         Kind::HangingTransaction => sightings.sender(group),
-        kind if kind == Kind::WronglyFenced || !lead.details["group"].is_null() => {
+        kind if matches!(kind, Kind::WronglyFenced | Kind::FatalError)
+            || !lead.details["group"].is_null() =>
+        {
             let transactions = named().filter(|it| history.op(*it).transactional);
             transactions.min_by_key(|it| history.op(*it).outcome == Outcome::Ok)
         }
@@ -182,6 +184,10 @@ pub(super) fn what(
         }
         (Kind::NotRecovered, Some(name), _) => Some(format!("{name} did not recover in time")),
         (Kind::IncompleteRead, Some(name), _) => Some(format!("{name} could not be read again")),
+        (Kind::FatalError, ..) => Some(format!(
+            "a client got {} without a reason",
+            clip(&in_words(&lead.details["error"]), 60)
+        )),
         (Kind::WritesBlocked, ..) => Some("no write was acknowledged for too long".to_owned()),
         (Kind::NotWhole, ..) => Some("the cluster did not fully recover".to_owned()),
         (Kind::BrokerExit, _, Some(it)) => Some(format!("broker {it} exited by itself")),

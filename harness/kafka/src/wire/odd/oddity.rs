@@ -144,6 +144,8 @@ impl Oddity {
             Self::MovingStart => &["wrong-log-start", "read-below-log-start"],
             // The second copy does not match the request that is in flight by then.
             Self::Twice => &["answers-mixed-up"],
+            // Standard clients do not survive all of these codes.
+            Self::OtherCodes => &["fatal-error"],
             _ => &[],
         }
     }
