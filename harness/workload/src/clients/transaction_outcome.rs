@@ -17,6 +17,14 @@ const REBALANCED: [Code; 3] = [
     Code::RebalanceInProgress,
 ];
 
+/// Further errors of brokers that end a transaction, and for which the checker needs a reason.
+const FATAL: [Code; 4] = [
+    Code::InvalidTransactionalState,
+    Code::UnknownProducerId,
+    Code::FencedInstanceId,
+    Code::Unknown,
+];
+
 /// Why a step of a transaction failed.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{message}")]
@@ -60,6 +68,8 @@ impl TransactionError {
         let code = code.or(message
             .contains(&code_text(Code::Fenced))
             .then_some(Code::ProducerFenced));
+        let is_quoted = |fatal: &Code| message.contains(&code_text(*fatal));
+        let code = code.or_else(|| FATAL.into_iter().find(is_quoted));
         Self::new(code.map_or("_TRANSACTION", code_name), message)
     }
 }
@@ -106,6 +116,7 @@ mod tests {
                 "PRODUCER_FENCED",
             ),
             ("Failed: Broker: Unknown member", "UNKNOWN_MEMBER_ID"),
+            ("EndTxn commit failed: Unknown broker error", "UNKNOWN"),
             ("Timed out waiting for operation to finish", "_TRANSACTION"),
         ] {
             assert_eq!(TransactionError::of_librdkafka(text).code, code);
