@@ -141,7 +141,8 @@ impl Coordinator {
         let response = self
             .request("ConsumerGroupHeartbeat", &request, 0..=0, self.within)
             .await?;
-        self.accepted(response.error_code)
+        // No error ends a member that leaves anyway, and this one may never have joined.
+        self.result_of(response.error_code)
     }
 
     fn heartbeat_of(&self, membership: &Membership, epoch: i32) -> ConsumerGroupHeartbeatRequest {

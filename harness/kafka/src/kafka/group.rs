@@ -93,7 +93,13 @@ pub struct Coordinator {
     pub(super) instance: Option<StrBytes>,
     /// The assignor that a member of the consumer protocol asks for.
     pub(super) assignor: Option<&'static str>,
+    /// The API of the last request that got a response.
+    last_api: &'static str,
+    on_error: Option<ErrorListener>,
 }
+
+/// It is told the names of an API and of the error code in its response.
+type ErrorListener = Box<dyn Fn(&str, &str) + Send + Sync>;
 
 impl Coordinator {
     /// Connects on first use.
@@ -118,6 +124,8 @@ impl Coordinator {
             arguments: Arguments::default(),
             instance: None,
             assignor: None,
+            last_api: "",
+            on_error: None,
         }
     }
 
@@ -141,6 +149,16 @@ impl Coordinator {
     #[must_use]
     pub fn with_versions(self, versions: Option<RandomVersions>) -> Self {
         Self { versions, ..self }
+    }
+
+    /// Calls `listener` with Kafka's names of the API and the code when a request fails with an
+    /// error code, including FindCoordinator.
+    #[must_use]
+    pub fn on_error(self, listener: impl Fn(&str, &str) + Send + Sync + 'static) -> Self {
+        Self {
+            on_error: Some(Box::new(listener)),
+            ..self
+        }
     }
 
     /// Commits this text with each offset.
@@ -242,7 +260,11 @@ impl Coordinator {
             conn.version_of::<OffsetFetchRequest>(FETCH_VERSION_MAX)?;
             CoordinatorKey::Group(&self.group)
         };
-        match locate(&mut conn, key, self.within).await? {
+        let located = locate(&mut conn, key, self.within).await;
+        if let Err(RequestError::Refused { what, code, .. }) = &located {
+            self.report(what, code);
+        }
+        match located? {
             Some(found) if found.address == *address => Ok(conn),
             Some(found) => Ok(Conn::in_run(&found.address, None, within, &self.limits)
                 .await?
@@ -263,11 +285,26 @@ impl Coordinator {
         let version = conn.version_within::<R>(versions.clone(), *versions.end())?;
         let response = conn.request(what, request, version, within).await?;
         self.conn = Some(conn);
+        self.last_api = what;
         Ok(response)
     }
 
-    /// Turns an error code into a result, and forgets a coordinator that has moved.
+    fn report(&self, api: &str, code: &str) {
+        if let Some(listener) = &self.on_error {
+            listener(api, code);
+        }
+    }
+
+    /// Like [`Coordinator::result_of`], and tells the listener of an error.
     pub(super) fn accepted(&mut self, code: i16) -> Result<(), GroupError> {
+        if code != 0 {
+            self.report(self.last_api, &name_of(code));
+        }
+        self.result_of(code)
+    }
+
+    /// Turns an error code into a result, and forgets a coordinator that has moved.
+    pub(super) fn result_of(&mut self, code: i16) -> Result<(), GroupError> {
         let Some(error) = ResponseError::try_from_code(code) else {
             return Ok(());
         };

@@ -126,6 +126,15 @@ impl TransactionCoordinator {
         }
     }
 
+    /// See [`Coordinator::on_error`].
+    #[must_use]
+    pub fn on_error(self, listener: impl Fn(&str, &str) + Send + Sync + 'static) -> Self {
+        Self {
+            inner: self.inner.on_error(listener),
+            ..self
+        }
+    }
+
     /// See [`Coordinator::connect`].
     pub async fn connect(&mut self) -> Result<(), GroupError> {
         self.inner.connect().await

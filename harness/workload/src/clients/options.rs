@@ -118,10 +118,15 @@ impl ProtocolViolations {
     /// Like [`Self::note`], with further fields for the observation.
     #[doc(hidden)]
     pub fn note_with(&self, name: &'static str, what: String, fields: serde_json::Value) {
-        if let Some(recorder) = &self.recorder {
-            recorder.observe_with(name, &what, fields);
-        }
+        self.observe(name, &what, fields);
         self.list().push(ProtocolViolation { name, what });
+    }
+
+    /// Only records an observation, for a response that the history may yet justify.
+    pub(crate) fn observe(&self, kind: &str, message: &str, fields: serde_json::Value) {
+        if let Some(recorder) = &self.recorder {
+            recorder.observe_with(kind, message, fields);
+        }
     }
 
     /// Removes and returns the violations so far, in order.

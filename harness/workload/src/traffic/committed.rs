@@ -17,6 +17,7 @@ pub use super::state::group_of;
 use super::transaction::Session;
 use crate::clients::own::OwnMember;
 use crate::clients::own::classify::code_of;
+use crate::clients::own::error_log::ErrorLog;
 use crate::clients::{Member, WriteKind};
 use harness_base::history::{Event, Kind, Process, Value};
 use harness_kafka::kafka::{Coordinator, GroupError, Membership, TransactionVersion};
@@ -219,12 +220,14 @@ pub(super) async fn fetch(
 }
 
 pub(crate) fn coordinator(clients: &Clients) -> Coordinator {
+    let errors = ErrorLog::of(&clients.settings).with("group", json!(clients.group_name()));
     Coordinator::new(
         &clients.settings.bootstrap,
         &clients.group_name(),
         &clients.topic,
         REQUEST_TIMEOUT,
     )
+    .on_error(errors.into_listener())
     .in_run(clients.limits())
     .requiring_stable(clients.commits_in_transactions())
     .with_versions(clients.settings.versions())

@@ -9,9 +9,11 @@ use std::time::Duration;
 
 use kafka_protocol::ResponseError;
 use rdkafka::types::RDKafkaErrorCode as Code;
+use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::classify::code_of;
+use super::error_log::ErrorLog;
 use super::reader::OwnReader;
 use crate::clients::{
     AssignmentChange, ClientSettings, NotCommitted, OffsetReset, ReadProblem, Received, WriteKind,
@@ -67,8 +69,12 @@ impl OwnMember {
         settings.manners.reset = OffsetReset::Error;
         settings.manners.seeks_by_time = false;
         let coordinator = Coordinator::new(&settings.bootstrap, group, topic, REQUEST_TIMEOUT);
+        let errors = ErrorLog::of(&settings)
+            .with("group", json!(group))
+            .with("instance", json!(settings.instance()));
         Self {
             coordinator: coordinator
+                .on_error(errors.into_listener())
                 .in_run(&settings.manners.limits)
                 .requiring_stable(true)
                 .with_versions(settings.versions())

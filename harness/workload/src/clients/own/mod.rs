@@ -7,6 +7,7 @@
 
 pub(crate) mod aborted;
 pub mod classify;
+pub(crate) mod error_log;
 pub(crate) mod fetching;
 mod member;
 pub(crate) mod metadata;

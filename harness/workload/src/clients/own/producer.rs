@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use checker_history::fatal_errors::Api;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -14,10 +15,12 @@ use kafka_protocol::messages::{
     InitProducerIdRequest, ProduceRequest, ProduceResponse, ProducerId, TopicName, TransactionalId,
 };
 use kafka_protocol::protocol::StrBytes;
+use serde_json::json;
 use tokio::time::{Instant, sleep, timeout_at};
 use uuid::Uuid;
 
 use super::classify::{self, Meaning};
+use super::error_log::ErrorLog;
 use super::fetching::WITH_TOPIC_IDS;
 use super::metadata::{Checkout, ClusterMetadata, METADATA_TIMEOUT};
 use super::sending::{Chunk, Completed, Layer, RefusedSequence, Sending};
@@ -26,7 +29,7 @@ use harness_base::limits::Limits;
 use harness_base::payload::Identity;
 use harness_base::seed::mix;
 use harness_kafka::kafka::{
-    Arguments, Batch, Codec, Conn, RequestError, Sequence, TransactionVersion,
+    Arguments, Batch, Codec, Conn, RequestError, Sequence, TransactionVersion, name_of,
 };
 
 /// Largest record batch, in messages and in payload bytes.
@@ -161,6 +164,7 @@ impl OwnProducer {
             busy: Vec::new(),
             refusals: BTreeMap::new(),
             is_transactional: self.transactional.is_some(),
+            errors: self.error_log(),
         };
         if granted {
             self.split_into_chunks(run, batch, &mut sending);
@@ -193,6 +197,13 @@ impl OwnProducer {
         sending.outcome()
     }
 
+    fn error_log(&self) -> ErrorLog {
+        let id = self.transactional.as_ref().map(|(id, _)| id.0.as_str());
+        ErrorLog::of(&self.settings)
+            .with("transactional-id", json!(id))
+            .with("producer", json!(self.identity))
+    }
+
     /// Reports the refusals that came from a partition's current leader. A deposed one lacks what
     /// its successor has stored, and is right to find a gap.
     async fn report(
@@ -212,7 +223,7 @@ impl OwnProducer {
             let what = format!(
                 "partition {partition}: the broker rejected a valid producer sequence number{when}"
             );
-            let fields = serde_json::json!({"partition": partition, "retry": refusal.is_retry});
+            let fields = json!({"partition": partition, "retry": refusal.is_retry});
             let violations = &self.settings.manners.breaches;
             violations.note_with("sequence-refused", what, fields);
         }
@@ -233,7 +244,8 @@ impl OwnProducer {
                 && let Some((id, checkout)) = metadata.take_any()
                 && let Some(mut conn) = checkout.conn().await
             {
-                self.identity = init_producer_id(&mut conn).await;
+                let errors = self.error_log().with("broker", json!(id));
+                self.identity = init_producer_id(&mut conn, &errors).await;
                 metadata.give_back(id, Some(conn));
             }
             if self.identity.is_none() {
@@ -340,7 +352,7 @@ pub(crate) fn encode(
     )
 }
 
-async fn init_producer_id(conn: &mut Conn) -> Option<(i64, i16)> {
+async fn init_producer_id(conn: &mut Conn, errors: &ErrorLog) -> Option<(i64, i16)> {
     let version = conn
         .version_within::<InitProducerIdRequest>(0..=5, INIT_VERSION_MAX)
         .ok()?;
@@ -351,7 +363,11 @@ async fn init_producer_id(conn: &mut Conn) -> Option<(i64, i16)> {
         .with_producer_epoch(-1);
     let pending = conn.request("InitProducerId", &request, version, INIT_TIMEOUT);
     let response = pending.await.ok()?;
-    (response.error_code == 0).then_some((response.producer_id.0, response.producer_epoch))
+    if response.error_code != 0 {
+        errors.note(Api::InitProducerId.name(), &name_of(response.error_code));
+        return None;
+    }
+    Some((response.producer_id.0, response.producer_epoch))
 }
 
 type Flights = FuturesUnordered<BoxFuture<'static, Completed>>;

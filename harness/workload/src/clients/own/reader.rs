@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use checker_history::fatal_errors::Api;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use kafka_protocol::messages::FetchResponse;
@@ -18,13 +19,14 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use rdkafka::types::RDKafkaErrorCode as Code;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
+use super::error_log::ErrorLog;
 use super::fetching::{self, Session};
 use super::metadata::{ClusterMetadata, Leader};
 use super::{aborted, classify};
 use crate::clients::{ClientOptions, ClientSettings, OffsetReset, ReadProblem, Received};
 use harness_base::history::Polled;
 use harness_base::record::Format;
-use harness_kafka::kafka::{Arguments, Conn, OffsetSpec, RequestError, offset_at};
+use harness_kafka::kafka::{Arguments, Conn, OffsetSpec, RequestError, name_of, offset_at};
 
 /// The timeout of a fetch, on top of its maximum wait.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(1800);
@@ -96,6 +98,7 @@ pub struct OwnReader {
     /// By broker, if it uses fetch sessions.
     sessions: Option<BTreeMap<i32, Session>>,
     arguments: Arguments,
+    errors: ErrorLog,
 }
 
 impl OwnReader {
@@ -134,6 +137,7 @@ impl OwnReader {
             },
             sessions: settings.versions().map(|_| BTreeMap::new()),
             arguments: settings.arguments(),
+            errors: ErrorLog::of(settings),
         }
     }
 
@@ -225,6 +229,9 @@ impl OwnReader {
             };
             let found = offset_at(&mut conn, &self.topic, partition, lookup, REQUEST_TIMEOUT).await;
             self.metadata.give_back(leader.id, Some(conn));
+            if let Err(RequestError::Refused { code, .. }) = &found {
+                self.errors.note_from(leader.id, Api::ListOffsets, code);
+            }
             let Ok(Some(offset)) = found else {
                 self.back_off();
                 continue;
@@ -338,7 +345,7 @@ impl OwnReader {
             .flat_map(|topic| topic.partitions)
         {
             if partitions.contains(&data.partition_index) {
-                self.take_one(data, received);
+                self.take_one(completed.broker, data, received);
             }
         }
     }
@@ -365,9 +372,11 @@ impl OwnReader {
         self.not_before = Instant::now() + BACKOFF;
     }
 
-    fn take_one(&mut self, data: PartitionData, received: &mut Received) {
+    fn take_one(&mut self, broker: i32, data: PartitionData, received: &mut Received) {
         let partition = data.partition_index;
         if data.error_code != 0 {
+            let code = name_of(data.error_code);
+            self.errors.note_from(broker, Api::Fetch, &code);
             match classify::code_of(data.error_code) {
                 Code::OffsetOutOfRange => self.reset(partition, received),
                 Code::TopicAuthorizationFailed => {

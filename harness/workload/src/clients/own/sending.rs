@@ -6,14 +6,16 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
+use checker_history::fatal_errors::Api;
 use kafka_protocol::messages::ProduceResponse;
 use rdkafka::types::RDKafkaErrorCode as Code;
 use tokio::time::Instant;
 
 use super::classify::{self, Meaning, Next};
+use super::error_log::ErrorLog;
 use super::metadata::ClusterMetadata;
 use crate::clients::{BatchOutcome, DeliveryOutcome, conclude};
-use harness_kafka::kafka::Conn;
+use harness_kafka::kafka::{Conn, name_of};
 
 /// The messages of one partition that form one record batch.
 pub(super) struct Chunk {
@@ -44,6 +46,7 @@ pub(super) struct Sending {
     /// By partition.
     pub refusals: BTreeMap<i32, RefusedSequence>,
     pub is_transactional: bool,
+    pub errors: ErrorLog,
 }
 
 /// The contents of one request: one record batch per partition.
@@ -153,6 +156,7 @@ impl Sending {
             self.stored(partition, at, base);
             return true;
         }
+        self.errors.note_from(broker, Api::Produce, &name_of(code));
         let code = classify::code_of(code);
         let mut meaning = classify::produce_error(code);
         if self.is_transactional && code == Code::ConcurrentTransactions {

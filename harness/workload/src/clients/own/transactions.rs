@@ -9,8 +9,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
+use serde_json::json;
 use tokio::time::{Instant, sleep};
 
+use super::error_log::ErrorLog;
 use super::member::{OwnMember, code};
 use super::producer::OwnProducer;
 use crate::clients::transaction_outcome::{Ended, TransactionError};
@@ -109,8 +111,10 @@ impl OwnTransactions {
         topic: &str,
     ) -> Result<Self, TransactionError> {
         let within = settings.manners.answer_within.max(RESPONSE_WITHIN_AT_LEAST);
+        let errors = ErrorLog::of(settings).with("transactional-id", json!(id.0));
         let mut session = Session {
             coordinator: TransactionCoordinator::new(&settings.bootstrap, id, topic, within)
+                .on_error(errors.into_listener())
                 .in_run(&settings.manners.limits)
                 .with_versions(settings.versions()),
             identity: (-1, -1),
