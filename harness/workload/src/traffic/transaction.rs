@@ -333,8 +333,8 @@ impl Transaction<'_> {
         (event.beside).insert(UNANSWERED.to_owned(), counts.keys().cloned().collect());
         if !clients.knows_unanswered_requests() && session.producer.is_some() && !is_gone {
             (event.beside).insert(UNANSWERED.to_owned(), json!(UNKNOWN));
-        } else if !counts.is_empty() && !is_gone {
-            // Of a producer that was killed, the numbers are not known.
+        } else if !counts.is_empty() && session.producer.is_some() && !is_gone {
+            // Of a producer that was killed or could not start, the numbers are not known.
             (event.beside).insert(UNANSWERED_COUNTS.to_owned(), json!(counts));
         }
         clients.recorder.record(amend(event));
