@@ -99,7 +99,14 @@ impl NemesisStep {
     #[must_use]
     pub fn effects(&self) -> FaultEffects {
         let recorded = FaultEffects::recorded(&self.value["effects"]);
-        recorded.unwrap_or_else(|| guess::of_name(&self.fault))
+        recorded.unwrap_or_else(|| {
+            let guessed = guess::of_name(&self.fault);
+            // Only a fault of a clock has a skew.
+            if guessed.is_only(FaultEffect::Unknown) && self.value["skew"].is_object() {
+                return FaultEffects::of(&[FaultEffect::Clock]);
+            }
+            guessed
+        })
     }
 
     /// What a fault had already done when this step reported it as skipped.
@@ -138,5 +145,12 @@ mod tests {
         let of_later_release = effects("kill", json!({"effects": ["kill", "flood"]}));
         assert!(of_later_release.has(FaultEffect::Unknown));
         assert!(!of_later_release.is_plain_outage());
+    }
+
+    #[test]
+    fn a_skew_shows_a_fault_of_a_clock_whose_name_does_not() {
+        let skewed = json!({"skew": {"jump-ms": 5}});
+        assert!(effects("warp", skewed).is_only(FaultEffect::Clock));
+        assert!(effects("warp", json!({})).is_only(FaultEffect::Unknown));
     }
 }

@@ -8,6 +8,8 @@ use super::{FaultEffect, FaultEffects};
 
 const CLIENTS: &str = "client consumer producer application";
 const BROKERS: &str = "broker leader follower coordinator controller replica node";
+const TRAFFIC: &str = "network packet netem traffic tcp request response";
+const STORAGE: &str = "disk volume file segment storage";
 
 /// The words that show effects. The first row with a match counts, so that
 /// `kill-partition-leader` is a kill.
@@ -24,7 +26,8 @@ const WORDS: &[(&[FaultEffect], &str)] = &[
     (&[Kill, Slowness], "kill-at-point io-error-at-point"),
     (&[Kill, Election], "chase"),
     (&[Kill], "kill crash oom out-of-memory"),
-    (&[Clock], "clock skew"),
+    (&[Clock], "clock skew faketime timechaos time-chaos"),
+    (&[Clock], "time-offset time-shift time-jump time-travel"),
     (&[Move], "reassign move- add-broker decommission"),
     (&[Election], "elect-leaders"),
     (&[Pause], "pause freeze sigstop"),
@@ -37,6 +40,7 @@ const WORDS: &[(&[FaultEffect], &str)] = &[
         "partition isolat network split half-open reset election",
     ),
     (&[Network], "latency reorder bandwidth trickle packet delay"),
+    (&[Network], "netem traffic tcp"),
 ];
 
 fn has_any(name: &str, words: &str) -> bool {
@@ -45,7 +49,11 @@ fn has_any(name: &str, words: &str) -> bool {
 
 pub(super) fn of_name(name: &str) -> FaultEffects {
     let name = name.to_lowercase().replace(['_', ' '], "-");
-    let row = WORDS.iter().find(|(_, words)| has_any(&name, words));
+    // What `network-corrupt` or `truncate-response` damages is not on a disk.
+    let spares_disks = has_any(&name, TRAFFIC) && !has_any(&name, STORAGE);
+    let mut rows =
+        (WORDS.iter()).filter(|(effects, _)| !(spares_disks && effects.contains(&Damage)));
+    let row = rows.find(|(_, words)| has_any(&name, words));
     let effects = match row.map_or(&[Unknown][..], |(effects, _)| effects) {
         // `loss` is that of packets, and Jepsen ends a partition with `stop-partition`.
         _ if name == "loss" || name == "stop-partition" => &[Network],
@@ -72,9 +80,15 @@ mod tests {
     /// A test of the harness compares the guesses for the nemesis's own kinds with what it records.
     #[test]
     fn a_foreign_name_shows_the_effect() {
-        let rows: [(&[FaultEffect], &str); 11] = [
+        let rows: [(&[FaultEffect], &str); 14] = [
             (&[Clients], "kill-consumer"),
-            (&[Clock], "bump-clock clock_skew"),
+            (&[Clock], "bump-clock clock_skew TimeChaos time_offset"),
+            (
+                &[Network],
+                "network-corrupt pod-network-corruption corrupt-packets",
+            ),
+            (&[Requests], "truncate-response"),
+            (&[Damage], "corrupt-file wipe-network-volume"),
             (&[Clock, Clients], "producer-clock"),
             (&[Move], "reassign-partition"),
             (&[Partition], "partition-majority"),
@@ -86,7 +100,7 @@ mod tests {
                 "kill-partition-leader KillLeader kill-consumer-coordinator oom",
             ),
             (&[PowerLoss], "power-loss hard-reset"),
-            (&[Unknown], "something-else"),
+            (&[Unknown], "something-else timeout"),
         ];
         for (effects, names) in rows {
             for name in names.split(' ') {
