@@ -331,6 +331,73 @@ fn a_power_loss_explains_a_missing_tombstone_only_on_its_broker() {
     }
 }
 
+#[test]
+fn only_a_long_absence_explains_a_missing_tombstone() {
+    use serde_json::json;
+    let at = |seconds: i64, mut event: serde_json::Value| {
+        event["time"] = json!(seconds * 1_000_000_000);
+        event.to_string()
+    };
+    let cause_after = |seconds: i64| {
+        let topic = json!({"cleanup.policy": "compact", "delete.retention.ms": 60_000});
+        let config = json!({"topic-config": topic, "replication-factor": 3});
+        let kill = |step| {
+            let value = json!({"fault": "kill", "id": 1, "step": step, "targets": [1]});
+            json!({"process": "nemesis", "type": "info", "f": "kill", "value": value})
+        };
+        let send = |kind, value| {
+            json!({"process": 0, "type": kind, "f": "send", "value": value,
+                "record-keys": {"x-0": [[1, "a"], [2, "a"], [3, "b"]]}, "tombstones": {"x-0": [2]}})
+        };
+        let sent = [1, 2, 3].map(|value| json!(["send", "x-0", value]));
+        let stored = [1, 2, 3].map(|value| json!(["send", "x-0", [value - 1, value]]));
+        let audit = json!({"process": "sampler", "type": "invoke", "f": "audit", "value": null});
+        let log = json!({"broker": 1, "log-start": 0, "log-end": 3, "high-watermark": 3,
+            "records": [[0, 0, 1], [2, 0, 3]]});
+        let events = [
+            at(0, event("config", config)),
+            at(0, kill("effective")),
+            at(0, send("invoke", json!(sent))),
+            at(1, send("ok", json!(stored))),
+            at(seconds, kill("healed")),
+            at(seconds, kill("verified")),
+            at(100, audit),
+            at(100, event("audit", json!({"x-0": log}))),
+        ];
+        let verdict = checked(&events.join("\n"), &Options::default());
+        verdict.incidents[0].likely_cause.clone()
+    };
+    assert!(cause_after(31).contains("before that broker had fetched it"));
+    assert_eq!(cause_after(29), "");
+}
+
+#[test]
+fn kafka_15591_needs_a_producer_that_the_partition_does_not_know() {
+    use serde_json::json;
+    let is_blamed = |first_producer: i64, idle_expiry: &str| {
+        let brokers = json!({"producer.id.expiration.ms": idle_expiry});
+        let config = json!({"idempotence": true, "topic-config": {}, "broker-config": brokers});
+        let drain = |kind, value| json!({"process": 5, "type": kind, "f": "drain", "value": value});
+        let lines = [
+            event("config", config).to_string(),
+            format!("{first_producer} ok send x=1@0"),
+            delay_of("produce", "effective").to_string(),
+            "0 ok send x=2".to_owned(),
+            delay_of("produce", "healed").to_string(),
+            "0 ok send x=3@1".to_owned(),
+            "sample x hw=2 epoch=0 asked=1".to_owned(),
+            drain("invoke", json!(null)).to_string(),
+            "5 ok poll x:1@0,3@1".to_owned(),
+            drain("ok", json!({"x": [0, 2]})).to_string(),
+        ];
+        let verdict = checked(&lines.join("\n"), &Options::default());
+        verdict.incidents[0].ticket.as_deref() == Some("KAFKA-15591")
+    };
+    assert!(is_blamed(1, "86400000"));
+    assert!(!is_blamed(0, "86400000"));
+    assert!(is_blamed(0, "0"));
+}
+
 fn event(f: &str, value: serde_json::Value) -> serde_json::Value {
     serde_json::json!({"process": "sampler", "type": "ok", "f": f, "value": value})
 }

@@ -1,5 +1,6 @@
 //! The preconditions of causes. Each is a fact that a reader can check in the history.
 
+mod expiry;
 mod transactions;
 
 use std::collections::BTreeMap;
@@ -13,6 +14,7 @@ use super::{Circumstances, Condition};
 use crate::blame::Grounds;
 use crate::incident::leaders::has_one_replica;
 use crate::incident::records::Fate;
+pub use expiry::*;
 pub use transactions::*;
 
 // The run's settings.

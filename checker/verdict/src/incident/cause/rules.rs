@@ -132,7 +132,7 @@ const RECORDS: &[Rule] = &[
     ),
     cause(
         REWRITE,
-        &[NO_OFFSET, IDEMPOTENT, SEND_MET_FAULT],
+        &[NO_OFFSET, IDEMPOTENT, SEND_MET_FAULT, UNKNOWN_PRODUCER],
         "The broker stored a later batch of the producer before an earlier one, and the client \
          concluded that both were stored (KAFKA-15591).",
     )
@@ -326,7 +326,7 @@ const RECORDS: &[Rule] = &[
     ),
     cause(
         &[ResurrectedKey],
-        &[REPLICATED, REPLICA_WAS_AWAY],
+        &[REPLICATED, REPLICA_WAS_AWAY, AWAY_UNTIL_EXPIRY],
         "The other replicas removed the tombstone before that broker had fetched it.",
     ),
     candidates(
