@@ -1,8 +1,9 @@
 //! `wrong-aggregate`: the final value of a key is not the count or the sum of its inputs.
 //!
 //! The application has stopped, and its output was then read to the end. Each acknowledged input
-//! must count once. One whose send was indeterminate, or that the brokers lost, may count or not,
-//! and one that is in its topic twice may count again. A key without a result has the value 0.
+//! must count once. One that the brokers lost may count or not, and one that is in its topic twice
+//! may count again. One whose send was indeterminate may count or not, unless reads of the input
+//! topic have settled whether it was stored. A key without a result has the value 0.
 //!
 //! A key whose last inputs the application has not got to is `application-stalled` instead.
 

@@ -1,6 +1,8 @@
 //! An aggregation: for each key, the totals that an application wrote, and those that its inputs
 //! allow.
 
+mod stored_inputs;
+
 use std::collections::BTreeMap;
 
 use checker_history::application::{Destination, Total, rounding_of};
@@ -9,6 +11,7 @@ use rustc_hash::FxHashMap;
 
 use crate::facts::Facts;
 use crate::findings::losses::ProvenLosses;
+use stored_inputs::StoredInputs;
 
 /// The totals that some inputs allow.
 #[derive(Clone, Copy, Default)]
@@ -21,9 +24,10 @@ pub struct Bounds {
 impl Bounds {
     fn add(&mut self, input: &Input) {
         let fewest = if input.is_due { input.amount } else { 0.0 };
-        let all = match input.may_repeat && input.amount != 0.0 {
-            true => f64::INFINITY.copysign(input.amount),
-            false => input.amount,
+        let all = match input.most_counted {
+            Some(times) => input.amount * f64::from(times),
+            None if input.amount == 0.0 => 0.0,
+            None => f64::INFINITY.copysign(input.amount),
         };
         self.least += fewest.min(all);
         self.most += fewest.max(all);
@@ -46,10 +50,10 @@ pub struct Input {
     amount: f64,
     /// The input topic has it more than once.
     is_duplicated: bool,
-    /// It was acknowledged, and the brokers have not lost it.
+    /// It must have been processed, and the brokers have not lost it.
     pub is_due: bool,
-    /// The input topic has it twice, or the application promises only at-least-once.
-    may_repeat: bool,
+    /// How often the application may count it; `None` if there is no limit.
+    most_counted: Option<u32>,
 }
 
 impl Input {
@@ -164,6 +168,7 @@ pub fn keys_of<'h>(
     let amounts = FxHashMap::from_iter(amounts.map(|amount| (amount.number, amount)));
     let mut keys = BTreeMap::<_, KeyTotals>::new();
     for partition in facts.keys.iter().filter(|key| history.is_input(key.key)) {
+        let stored = StoredInputs::new(facts, partition, losses);
         for (index, message) in (0..).zip(&partition.messages) {
             let amount = message
                 .value
@@ -172,7 +177,7 @@ pub fn keys_of<'h>(
             let Some((amount, writer)) = amount.zip(message.writer()) else {
                 continue;
             };
-            if message.failed() && !message.acknowledged() && !message.read() {
+            if stored.lacks(message) {
                 continue;
             }
             let is_duplicated = partition.first(message) != partition.last(message);
@@ -181,8 +186,8 @@ pub fn keys_of<'h>(
                 partition: partition.key,
                 is_duplicated,
                 amount: amount.amount,
-                is_due: message.acknowledged() && !losses.holds(partition.key, index),
-                may_repeat: is_duplicated || !destination.is_exactly_once(),
+                is_due: stored.must_be_processed(index) && !losses.holds(partition.key, index),
+                most_counted: (stored.most_copies(index)).filter(|_| destination.is_exactly_once()),
             };
             let key = keys.entry(amount.key).or_default();
             key.bounds.add(&input);
