@@ -7,7 +7,7 @@
 //! write to as well, timeouts are unknown. There is one finding per key.
 
 use checker_base::text::duration;
-use checker_history::{FaultStage, History, Op, RunKind};
+use checker_history::{FaultStage, History, Op, Outcome, RunKind};
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
@@ -74,11 +74,13 @@ fn find(context: &Context, findings: &mut Findings) {
         let Some((first, last)) = stuck(history, responses, healed, &timer) else {
             continue;
         };
-        // A transaction that began by a clock that was ahead times out that much later.
+        // A transaction that began by a clock that was ahead times out that much later. One that
+        // was committed does not wait for its timeout.
         let writes = |op: &&Op| {
             op.transactional && history.runs_of(op, RunKind::Send).any(|run| run.key == key)
         };
         let transactions = history.ops().iter().filter(writes);
+        let transactions = transactions.filter(|op| op.outcome != Outcome::Ok);
         let mut open = transactions.filter(|op| op.invoked.seq < first.completed);
         let too_late = waited(history, first, last).saturating_sub(limit);
         let excuse = open.find_map(|op| {

@@ -3,9 +3,10 @@
 //! A coordinator fences a producer only for an InitProducerId request with its transactional id, or
 //! because its transaction timed out (KIP-98, KIP-360). Both must be ruled out:
 //!
-//! * No other process may have initialised the id since this producer began to. A `txn` may
-//!   initialise it unless its invocation names the `producer`.
-//! * No InitProducerId request for the id can be under way, because none went unanswered.
+//! * No other process may have initialised the id since this producer began to, or last committed.
+//!   A `txn` may initialise it unless its invocation names the `producer`.
+//! * No InitProducerId request for the id can be under way: none went unanswered, or each has
+//!   already fenced a producer.
 //! * The transaction took less than half its timeout, which leaves room for clocks that drift. In
 //!   transaction version 1 a late request can open a transaction, so its time counts from the
 //!   producer's first request that may have been late.
@@ -89,9 +90,9 @@ fn find(context: &Context, findings: &mut Findings) {
         let is_checked = op.outcome != Outcome::Ok && history.unanswered(op).is_some();
         fenced.extend(code.filter(|_| is_checked).map(|code| (id, name, code)));
     }
-    let fencing = Fencing::of(history, timeout);
+    let mut fencing = Fencing::of(history, timeout);
     for (id, name, code) in fenced {
-        let Some((about, age)) = fencing.about(context.excuses, id, &by_id[name]) else {
+        let Some((about, age)) = fencing.about(context.excuses, (id, code), &by_id[name]) else {
             continue;
         };
         findings.add(Kind::WronglyFenced, about, || {

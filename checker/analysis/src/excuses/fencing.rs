@@ -1,6 +1,7 @@
 //! What can fence a producer for a good reason: a successor, or the timeout of its transaction.
 
-use checker_history::{History, KeyId, Op, OpId};
+use checker_history::{History, KeyId, Moment, Op, OpId, Outcome, RunKind};
+use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
 use super::{About, Excuse, Excuses, Ruling};
@@ -13,6 +14,22 @@ pub(crate) struct Fencing<'h> {
     inits: InTransit,
     /// The requests that can open a transaction late.
     openers: Vec<InTransit>,
+    /// By operation, how many of its InitProducerId requests in transit have fenced a producer.
+    arrived: FxHashMap<OpId, u64>,
+    /// By the operation that initialised a producer, the one whose late request has fenced it.
+    fenced_by: FxHashMap<OpId, OpId>,
+}
+
+/// A client retries a request after this many ns at the earliest.
+const RETRY_BACKOFF: i64 = 100_000_000;
+
+/// The error for a transactional id that has expired.
+const EXPIRED_ID: &str = "INVALID_PRODUCER_ID_MAPPING";
+
+/// Whether the coordinator has accepted the operation's producer. A client sends no request for an
+/// empty transaction.
+fn has_committed(history: &History, op: &Op) -> bool {
+    op.outcome == Outcome::Ok && history.runs_of(op, RunKind::Send).next().is_some()
 }
 
 fn may_initialise(history: &History, op: &Op) -> bool {
@@ -34,53 +51,109 @@ impl<'h> Fencing<'h> {
             timeout,
             inits: InTransit::of(history, "InitProducerId", "init-producer-id"),
             openers: Vec::from_iter(openers.map(|it| InTransit::of(history, it.0, it.1))),
+            arrived: FxHashMap::default(),
+            fenced_by: FxHashMap::default(),
         }
     }
 
-    /// About a transaction that was fenced, and for how long the coordinator may have known it.
-    /// `all` are the operations with its transactional id. Returns `None` if the history does not
-    /// show when its producer or the transaction began.
-    pub fn about(&self, excuses: &Excuses, fenced: OpId, all: &[OpId]) -> Option<(About, i64)> {
+    /// About a transaction that was fenced with the error `code`, and for how long the coordinator
+    /// may have known it. `all` are the operations with its transactional id. Returns `None` if the
+    /// history does not show when its producer or the transaction began.
+    ///
+    /// It must be called in the order of the transactions' completions.
+    pub fn about(
+        &mut self,
+        excuses: &Excuses,
+        (fenced, code): (OpId, &str),
+        all: &[OpId],
+    ) -> Option<(About, i64)> {
         let history = self.history;
-        let fenced = self.history.op(fenced);
+        let fenced = history.op(fenced);
         let earlier = all.iter().map(|&id| (id, history.op(id)));
         let earlier = earlier.filter(|(_, op)| op.invoked.seq <= fenced.completed.seq);
         let own = earlier
             .clone()
             .filter(|(_, op)| op.process == fenced.process);
-        let (_, init) = own.clone().rfind(|(_, op)| may_initialise(history, op))?;
-        let may_open = |op: &Op| {
-            self.openers
-                .iter()
-                .any(|it| it.may_be_repeated(history, op))
-        };
-        let mut since_init = own.clone().filter(|(_, op)| !op.precedes(init));
-        let (opener, opened) =
-            since_init.find(|(_, op)| may_open(op) || std::ptr::eq(*op, fenced))?;
-        let began = opened.invoked;
+        let (init_id, init) = own.clone().rfind(|(_, op)| may_initialise(history, op))?;
+        let since_init = own.clone().filter(|(_, op)| !op.precedes(init));
+        // The producer was not fenced when its last committed transaction began.
+        let last_commit = (since_init.clone()).rfind(|(_, op)| has_committed(history, op));
+        let accepted = last_commit.map_or(init, |(_, op)| op);
+
+        let (opener, opened) = since_init
+            .clone()
+            .find(|(_, op)| self.may_open_late(op) || std::ptr::eq(*op, fenced))?;
+        let by_order = |moment: &Moment| moment.seq;
+        let began = std::cmp::max_by_key(opened.invoked, accepted.invoked, by_order);
         if began.time < 0 || began.seq >= fenced.completed.seq {
             return None;
         }
         let age = fenced.completed.time - began.time;
-        let may_fence = |op: &Op| {
-            let is_rival = op.process != fenced.process && !op.precedes(init);
-            is_rival && may_initialise(history, op) || self.inits.may_be_repeated(history, op)
-        };
-        let rival = earlier.clone().find(|(_, op)| may_fence(op));
+
+        let rival = earlier.clone().find(|(_, op)| {
+            op.process != fenced.process && !op.precedes(accepted) && may_initialise(history, op)
+        });
         let timed_out = (!(0..self.timeout / 2).contains(&age)).then_some(opener);
-        let cause = rival.map(|(id, _)| id).or(timed_out);
-        let fencing = cause.map(|it| Ruling::Excused(Excuse::Fencing.because([Some(it.into())])));
-        // An idle transactional id expires by the clock too.
+        let because = |cause: OpId| Ruling::Excused(Excuse::Fencing.because([Some(cause.into())]));
+
+        // An idle transactional id expires by the clock too, and so does a transaction left open.
         let previous = own.clone().rfind(|(_, op)| op.precedes(opened));
         let idle_since = previous.map_or(began.seq, |(_, op)| op.invoked.seq);
-        let too_early = (self.timeout / 2).saturating_sub(age);
-        let by_clock = || excuses.wrong_clock(idle_since, fenced.completed.seq, too_early);
-        let dismissal = fencing.or_else(by_clock);
-        let about = About::from(KeyId(0)).between(init.invoked.seq, fenced.completed.seq);
-        let about = match dismissal {
-            Some(_) => about.between(idle_since, about.missed),
-            None => about,
+        let was_closed = previous.is_some_and(|(_, op)| has_committed(history, op));
+        let timed_since = if was_closed && code != EXPIRED_ID {
+            began.seq
+        } else {
+            idle_since
         };
+        let too_early = (self.timeout / 2).saturating_sub(age);
+
+        // A request in transit is used up, so it is the last resort.
+        let dismissal = (rival.map(|(id, _)| id).or(timed_out).map(because))
+            .or_else(|| excuses.wrong_clock(timed_since, fenced.completed.seq, too_early))
+            .or_else(|| self.take_late_init(init_id, earlier).map(because));
+        let since = dismissal.map_or(init.invoked.seq, |_| idle_since);
+        let about = About::from(KeyId(0)).between(since, fenced.completed.seq);
         Some((about.dismissed(dismissal), age))
+    }
+
+    fn may_open_late(&self, op: &Op) -> bool {
+        let mut openers = self.openers.iter();
+        openers.any(|requests| requests.may_be_repeated(self.history, op))
+    }
+
+    /// Uses up a request in transit for the producer that the operation `init` initialised, and
+    /// returns its sender. The producer stays fenced, so its further errors need no other request.
+    fn take_late_init(
+        &mut self,
+        init: OpId,
+        mut earlier: impl Iterator<Item = (OpId, &'h Op)>,
+    ) -> Option<OpId> {
+        if let Some(&sender) = self.fenced_by.get(&init) {
+            return Some(sender);
+        }
+        let (sender, _) = earlier.find(|&(id, op)| {
+            let arrived = self.arrived.get(&id).copied().unwrap_or(0);
+            self.inits.may_be_repeated(self.history, op) && arrived < self.late_inits(op, init)
+        })?;
+        *self.arrived.entry(sender).or_default() += 1;
+        self.fenced_by.insert(init, sender);
+        Some(sender)
+    }
+
+    /// How many of an operation's InitProducerId requests can fence the producer that the operation
+    /// `init` initialised.
+    fn late_inits(&self, op: &Op, init: OpId) -> u64 {
+        let history = self.history;
+        let left = self.inits.left_by(history, op);
+        // If only the response was lost, the producer's own retry is fenced (KAFKA-20357).
+        if left == 0 {
+            return u64::from(!op.precedes(history.op(init)));
+        }
+        if history.unanswered_count(op, "InitProducerId").is_some() {
+            return left;
+        }
+        let duration = op.completed.time.saturating_sub(op.invoked.time);
+        let retries = u64::try_from(duration / RETRY_BACKOFF).unwrap_or(0);
+        left.saturating_add(retries)
     }
 }

@@ -10,7 +10,11 @@ pub(super) const FENCING: Definition = Definition {
               producer, or such an InitProducerId request was in transit, or the transaction \
               had lasted for at least half of its timeout. Half is enough because clocks may \
               drift.",
-    refuted_if: "",
+    refuted_if: "The producer committed a transaction that began after the other process's \
+                 initialisation had ended. A transaction that a late request may have opened is \
+                 no older than the producer's last committed transaction. Each InitProducerId \
+                 request in transit fences only one producer. If its client did not count such \
+                 requests, the checker assumes a retry every 100 ms.",
     source: "KIP-98, KIP-360",
     because: "the producer may have had a successor, or its transaction may have timed out",
     events: &["{} may have caused the fencing"],
@@ -26,7 +30,11 @@ pub(super) const TIMEOUT_BY_CLOCK: Definition = Definition {
               partition, was active. If the fault records its `skew`, the skew was large \
               enough to explain the timeout. Any broker's clock counts, because the history \
               does not say which broker is the coordinator.",
-    refuted_if: "",
+    refuted_if: "The fault ended before the fenced transaction began, and the producer had \
+                 committed its previous transaction. Such a fault still explains \
+                 INVALID_PRODUCER_ID_MAPPING, because an idle transactional id expires. A hanging \
+                 transaction is not explained by a fault during which only committed transactions \
+                 were open. One fault explains the timeouts of all transactions that it overlaps.",
     source: "Producer config `transaction.timeout.ms`, which a coordinator measures by its \
              time of day",
     because: "the coordinator's clock may have been wrong",
