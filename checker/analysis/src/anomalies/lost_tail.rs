@@ -25,6 +25,7 @@ use super::lost_write;
 use super::shared::observed;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::full_reads::{FullRead, FullReads, UNPROVEN};
+use crate::evidence::survivors::Survivors;
 use crate::evidence::watermarks::{ListOffsetsResponse, Watermarks};
 use crate::facts::{Message, NONE};
 use crate::findings::losses::ProvenLosses;
@@ -87,6 +88,7 @@ fn find(
         else {
             continue;
         };
+        let survivors = Survivors::new(facts, key, watermarks.of(key.key), full_reads.of(key.key));
         let was_read = key.messages.iter().any(Message::read);
         for (number, message) in key.messages.iter().enumerate() {
             let number = number as u32;
@@ -133,6 +135,7 @@ fn find(
                 None => context.excuses.of_lost(about),
             };
             let about = about.missed(response.completed);
+            let about = excuses.beside_survivors(about, number, &survivors);
             let ruling = findings.add(Kind::LostTail, about, || {
                 Details::new(facts.history)
                     .key(key.key)

@@ -21,6 +21,7 @@ use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::full_reads::FullReads;
 use crate::evidence::jumps::Jump;
 use crate::evidence::rebalances::Rebalances;
+use crate::evidence::survivors::Survivors;
 use crate::excuses::Ruling;
 use crate::facts::compaction::END;
 use crate::facts::{Dialect, Facts, KeyFacts, Message, NONE};
@@ -92,7 +93,12 @@ pub(super) const EXCEPTIONS: &[(ProfileId, Rule)] = &[
 ];
 
 /// Finds lost writes.
-fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &mut Findings) {
+fn find(
+    context: &Context,
+    full_reads: &FullReads,
+    losses: &mut ProvenLosses,
+    findings: &mut Findings,
+) {
     let facts = context.facts;
     let excuses = context.excuses;
     let mut skips = None;
@@ -115,6 +121,8 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
             .filter(|(_, message)| is_unread(facts, message))
             .collect();
         unread.sort_by_key(|(_, message)| key.last(message));
+        let responses = context.watermarks.of(key.key);
+        let survivors = Survivors::new(facts, key, responses, full_reads.of(key.key));
         for (number, message) in unread {
             let offset = key.log.offsets.at(key.last(message));
             let mut about = excuses.of_missing(key.key, number, Some(offset), &removal);
@@ -127,6 +135,7 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
                     continue;
                 }
             }
+            let about = excuses.beside_survivors(about, number, &survivors);
             let ruling = findings.add(Kind::LostWrite, about, || {
                 let details = Details::new(facts.history);
                 (compaction.explain(facts, (key.key, number), details))

@@ -28,6 +28,7 @@ use super::lost_write;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::full_reads::{FullRead, FullReads, UNPROVEN};
 use crate::evidence::reported_watermarks::ReportedWatermarks;
+use crate::evidence::survivors::Survivors;
 use crate::evidence::watermarks::KeyResponses;
 use crate::excuses::removal::Removal;
 use crate::facts::{Facts, Message, NONE};
@@ -86,6 +87,7 @@ fn find(
             continue;
         }
         let responses = watermarks.of(key.key);
+        let survivors = Survivors::new(facts, key, responses, of_key);
         let removals = Vec::from_iter(of_key.iter().map(|it| removal_for(context, it)));
         let first_returned = LazyCell::new(|| {
             let first = |full_read: &FullRead| {
@@ -133,6 +135,7 @@ fn find(
                 if about.dismissal.is_none() && has_reset && offset < Some(first_returned[at]) {
                     about = about.dismissed(context.excuses.of_reset());
                 }
+                let about = context.excuses.beside_survivors(about, number, &survivors);
                 let ruling = findings.add(Kind::Vanished, about, || {
                     let again = of_key[at + 1..].iter().any(|it| it.returned(number));
                     detail(facts, full_read, (number, message), offset, again)

@@ -96,7 +96,9 @@ fn find(context: &Context, findings: &mut Findings) {
                 let excuse = Excuse::StableLogStart.because([Some(earlier.sample.op.into())]);
                 let dismissal = stable.is_none().then_some(Ruling::Excused(excuse));
                 let earlier = stable.unwrap_or(earlier);
-                let about = About::from(key).between(earlier.invoked, response.completed);
+                let mut about = About::from(key).between(earlier.invoked, response.completed);
+                about.loss.committed_in = earlier.sample.epoch;
+                about.loss.missed_in = response.sample.epoch;
                 findings.add(
                     Kind::WatermarkRegression,
                     about.dismissed(dismissal),

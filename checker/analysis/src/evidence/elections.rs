@@ -9,8 +9,9 @@ use std::collections::BTreeMap;
 
 use checker_history::{History, KeyId};
 
+use super::absences::Absences;
 use super::faults::{Fault, Faults};
-use super::probes::Probes;
+use super::probes::{CAUGHT_UP_NS, Probes, delays_metadata};
 use super::watermarks::{KeyResponses, ListOffsetsResponse, Watermarks};
 
 /// The responses of one leader in one leader epoch.
@@ -25,8 +26,17 @@ pub(crate) struct Leader {
     pub committed: i64,
 }
 
-/// A change of the leader epoch, or a time in which one would not have been seen.
+/// A broker that may have led a partition just before an election.
 #[derive(Clone, Copy, Debug)]
+struct Predecessor {
+    /// `None` stands for any.
+    broker: Option<i64>,
+    /// As that leader, it served nothing after this event.
+    ended: u32,
+}
+
+/// A change of the leader epoch, or a time in which one would not have been seen.
+#[derive(Clone, Debug)]
 pub(crate) struct Election {
     /// `None` before the first response.
     pub old: Option<Leader>,
@@ -40,12 +50,18 @@ pub(crate) struct Election {
     pub keeps_broker: bool,
     /// Other brokers may have led in between, without being seen.
     pub may_hide_leaders: bool,
+    predecessors: Vec<Predecessor>,
 }
 
 impl Election {
     /// Whether it may have happened between two events.
     pub fn overlaps(&self, from: u32, to: u32) -> bool {
         self.earliest <= to && from <= self.latest
+    }
+
+    /// The event by which the new leader had certainly been elected.
+    pub fn first_seen(&self) -> u32 {
+        self.new.map_or(u32::MAX, |new| new.first.completed)
     }
 
     /// The offset below which the new leader has every record, if it was in the ISR.
@@ -56,7 +72,10 @@ impl Election {
 
 /// The elections of every partition.
 #[derive(Clone, Debug)]
-pub(crate) struct Elections(Vec<Vec<Election>>);
+pub(crate) struct Elections {
+    by_key: Vec<Vec<Election>>,
+    absences: Absences,
+}
 
 impl Elections {
     /// `recovery_limit` is the time in ns after which a healthy cluster has no deposed leaders.
@@ -67,6 +86,7 @@ impl Elections {
         recovery_limit: i64,
     ) -> Self {
         let probes = Probes::of(history, faults);
+        let absences = Absences::of(history, faults, &probes);
         let is_cut_off = history.cut_off();
         let of_key = |key| {
             let builder = Builder {
@@ -75,17 +95,27 @@ impl Elections {
                 responses: watermarks.of(key),
                 faults,
                 probes: &probes,
+                absences: &absences,
                 recovery_limit,
                 is_cut_off,
             };
             builder.elections()
         };
-        Self(history.keys().iter().map(of_key).collect())
+        let by_key = history.keys().iter().map(of_key).collect();
+        Self { by_key, absences }
     }
 
     /// In order. The last one is the time after the last response.
     pub fn of_key(&self, key: KeyId) -> &[Election] {
-        self.0.get(key.at()).map_or(&[], Vec::as_slice)
+        self.by_key.get(key.at()).map_or(&[], Vec::as_slice)
+    }
+
+    /// Whether a leader that the election deposed can have served a request between two events.
+    pub fn old_leader_may_serve(&self, election: &Election, from: u32, to: u32) -> bool {
+        election.predecessors.iter().any(|predecessor| {
+            let is_absent = |broker| self.absences.cover(broker, from, to);
+            from <= predecessor.ended && !predecessor.broker.is_some_and(is_absent)
+        })
     }
 
     /// Whether a fault hit a broker that may have led the partition between two events.
@@ -112,6 +142,7 @@ struct Builder<'a> {
     responses: &'a KeyResponses,
     faults: &'a Faults,
     probes: &'a Probes<'a>,
+    absences: &'a Absences,
     recovery_limit: i64,
     is_cut_off: bool,
 }
@@ -163,13 +194,21 @@ impl Builder<'_> {
             }
             let mut election = self.election(old, new);
             let previous = elections.last().map_or(0, |it| it.earliest);
-            election.earliest = self.earliest(&election).unwrap_or(0).max(previous);
-            election.latest = match new {
-                None => u32::MAX,
-                // A history with one leader shows no election, and no deposed leader.
-                Some(new) if election.keeps_broker || leaders.len() == 1 => new.first.completed,
-                Some(new) => self.end_of_deposed_leaders(&election, new),
+            election.earliest = self
+                .earliest(&election, previous)
+                .unwrap_or(0)
+                .max(previous);
+            // A history with one leader shows no election, and no deposed leader.
+            let deposes = !election.keeps_broker && leaders.len() > 1;
+            election.predecessors = match new.filter(|_| deposes) {
+                Some(new) => self.deposed_leaders(&election, new),
+                None => vec![Predecessor {
+                    broker: None,
+                    ended: election.first_seen(),
+                }],
             };
+            let ends = election.predecessors.iter().map(|leader| leader.ended);
+            election.latest = ends.fold(election.first_seen(), u32::max);
             elections.push(election);
         }
         elections
@@ -197,10 +236,12 @@ impl Builder<'_> {
             latest: u32::MAX,
             keeps_broker,
             may_hide_leaders: !is_next && !keeps_broker,
+            predecessors: Vec::new(),
         }
     }
 
-    fn earliest(&self, election: &Election) -> Option<u32> {
+    /// `previous` is that event for the previous election.
+    fn earliest(&self, election: &Election, previous: u32) -> Option<u32> {
         let old = election.old?;
         // In a complete history, a successor would have been seen.
         if election.new.is_none() && !self.is_cut_off {
@@ -216,23 +257,99 @@ impl Builder<'_> {
             let last = responses.rfind(|it| it.term == Some(old.term) && it.completed < restarted);
             return Some(last?.invoked);
         }
-        let new = election.new.filter(|_| !election.may_hide_leaders)?;
-        let seen = new.first.completed;
-        let denial = self.probes.last_denial(new.broker?, self.key, seen)?;
-        let mut restarts = self.faults.restarts(new.broker, denial.invoked.seq, seen);
-        restarts.next().is_none().then_some(denial.invoked.seq)
+        let new = election.new?;
+        let last_denial = |broker| {
+            let denial = (self.probes).last_denial(broker, self.key, previous, new.first.completed);
+            denial.map(|op| op.invoked.seq)
+        };
+        if !election.may_hide_leaders {
+            return last_denial(new.broker?);
+        }
+        // Any broker may have led between two of its denials, so those alone prove nothing.
+        let mut earliest = self.last_certainly_led(old, new)?;
+        for broker in self.probes.all_brokers()? {
+            if broker != old.broker? {
+                earliest = earliest.min(last_denial(broker)?);
+            }
+        }
+        Some(earliest)
     }
 
-    fn end_of_deposed_leaders(&self, election: &Election, new: Leader) -> u32 {
-        let last_seen = election.old.map_or(new.first, |it| it.last);
-        let from = std::cmp::max_by_key(new.first, last_seen, |it| it.completed);
-        let caught_up = match election.old.and_then(|it| it.broker) {
-            Some(broker) if !election.may_hide_leaders => {
-                self.probes.caught_up(broker, from.completed)
-            }
-            _ => self.probes.all_caught_up(from.completed),
+    /// The last event at which a leader had not been deposed, because it still claimed its epoch
+    /// after it had had the time to learn of an election.
+    fn last_certainly_led(&self, old: Leader, new: Leader) -> Option<u32> {
+        let answers = &self.responses.answers;
+        let ended = old.last.completed.min(new.first.completed);
+        let earlier = &answers[..answers.partition_point(|response| response.completed <= ended)];
+        let latest_first = earlier.iter().rev();
+        latest_first
+            .take_while(|response| response.completed >= old.first.completed)
+            .filter(|response| response.term == Some(old.term) && !response.is_of_follower())
+            .find_map(|claim| {
+                let asked = self.history.op(claim.sample.op).invoked.time;
+                let since = asked.saturating_sub(CAUGHT_UP_NS);
+                let is_in_effect = |fault: &Fault| {
+                    fault.began.seq <= claim.completed
+                        && fault.ended.is_none_or(|ended| ended.time >= since)
+                };
+                let mut faults = self.faults.iter().filter(|fault| delays_metadata(fault));
+                if since < 0 || faults.any(is_in_effect) {
+                    return None;
+                }
+                let ops = self.history.ops();
+                let next = self.history.first_event_from(since);
+                let completed = ops.partition_point(|op| op.completed.seq < next);
+                ops[..completed].last().map(|op| op.completed.seq)
+            })
+    }
+
+    /// The old leader, and the brokers that may have led in a skipped epoch.
+    fn deposed_leaders(&self, election: &Election, new: Leader) -> Vec<Predecessor> {
+        let last_seen = election.old.map_or(new.first, |old| old.last);
+        let seen = std::cmp::max_by_key(new.first, last_seen, |response| response.completed);
+        let caught_up = self.end_of_deposed_leaders(election, seen);
+        let brokers = match election.old.and_then(|old| old.broker) {
+            Some(broker) if !election.may_hide_leaders => Some(vec![broker]),
+            _ => self.probes.all_brokers(),
         };
-        let time = self.history.op(from.sample.op).completed.time;
+        let Some(brokers) = brokers.filter(|brokers| !brokers.is_empty()) else {
+            return vec![Predecessor {
+                broker: None,
+                ended: caught_up,
+            }];
+        };
+        let predecessor = |broker| {
+            let old = election.old.filter(|old| old.broker == Some(broker));
+            let last_claim = old.map_or(0, |old| old.last.invoked);
+            // A new process learns of the election when it registers with the controller.
+            let killed = (self.absences).end_of_process(broker, last_claim, new.first.completed);
+            let (from, to) = (seen.completed, killed.unwrap_or(u32::MAX).min(caught_up));
+            let stepped_down = if new.broker == Some(broker) {
+                Some(from)
+            } else if election.may_hide_leaders {
+                // After one denial, a broker that lags may still learn of its own skipped epoch.
+                self.probes.lasting_denial(broker, self.key, from, to)
+            } else {
+                let denial = self.probes.first_denial(broker, self.key, from, to);
+                denial.map(|op| op.completed.seq)
+            };
+            Predecessor {
+                broker: Some(broker),
+                ended: stepped_down.unwrap_or(to).min(to),
+            }
+        };
+        brokers.into_iter().map(predecessor).collect()
+    }
+
+    /// The event by which they have caught up with the metadata since the response `seen`.
+    fn end_of_deposed_leaders(&self, election: &Election, seen: ListOffsetsResponse) -> u32 {
+        let caught_up = match election.old.and_then(|old| old.broker) {
+            Some(broker) if !election.may_hide_leaders => {
+                self.probes.caught_up(broker, seen.completed)
+            }
+            _ => self.probes.all_caught_up(seen.completed),
+        };
+        let time = self.history.op(seen.sample.op).completed.time;
         let recovered = match self.faults.are_recorded {
             true => (self.faults).recovered_by(self.history, time, self.recovery_limit),
             false => u32::MAX,

@@ -1,6 +1,7 @@
 //! What the faults of a history may have done, to which brokers, and between which events.
 
 mod effect;
+mod outage;
 
 use checker_history::fault_effects::FaultEffect;
 use checker_history::observation::{BROKER_EXIT, BROKER_RETURNED, EXPECTED_EXIT, Observation};
@@ -10,6 +11,7 @@ use serde_json::Value as Json;
 
 use super::event::Event;
 pub(crate) use effect::Effect;
+pub(crate) use outage::Outage;
 
 /// The exit codes after SIGTERM. The second is that of the JVM, whose shutdown hooks have run.
 const GRACEFUL_EXITS: [i64; 2] = [0, 128 + 15];
@@ -64,6 +66,8 @@ pub(crate) struct Fault {
     /// `None` if it is not recorded.
     pub clock_error: Option<ClockError>,
     pub is_of_clients: bool,
+    /// `None` if its brokers may have run at any time during it.
+    pub outage: Option<Outage>,
 }
 
 impl Fault {
@@ -89,6 +93,14 @@ impl Fault {
     /// Whether it may have restarted a broker between two events.
     pub fn restarts_between(&self, from: u32, to: u32) -> bool {
         self.effect >= Effect::Shutdown && self.began.seq <= to && from <= self.last_step
+    }
+
+    /// Whether the nemesis had stopped all its brokers before an event. A broker that exits by
+    /// itself may do so again and again until it has returned.
+    pub fn has_struck_before(&self, event: u32) -> bool {
+        let outage = self.outage.as_ref();
+        matches!(self.event, Event::Fault(_))
+            && outage.is_some_and(|outage| outage.from.seq < event)
     }
 
     /// Whether it may have moved a replica of the partition with that name.
@@ -141,6 +153,7 @@ impl Fault {
             brokers: brokers_of(all()),
             partition: first.value["partition"].as_str().map(str::to_owned),
             is_planned: false,
+            outage: Outage::of(all()),
         })
     }
 }
@@ -229,6 +242,7 @@ fn planned_restarts(history: &History) -> impl Iterator<Item = Fault> {
             is_planned: true,
             clock_error: None,
             is_of_clients: false,
+            outage: None,
         })
     })
 }
@@ -243,11 +257,13 @@ fn exits(history: &History) -> impl Iterator<Item = Fault> {
                 && it.op.completed.seq > exit.op.completed.seq
         });
         let ended = returned.map(|it| it.op.completed);
-        Fault {
-            last_step: ended.unwrap_or(exit.op.completed).seq,
-            ended,
-            ..fault_of_exit(history, &exit, EXPECTED_EXIT_NOTICED_WITHIN)
+        let mut fault = fault_of_exit(history, &exit, EXPECTED_EXIT_NOTICED_WITHIN);
+        fault.last_step = ended.unwrap_or(exit.op.completed).seq;
+        fault.ended = ended;
+        if let Some(outage) = &mut fault.outage {
+            outage.until = ended;
         }
+        fault
     });
     unexpected.chain(expected)
 }
@@ -276,6 +292,11 @@ fn fault_of_exit(history: &History, exit: &Observation, noticed_within: i64) -> 
         is_planned: false,
         clock_error: None,
         is_of_clients: false,
+        outage: broker.map(|broker| Outage {
+            brokers: vec![broker],
+            from: exit.op.completed,
+            until: None,
+        }),
     }
 }
 

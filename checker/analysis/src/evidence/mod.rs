@@ -1,6 +1,7 @@
 //! Evidence that several analyses need besides the facts, collected once. Nothing here knows an
 //! excuse or a finding.
 
+mod absences;
 pub mod elections;
 pub mod event;
 pub mod faults;
@@ -16,8 +17,10 @@ pub mod rebalances;
 pub mod reported_watermarks;
 pub mod retention;
 pub mod settings;
+pub(crate) mod survivors;
 pub mod terms;
 pub mod timeouts;
 pub mod topics;
+pub(crate) mod unclean_elections;
 pub(crate) mod visibility_delay;
 pub mod watermarks;

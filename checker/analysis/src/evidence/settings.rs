@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use checker_history::{Function, History, KeyId, Op, Outcome};
+use checker_history::{Function, History, KeyId, Op, Outcome, TopicState};
 use serde_json::Value as Json;
+
+const UNCLEAN_ELECTIONS: &str = "unclean.leader.election.enable";
 
 /// A setting by its names for topics and for brokers. The topic's value overrides the brokers'.
 pub(crate) fn setting<'h>(history: &'h History, topic: &str, broker: &str) -> Option<&'h Json> {
@@ -12,19 +14,27 @@ pub(crate) fn setting<'h>(history: &'h History, topic: &str, broker: &str) -> Op
     value.or_else(|| of("broker-config", broker))
 }
 
+/// The topic in a key such as `orders-0`.
+pub(super) fn topic_of(history: &History, key: KeyId) -> &str {
+    let name = history.keys().name(key);
+    name.rsplit_once('-').map_or(name, |(topic, _)| topic)
+}
+
+/// The `change-topic` operations that may have taken effect, on any topic.
+fn all_changes(history: &History) -> impl Iterator<Item = (&Op, &TopicState)> {
+    let ops = history.ops().iter();
+    let ops = ops.filter(|op| op.function == Function::ChangeTopic && op.outcome != Outcome::Fail);
+    ops.filter_map(|op| Some((op, history.topic_state(op)?)))
+}
+
 /// The `change-topic` operations that may have changed settings of a partition's topic.
 pub(crate) fn changes(
     history: &History,
     key: KeyId,
 ) -> impl Iterator<Item = (&Op, &BTreeMap<String, String>)> {
-    let name = history.keys().name(key);
-    let topic = name.rsplit_once('-').map_or(name, |(topic, _)| topic);
-    let ops = history.ops().iter();
-    let ops = ops.filter(|op| op.function == Function::ChangeTopic && op.outcome != Outcome::Fail);
-    ops.filter_map(move |op| {
-        let change = history.detail(op)?.topic.as_ref()?;
-        (change.topic == topic).then_some((op, &change.settings))
-    })
+    let topic = topic_of(history, key);
+    let changes = all_changes(history).filter(move |(_, change)| change.topic == topic);
+    changes.map(|(op, change)| (op, &change.settings))
 }
 
 /// Whether `min.insync.replicas` was 1, from the start or after a change.
@@ -42,11 +52,51 @@ pub(crate) fn number(value: &Json) -> Option<i64> {
     value.as_i64().or_else(parsed)
 }
 
-/// Whether the settings let a replica outside the ISR become the leader.
+/// Kafka reads a boolean in any case, and ignores spaces around it.
+fn boolean(text: &str) -> Option<bool> {
+    text.trim().to_ascii_lowercase().parse().ok()
+}
+
+fn is_true(value: &Json) -> bool {
+    *value == true || value.as_str().and_then(boolean) == Some(true)
+}
+
+/// Whether the settings let a replica outside the ISR become the leader, from the start or after a
+/// change. It looks at every operation.
 #[must_use]
 pub fn elects_uncleanly(history: &History) -> bool {
-    let name = "unclean.leader.election.enable";
-    setting(history, name, name).is_some_and(|it| *it == true || it == "true")
+    begins_with_unclean_elections(history)
+        || switches_of_unclean_elections(history).any(|switch| switch.is_on)
+}
+
+pub(super) fn begins_with_unclean_elections(history: &History) -> bool {
+    setting(history, UNCLEAN_ELECTIONS, UNCLEAN_ELECTIONS).is_some_and(is_true)
+}
+
+/// The same for the coordinators' topics, which have the brokers' setting. A history that lacks it
+/// may show it as the setting of its own topic.
+pub(crate) fn elects_coordinators_uncleanly(history: &History) -> bool {
+    let of_brokers = history.config.get("broker-config");
+    let value = of_brokers.and_then(|settings| settings.get(UNCLEAN_ELECTIONS));
+    let value = value.filter(|value| !value.is_null());
+    value.map_or_else(|| begins_with_unclean_elections(history), is_true)
+}
+
+/// A `change-topic` operation that may have enabled or disabled unclean elections.
+pub(super) struct Switch<'h> {
+    pub op: &'h Op,
+    pub topic: &'h str,
+    pub is_on: bool,
+}
+
+pub(super) fn switches_of_unclean_elections(history: &History) -> impl Iterator<Item = Switch<'_>> {
+    all_changes(history).filter_map(|(op, change)| {
+        Some(Switch {
+            op,
+            topic: &change.topic,
+            is_on: boolean(change.settings.get(UNCLEAN_ELECTIONS)?)?,
+        })
+    })
 }
 
 /// Whether brokers sync each write to any topic before they acknowledge it.

@@ -289,7 +289,6 @@ impl KeyResponses {
         offset: i64,
         end: fn(&Sample) -> Option<i64>,
     ) -> bool {
-        let response = &self.answers[position];
         if !self.claims_latest_term(position) {
             return false;
         }
@@ -297,6 +296,18 @@ impl KeyResponses {
         if successor == self.answers.len() && !self.cut_off {
             return true;
         }
+        self.is_covered_later(position, offset, end)
+    }
+
+    /// Whether the leader of the response at `position` covers `offset` before a successor is seen.
+    pub(crate) fn is_covered_later(
+        &self,
+        position: usize,
+        offset: i64,
+        end: fn(&Sample) -> Option<i64>,
+    ) -> bool {
+        let response = &self.answers[position];
+        let successor = self.next_higher[position] as usize;
         self.answers[position + 1..successor].iter().any(|later| {
             later.term == response.term
                 && end(&later.sample).is_some_and(|end| end > offset)
@@ -441,6 +452,13 @@ impl Frontiers {
         let steps = &self.steps[key.at()];
         let after = steps.partition_point(|&(at, _, op)| at < moment && is_early(op));
         steps[..after].last().map(|&(_, offset, op)| (offset, op))
+    }
+
+    /// The first known offset of a key from `offset` on, and an event by which it was known.
+    pub(crate) fn first_from(&self, key: KeyId, offset: i64) -> Option<(i64, u32)> {
+        let steps = &self.steps[key.at()];
+        let first = steps.partition_point(|&(_, highest, _)| highest < offset);
+        steps.get(first).map(|&(moment, known, _)| (known, moment))
     }
 }
 

@@ -3,6 +3,7 @@
 use checker_history::{KeyId, OpId, Value};
 
 use super::{Reason, Ruling};
+use crate::evidence::survivors::LossEvidence;
 use crate::facts::late_end_txn::Victim;
 
 /// The properties of a finding on which its ruling depends.
@@ -34,6 +35,8 @@ pub struct About {
     pub(crate) value: Option<Value>,
     /// The operation that sent that message.
     pub(crate) writer: Option<OpId>,
+    /// What the rest of the log shows about the loss of that message.
+    pub(crate) loss: LossEvidence,
     /// The ruling, if it is no anomaly under any profile, or cannot be judged under any.
     pub(crate) dismissal: Option<Ruling>,
     /// A reason that counts if the profile accepts it.
@@ -119,6 +122,7 @@ impl From<KeyId> for About {
             offset: None,
             value: None,
             writer: None,
+            loss: LossEvidence::default(),
             dismissal: None,
             candidate: None,
             victim: None,

@@ -10,7 +10,7 @@ use super::{About, Event, Excuse, Reason};
 use crate::claim::{Claim, claim};
 use crate::evidence::faults::Effect;
 use crate::evidence::retention::{Period, Retention};
-use crate::evidence::settings::elects_uncleanly;
+use crate::evidence::settings::{elects_coordinators_uncleanly, elects_uncleanly};
 
 /// One reason, and what it is to excuse.
 struct Case<'h> {
@@ -311,7 +311,13 @@ fn fault_in_span(case: &Case) -> Claim {
 }
 
 fn crash(case: &Case) -> Claim {
-    let effect = case.step(0).map(|it| Effect::worst_of(it.effects()));
+    let effect = case.step(0).map(|first| {
+        let steps = case.history.nemesis.iter();
+        let own = steps.filter(|step| step.id == first.id && step.fault == first.fault);
+        let side_effects = own.filter_map(NemesisStep::side_effects);
+        let all = side_effects.chain([first.effects()]);
+        all.map(Effect::worst_of).fold(Effect::None, Effect::max)
+    });
     claim(
         effect.is_none_or(|it| it >= Effect::Shutdown),
         "the fault restarts a broker",
@@ -336,7 +342,7 @@ fn unreplicated(case: &Case) -> Claim {
 
 fn unclean_election(case: &Case) -> Claim {
     claim(
-        elects_uncleanly(case.history),
+        elects_uncleanly(case.history) || elects_coordinators_uncleanly(case.history),
         "unclean elections are enabled",
     )?;
     case.sample(1).map_or(Ok(()), |_| election(case))

@@ -5,6 +5,8 @@ use checker_history::{KeyId, OpId, Sample};
 use super::{About, Excuse, Excuses, Lack, Ruling};
 use crate::evidence::elections::Election;
 use crate::evidence::faults::Effect;
+use crate::evidence::presence::{known_since, proven_at};
+use crate::evidence::reported_watermarks::ReportedWatermarks;
 use crate::evidence::watermarks::ListOffsetsResponse;
 
 impl Excuses<'_> {
@@ -28,9 +30,87 @@ impl Excuses<'_> {
         if had_no_successor && responses.claims_latest_term(position) {
             return about;
         }
+        let is_overdue = next.is_some_and(|election| self.is_overdue(response, election));
+        if is_overdue && !response.is_of_follower() {
+            return about;
+        }
         let [_, successor] = next.map_or([None; 2], |it| it.events());
         let reason = Excuse::DeposedLeader.because([Some(response.sample.op.into()), successor]);
         about.dismissed(Some(Ruling::Excused(reason)))
+    }
+
+    /// Whether a record that was known by the event `known` cannot have come from a successor
+    /// of the leader that gave the response at `position`. A deposed leader still covers what it
+    /// has committed itself.
+    pub fn misses_own_record(&self, key: KeyId, position: usize, known: u32) -> bool {
+        let response = &self.watermarks.of(key).answers[position];
+        // Terms that are inferred from the order of responses do not date an election.
+        let next = self.election_after(key, response.sample.epoch);
+        let faults = &self.timeline().faults;
+        let mut restarts = faults.restarts(response.sample.asked, known, response.completed);
+        next.is_some_and(|election| known <= election.earliest)
+            && !response.is_of_follower()
+            && restarts.next().is_none()
+    }
+
+    /// Whether the first record that the response at `position` excludes was in the log both before
+    /// it and in the final read, so that no truncation explains the response.
+    pub fn keeps_excluded_record(
+        &self,
+        key: KeyId,
+        position: usize,
+        end: fn(&Sample) -> Option<i64>,
+        reported: &ReportedWatermarks,
+    ) -> bool {
+        let facts = self.facts;
+        let history = facts.history;
+        let responses = self.watermarks.of(key);
+        let response = &responses.answers[position];
+        // The loss of a marker lowers the last stable offset, and takes no record.
+        let reported_end = if facts.in_transactions(key) {
+            response.sample.high_watermark
+        } else {
+            end(&response.sample)
+        };
+        let Some((offset, number)) = reported_end.and_then(|end| self.only_record_from(key, end))
+        else {
+            return false;
+        };
+        let final_read = history.drains.iter().rfind(|drain| drain.key == key);
+        let is_read_at_end = final_read.is_some_and(|drain| {
+            let began = history.op(drain.op).invoked.seq;
+            began > response.completed && reported.delivered_since(began, key, number)
+        });
+        let message = &facts.key(key).messages[number as usize];
+        // After a later fault, a replica that has never truncated the record may lead again.
+        let mut faults = self.timeline().faults.iter();
+        let may_return = faults
+            .any(|fault| !fault.is_planned && fault.overlaps(response.invoked, u32::MAX))
+            && !responses.is_covered_later(position, offset, end);
+        known_since(facts, message) < response.invoked && is_read_at_end && !may_return
+    }
+
+    /// The offset and the number of the first known record from `offset` on, if it has only that
+    /// offset and shares it with no other record.
+    fn only_record_from(&self, key: KeyId, offset: i64) -> Option<(i64, u32)> {
+        let partition = self.facts.key(key);
+        let log = &partition.log;
+        let index = log.index_of(log.offsets.after(offset.saturating_sub(1))?)?;
+        let number = log.order[index as usize];
+        let offset = proven_at(self.facts, partition, (number, partition.at_index(index)))?;
+        (!log.has_conflict(index)).then_some((offset, number))
+    }
+
+    /// Whether a deposed leader responds although it has had the recovery limit to learn of its
+    /// successor.
+    fn is_overdue(&self, response: &ListOffsetsResponse, election: &Election) -> bool {
+        let history = self.facts.history;
+        let faults = &self.timeline().faults;
+        let Some(new) = election.new.filter(|_| faults.are_recorded) else {
+            return false;
+        };
+        let seen = history.op(new.first.sample.op).completed.time;
+        faults.recovered_by(history, seen, self.recovery_limit) < response.invoked
     }
 
     /// The election that ended a term.
@@ -87,7 +167,9 @@ impl Excuses<'_> {
         let faults = &self.timeline().faults;
         let from = earlier.invoked;
         let to = response.completed;
-        let mut restarts = faults.restarts(response.sample.asked, from, to);
+        let restarts = faults.restarts(response.sample.asked, from, to);
+        // The new process has reported the newer epoch, so it has replayed that much.
+        let mut restarts = restarts.filter(|restart| !restart.has_struck_before(from));
         let recent = restarts.rfind(|restart| {
             let started = restart.ended.map_or(-1, |it| it.time);
             response.invoked < faults.recovered_by(history, started, self.recovery_limit)

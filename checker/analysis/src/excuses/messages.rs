@@ -72,7 +72,7 @@ impl<'h> Excuses<'h> {
     /// after them, and the next leader reuses the offsets. So an election does not explain a hole:
     /// an offset at which nothing is read, below offsets at which something is. In a log with other
     /// gaps, the next leader may simply have skipped that offset.
-    fn leaves_hole(&self, key: KeyId, message: &Message) -> bool {
+    pub(super) fn leaves_hole(&self, key: KeyId, message: &Message) -> bool {
         let facts = self.facts;
         message.index != NONE
             && facts

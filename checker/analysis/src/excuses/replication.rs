@@ -2,10 +2,12 @@
 
 use checker_history::{History, KeyId};
 
-use super::{About, Event, Excuse, Lack, Ruling};
+use super::{About, Event, Excuse, Excuses, Lack, Ruling};
 use crate::evidence::elections::{Election, Elections};
 use crate::evidence::faults::{Effect, Fault, Faults};
-use crate::evidence::settings::{elects_uncleanly, syncs_all_topics, syncs_records};
+use crate::evidence::settings::{elects_coordinators_uncleanly, syncs_all_topics, syncs_records};
+use crate::evidence::survivors::Survivors;
+use crate::evidence::unclean_elections::UncleanElections;
 use crate::evidence::watermarks::Watermarks;
 
 /// A run's faults and elections, and the settings that say what they can cost.
@@ -13,12 +15,13 @@ use crate::evidence::watermarks::Watermarks;
 pub(crate) struct Timeline {
     pub faults: Faults,
     pub elections: Elections,
+    pub unclean_elections: UncleanElections,
     /// By key, the moves of its replicas.
     moves: Vec<Vec<Fault>>,
     has_one_replica: bool,
     is_leaderless: bool,
     has_shared_storage: bool,
-    elects_uncleanly: bool,
+    elects_coordinators_uncleanly: bool,
     syncs_records: bool,
     syncs_all_topics: bool,
 }
@@ -31,17 +34,35 @@ impl Election {
     }
 }
 
+impl Excuses<'_> {
+    /// Adds to `about` a lost message what the rest of its log shows.
+    pub fn beside_survivors(&self, about: About, number: u32, survivors: &Survivors) -> About {
+        if about.dismissal.is_some() {
+            return about;
+        }
+        let loss = survivors.of(number);
+        let message = &self.facts.key(about.key).messages[number as usize];
+        let is_hole = loss.survivor.is_some() && self.leaves_hole(about.key, message);
+        About {
+            loss,
+            is_beyond_truncation: about.is_beyond_truncation || is_hole && about.inexcusable,
+            ..about
+        }
+    }
+}
+
 impl Timeline {
     pub fn of(history: &History, watermarks: &Watermarks, recovery_limit: i64) -> Self {
         let faults = Faults::of(history);
         let moves = |key| Vec::from_iter(faults.moves(history, key).cloned());
         Self {
             elections: Elections::of(history, watermarks, &faults, recovery_limit),
+            unclean_elections: UncleanElections::of(history, &faults, recovery_limit),
             moves: history.keys().iter().map(moves).collect(),
             has_one_replica: history.replication_factor() == Some(1),
             is_leaderless: history.is_leaderless(),
             has_shared_storage: history.has_shared_storage(),
-            elects_uncleanly: elects_uncleanly(history),
+            elects_coordinators_uncleanly: elects_coordinators_uncleanly(history),
             syncs_records: syncs_records(history),
             syncs_all_topics: syncs_all_topics(history),
             faults,
@@ -51,10 +72,15 @@ impl Timeline {
     /// Rules on the loss of a message with acks=1 that no consumer polled.
     pub fn loss_with_acks_1(&self, about: &About) -> Ruling {
         if self.is_leaderless {
-            return self.crash_of_leader(Excuse::Unsynced, about, Effect::Kill);
+            let committed = about.loss.first_covered.filter(|_| self.has_shared_storage);
+            let missed = about.missed.min(committed.unwrap_or(u32::MAX));
+            return self.crash_of_leader(Excuse::Unsynced, &about.missed(missed), Effect::Kill);
         }
-        self.in_election(about, |election| {
+        self.in_election(about, |election, about| {
             let is_committed = about.offset.is_some_and(|it| it < election.committed());
+            if is_committed && self.has_shared_storage {
+                return Ruling::Forbidden;
+            }
             // A killed broker keeps what it had committed.
             let least = if is_committed {
                 Effect::PowerLoss
@@ -63,7 +89,7 @@ impl Timeline {
             };
             // A broker that stays the leader truncates nothing.
             let has_rival = !self.has_one_replica && !election.keeps_broker;
-            if self.elects_uncleanly && is_committed && has_rival {
+            if is_committed && has_rival && self.may_be_unclean(election, about) {
                 return Ruling::Excused(Excuse::UncleanElection.because(election.events()));
             }
             if !is_committed && has_rival {
@@ -74,7 +100,7 @@ impl Timeline {
                 let [_, new] = election.events();
                 return Ruling::Excused(Excuse::MoveOfOnlyReplica.because([Some(moved), new]));
             }
-            self.crash_of_leader(Excuse::Unsynced, about, least)
+            self.crash_before(election, Excuse::Unsynced, about, least)
         })
     }
 
@@ -86,11 +112,11 @@ impl Timeline {
         if self.is_leaderless {
             return self.crash_of_leader(Excuse::OnlyCopy, about, Effect::Kill);
         }
-        self.in_election(about, |election| {
-            if self.elects_uncleanly && !election.keeps_broker {
+        self.in_election(about, |election, about| {
+            if !election.keeps_broker && self.may_be_unclean(election, about) {
                 return Ruling::Excused(Excuse::UncleanElection.because(election.events()));
             }
-            self.crash_of_leader(Excuse::OnlyCopy, about, Effect::Kill)
+            self.crash_before(election, Excuse::OnlyCopy, about, Effect::Kill)
         })
     }
 
@@ -99,7 +125,7 @@ impl Timeline {
         if self.has_shared_storage {
             return Ruling::Forbidden;
         }
-        if self.elects_uncleanly {
+        if self.elects_coordinators_uncleanly && self.may_lose_isr(0, about.missed) {
             return Ruling::Excused(Excuse::UncleanElection.because([]));
         }
         let least = if self.syncs_all_topics {
@@ -110,11 +136,39 @@ impl Timeline {
         self.crash(Excuse::OnlyCopy, about, least, |_| true)
     }
 
+    /// Whether an election may have chosen a replica outside the ISR.
+    fn may_be_unclean(&self, election: &Election, about: &About) -> bool {
+        let old_term_began = election.old.map_or(0, |old| old.first.invoked);
+        // The new leader may learn of its election long after the controller has held it.
+        let from = old_term_began.min(election.earliest).min(about.sent);
+        let to = election.first_seen();
+        (self.unclean_elections).are_enabled(about.key, election.earliest, to)
+            && self.may_lose_isr(from, to)
+    }
+
+    /// Whether all members of an ISR may have been unavailable at some time between two events.
+    /// Only then does the controller elect another replica.
+    fn may_lose_isr(&self, from: u32, to: u32) -> bool {
+        let mut faults = self.faults.iter().filter(|fault| {
+            !fault.is_planned && !matches!(fault.effect, Effect::Clock | Effect::Election)
+        });
+        !self.faults.are_recorded || faults.any(|fault| fault.overlaps(from, to))
+    }
+
     /// The best ruling for any election between a write and the time when it was missed. One that
     /// was not seen proves nothing.
-    fn in_election(&self, about: &About, rule: impl Fn(&Election) -> Ruling) -> Ruling {
+    fn in_election(&self, about: &About, rule: impl Fn(&Election, &About) -> Ruling) -> Ruling {
+        let about = &about.missed(self.lost_by(about));
         let mut best = Ruling::Forbidden;
+        let mut was_stored = about.value.is_none();
         for election in self.elections.of_key(about.key) {
+            // A message that a consumer polled may have been stored after its send had timed out.
+            let stored = if about.was_read {
+                u32::MAX
+            } else {
+                about.stored
+            };
+            was_stored |= (self.elections).old_leader_may_serve(election, about.sent, stored);
             let is_seen = election
                 .new
                 .is_some_and(|it| it.first.sample.epoch.is_some())
@@ -128,11 +182,14 @@ impl Timeline {
             let has_epochs = election
                 .old
                 .is_none_or(|it| it.first.sample.epoch.is_some());
-            if !election.overlaps(about.sent, until) && has_epochs {
+            let last_present = about.sent.max(about.loss.last_returned);
+            let fits =
+                was_stored && about.loss.admits(election) && election.overlaps(last_present, until);
+            if !fits && has_epochs {
                 continue;
             }
-            match rule(election) {
-                Ruling::Excused(_) if !is_seen || !election.overlaps(about.sent, until) => {
+            match rule(election, about) {
+                Ruling::Excused(_) if !is_seen || !fits => {
                     best = Ruling::NotJudged(Lack::LeaderEpochs);
                 }
                 Ruling::Excused(reason) => return Ruling::Excused(reason),
@@ -143,14 +200,50 @@ impl Timeline {
         best
     }
 
+    /// The event by which the log had been truncated: a survivor was stored after that. But one
+    /// that an earlier leader had stored may have come back with that broker's next term (KIP-279).
+    fn lost_by(&self, about: &About) -> u32 {
+        let Some(survivor) = about.loss.survivor else {
+            return about.missed;
+        };
+        let elections = self.elections.of_key(about.key).iter();
+        let mut earlier = elections.take_while(|election| election.earliest <= about.stored);
+        let may_be_older = earlier.any(|election| {
+            (self.elections).old_leader_may_serve(election, survivor.sent, survivor.stored)
+        });
+        if may_be_older {
+            return about.missed;
+        }
+        about.missed.min(survivor.stored)
+    }
+
+    /// A crash costs records only when the next leader begins without them.
+    fn crash_before(
+        &self,
+        election: &Election,
+        excuse: Excuse,
+        about: &About,
+        least: Effect,
+    ) -> Ruling {
+        let missed = about.missed.min(election.first_seen());
+        self.crash_of_leader(excuse, &about.missed(missed), least)
+    }
+
     fn crash_of_leader(&self, excuse: Excuse, about: &About, least: Effect) -> Ruling {
         let least = if self.syncs_records {
             Effect::Damage
         } else {
             least
         };
+        // A crash takes only what the broker had by then. But a transaction also depends on what
+        // its producer had written before.
+        let is_one_message = about.value.is_some() && !about.transactional;
+        let last_present = about.sent.max(about.loss.last_returned);
         self.crash(excuse, about, least, |fault| {
-            (self.elections).hits_leader(fault, about.key, about.sent, about.missed)
+            let is_too_early = fault.last_step < last_present
+                || is_one_message && fault.has_struck_before(last_present);
+            !is_too_early
+                && (self.elections).hits_leader(fault, about.key, about.sent, about.missed)
         })
     }
 

@@ -113,6 +113,13 @@ fn faults_later(sample: &mut Sample, rng: &mut ChaCha8Rng) -> bool {
 
 /// Brokers whose terms were not sampled may be any, so the history must show every epoch.
 fn faults_on_another_broker(sample: &mut Sample, rng: &mut ChaCha8Rng) -> bool {
+    // Without leaders, any broker may have had a message.
+    if sample
+        .config()
+        .is_some_and(|config| config["leaderless"] == true)
+    {
+        return false;
+    }
     let epochs = BTreeSet::from_iter(responses(sample).filter_map(|it| it["epoch"].as_i64()));
     let has_one_replica = sample
         .config()

@@ -16,6 +16,8 @@ pub(crate) struct Uncovered<'w> {
     pub position: usize,
     pub offset: i64,
     pub known_by: OpId,
+    /// The uncovered offset that was known first, and an event by which it was known.
+    first_known: (i64, u32),
 }
 
 /// The end of the log at one isolation level.
@@ -34,11 +36,13 @@ pub(crate) fn uncovered<'w>(
             let sample = &response.sample;
             let (offset, known_by) =
                 known.before(key, response.invoked, |op| delay.has_passed(op, sample.op))?;
-            (end(sample)? <= offset).then_some(Uncovered {
+            let end = end(sample).filter(|&end| end <= offset)?;
+            Some(Uncovered {
                 sample,
                 position,
                 offset,
                 known_by,
+                first_known: known.first_from(key, end)?,
             })
         })
     })
@@ -66,6 +70,7 @@ pub(crate) fn uncovered_reads<'w>(
             position,
             offset,
             known_by: read.op,
+            first_known: (offset, ended),
         })
     })
 }
@@ -75,14 +80,26 @@ impl Uncovered<'_> {
     pub fn about(&self, context: &Context, end: End) -> About {
         let key = self.sample.key;
         let log = context.facts.key(self.sample.key);
-        let about = (context.excuses).of_low_response(key, self.position, self.offset, end);
+        let excuses = context.excuses;
+        let mut about = excuses.of_low_response(key, self.position, self.offset, end);
+        let mut offset = self.offset;
+        let (first_offset, known_since) = self.first_known;
+        if about.dismissal.is_some() && excuses.misses_own_record(key, self.position, known_since) {
+            about = about.dismissed(None);
+            offset = first_offset;
+        }
         // A crash explains it only if it took the record.
         let index = log
             .log
-            .index_of(self.offset)
+            .index_of(offset)
             .filter(|index| !log.log.has_conflict(*index));
         let writer = index.and_then(|index| log.at_index(index).writer());
         let sent = writer.map_or(0, |writer| context.facts.history.op(writer).invoked.seq);
+        if about.dismissal.is_none() {
+            about.loss.missed_in = self.sample.epoch;
+            about.is_beyond_truncation =
+                excuses.keeps_excluded_record(key, self.position, end, context.ends);
+        }
         about.between(sent, about.missed)
     }
 

@@ -12,7 +12,10 @@ pub(super) const DEPOSED_LEADER: Definition = Definition {
               request, and no later response of the same leader covered the offset. A leader \
               that serves deleted records is excused if the election may have begun before the \
               deletion was acknowledged, and that leader's high watermark never rose again.",
-    refuted_if: "",
+    refuted_if: "The response excludes a record that was acknowledged or read before the election \
+                 began, and the broker has not restarted since. Or the successor had been seen, \
+                 and the cluster had then been free of faults for the recovery limit. Until then, \
+                 one election explains any number of the old leader's responses.",
     source: "KIP-320",
     because: "the broker may no longer have been the leader",
     events: &["{} was its response", "{} showed a later leader"],
@@ -27,7 +30,9 @@ pub(super) const METADATA_REPLAY: Definition = Definition {
     only_if: "The broker has restarted since it reported the newer epoch, so it may still be \
               replaying the metadata log. The excuse ends once the cluster has been free of \
               faults for the recovery limit.",
-    refuted_if: "",
+    refuted_if: "The broker had already been [stopped](#outages) when it was asked for the newer \
+                 epoch, so its new process knew that epoch. One restart therefore explains only \
+                 responses that are older than those of the previous process.",
     source: "KIP-320",
     because: "the broker may still have been replaying the metadata",
     events: &["{} restarted it"],

@@ -5,7 +5,7 @@ use checker_history::{Acks, KeyId, Moment, OpId, Outcome};
 use crate::evidence::elections::Election;
 use crate::evidence::faults::Fault;
 use crate::evidence::retention::{LogEnds, Retention};
-use crate::evidence::settings::{elects_uncleanly, uses_append_time};
+use crate::evidence::settings::uses_append_time;
 use crate::excuses::{Event, Excuse, Excuses, Lack, Ruling};
 use crate::facts::compaction::END;
 use crate::facts::{Facts, Message, NONE};
@@ -255,7 +255,8 @@ impl Excuses<'_> {
     pub(super) fn beginning(&self, key: KeyId, election: &Election) -> u32 {
         let history = self.facts.history;
         let offsets = &self.facts.key(key).log.offsets;
-        if elects_uncleanly(history) || history.has_late_invocations() {
+        let unclean_elections = &self.timeline().unclean_elections;
+        if unclean_elections.are_enabled(key, 0, u32::MAX) || history.has_late_invocations() {
             return election.earliest;
         }
         let last_committed = offsets.before(election.committed());

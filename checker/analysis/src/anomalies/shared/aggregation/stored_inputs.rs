@@ -7,7 +7,7 @@ use rustc_hash::FxHashMap;
 
 use crate::evidence::faults::{Effect, Faults};
 use crate::evidence::full_reads::read_is_proof;
-use crate::evidence::losses::ProvenLosses;
+use crate::findings::losses::ProvenLosses;
 use crate::evidence::settings::{acknowledges_one_copy, elects_uncleanly};
 use crate::facts::{Facts, KeyFacts, Message, NONE};
 
