@@ -1,7 +1,7 @@
 //! Looks in a history for the causes that justify a fatal error. Where the history records too
 //! little to rule a cause out, that cause counts.
 
-use std::cell::OnceCell;
+use std::cell::{OnceCell, RefCell};
 
 use checker_history::deletion::DELETE_RECORDS;
 use checker_history::fatal_errors::{Api, Cause};
@@ -115,7 +115,7 @@ pub(super) struct Causes<'c, 'h> {
     operations: OnceCell<Operations<'h>>,
     end_txn: OnceCell<InTransit>,
     /// `None` if the history has no transaction timeout.
-    fencing: OnceCell<Option<Fencing<'h>>>,
+    fencing: OnceCell<Option<RefCell<Fencing<'h>>>>,
 }
 
 impl<'c, 'h> Causes<'c, 'h> {
@@ -277,7 +277,8 @@ impl<'c, 'h> Causes<'c, 'h> {
     fn may_be_fenced(&self, error: &ReceivedError, transaction: OpId) -> bool {
         let history = self.history;
         let fencing = self.fencing.get_or_init(|| {
-            timeouts::transaction_timeout(history).map(|timeout| Fencing::of(history, timeout))
+            let timeout = timeouts::transaction_timeout(history)?;
+            Some(RefCell::new(Fencing::of(history, timeout)))
         });
         let Some(fencing) = fencing else {
             return true;
@@ -289,7 +290,8 @@ impl<'c, 'h> Causes<'c, 'h> {
         {
             return true;
         }
-        let about = fencing.about(self.context.excuses, transaction, self.with_same_id(error));
+        let (fenced, all) = ((transaction, error.code), self.with_same_id(error));
+        let about = fencing.borrow_mut().about(self.context.excuses, fenced, all);
         about.is_none_or(|(about, _)| about.dismissal.is_some())
     }
 
