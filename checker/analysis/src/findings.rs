@@ -2,6 +2,7 @@
 //! details are kept for a bounded number.
 
 mod deferred;
+mod jumps;
 pub(crate) mod losses;
 
 use std::collections::BTreeMap;

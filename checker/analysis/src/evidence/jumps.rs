@@ -24,7 +24,6 @@ use checker_history::{
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::facts::{Dialect, Facts, NONE};
-use crate::findings::{Details, Finding};
 
 /// Longer lists of skipped messages are truncated.
 const SKIPPED_MAX: usize = 256;
@@ -74,29 +73,6 @@ impl Jump {
         (self.from.1 + 1..self.to.1).filter(move |&index| {
             !compaction.may_have_removed(key.key, key.log.order[index as usize], polled)
         })
-    }
-
-    /// The finding for a jump within one operation.
-    pub fn within(&self, facts: &Facts) -> Finding {
-        self.details(facts).op("op", Some(self.to_op)).finish()
-    }
-
-    /// The finding for a jump between two operations.
-    pub fn across(&self, facts: &Facts) -> Finding {
-        self.details(facts)
-            .ops("ops", &[self.from_op, self.to_op])
-            .finish()
-    }
-
-    fn details<'h>(&self, facts: &Facts<'h>) -> Details<'h> {
-        let details = Details::new(facts.history)
-            .key(self.key)
-            .values("values", [self.from.0.value, self.to.0.value])
-            .json("delta", self.delta());
-        match self.delta() > 1 {
-            true => details.values("skipped", self.skipped(facts)),
-            false => details,
-        }
     }
 
     /// The skipped messages, in order; at most [`SKIPPED_MAX`] of them (`delta` counts all).

@@ -16,7 +16,7 @@ use serde_json::Value as Json;
 use super::received::ReceivedError;
 use crate::definition::Context;
 use crate::evidence::faults::Effect;
-use crate::evidence::late_requests::InTransit;
+use crate::facts::late_requests::InTransit;
 use crate::evidence::timeouts;
 use crate::excuses::Ruling;
 use crate::excuses::fencing::Fencing;
