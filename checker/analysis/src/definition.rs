@@ -8,12 +8,12 @@ use serde_json::{Map, Value as Json};
 
 use crate::evidence::full_reads::FullReads;
 use crate::evidence::group_offsets::GroupOffsets;
-use crate::evidence::jumps::Jumps;
+use crate::evidence::jumps::{Jump, Jumps};
 use crate::evidence::reach::Reached;
-use crate::evidence::rebalances::Rebalances;
 use crate::evidence::reported_watermarks::ReportedWatermarks;
 use crate::evidence::watermarks::Watermarks;
-use crate::excuses::Excuses;
+use crate::excuses::rebalances::RebalanceReasons;
+use crate::excuses::{Excuses, Reason};
 use crate::facts::Facts;
 use crate::findings::losses::ProvenLosses;
 use crate::findings::{Finding, Findings};
@@ -197,7 +197,7 @@ pub(crate) enum Search {
 
 pub(crate) type FindAlone = fn(&Context, &mut Findings);
 pub(crate) type FindInMessages = fn(&Context, &FullReads, &mut ProvenLosses, &mut Findings);
-pub(crate) type FindInJumps = for<'h> fn(&Context<'h>, &Jumps, &Rebalances<'h>, &mut Findings);
+pub(crate) type FindInJumps = fn(&Context, &Jumps, &mut Findings);
 pub(crate) type FindInReach = fn(&Context, &Reached, &mut Findings);
 pub(crate) type FindInGroups = fn(&Context, &GroupOffsets, &mut Findings);
 
@@ -209,12 +209,32 @@ pub(crate) struct Context<'h> {
     pub excuses: &'h Excuses<'h>,
     pub options: &'h Options,
     pub jumps: OnceLock<Jumps>,
+    pub rebalance_reasons: OnceLock<RebalanceReasons>,
 }
 
 impl Context<'_> {
     /// The steps of polls and sends that do not go to the next record, collected on first use.
     pub fn jumps(&self) -> &Jumps {
         self.jumps.get_or_init(|| Jumps::walk(self.facts))
+    }
+
+    /// The jumps within one operation's polls, each with the rebalance that explains it.
+    pub fn jumps_within_polls(&self) -> impl Iterator<Item = (&Jump, Option<Reason>)> {
+        let reasons = &self.rebalance_reasons().within_polls;
+        let jumps = self.jumps().within_polls.iter().enumerate();
+        jumps.map(|(position, jump)| (jump, reasons.get(&position).copied()))
+    }
+
+    /// The jumps from one poll to the next, each with the rebalance that explains it.
+    pub fn jumps_across_polls(&self) -> impl Iterator<Item = (&Jump, Option<Reason>)> {
+        let reasons = &self.rebalance_reasons().across_polls;
+        let jumps = self.jumps().across_polls.iter().enumerate();
+        jumps.map(|(position, jump)| (jump, reasons.get(&position).copied()))
+    }
+
+    fn rebalance_reasons(&self) -> &RebalanceReasons {
+        let search = || self.excuses.rebalance_reasons(self.jumps());
+        self.rebalance_reasons.get_or_init(search)
     }
 }
 

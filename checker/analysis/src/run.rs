@@ -21,7 +21,6 @@ use crate::definition::{
 use crate::evidence::full_reads::FullReads;
 use crate::evidence::group_offsets::GroupOffsets;
 use crate::evidence::reach;
-use crate::evidence::rebalances::Rebalances;
 use crate::evidence::reported_watermarks::ReportedWatermarks;
 use crate::evidence::timeouts::stated_recovery_limit;
 use crate::evidence::watermarks::Watermarks;
@@ -91,6 +90,7 @@ pub fn run<'j>(facts: &Facts, judge: &'j dyn Judge, options: &Options) -> (Findi
         excuses: &excuses,
         options,
         jumps: OnceLock::new(),
+        rebalance_reasons: OnceLock::new(),
     };
     let searches = Searches::of(facts.dialect);
     let [mut findings, mut of_jumps, mut of_reach, mut of_others] =
@@ -177,12 +177,8 @@ impl Searches {
     /// Runs the analyses of poll and send order.
     fn jumps(&self, context: &Context, findings: &mut Findings) {
         let jumps = context.jumps();
-        let rebalances = match context.facts.dialect {
-            Dialect::Own => Rebalances::collect(context.facts),
-            Dialect::Jepsen => Rebalances::default(),
-        };
         for find in &self.jumps {
-            find(context, jumps, &rebalances, findings);
+            find(context, jumps, findings);
         }
     }
 

@@ -6,7 +6,7 @@
 use super::nonmonotonic_poll::{describe, recheck};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::jumps::Jumps;
-use crate::evidence::rebalances::Rebalances;
+use crate::excuses::Ruling;
 use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::need::Need;
@@ -46,10 +46,12 @@ const IN_LOGS: InLogs = InLogs {
 };
 
 /// Reports backward jumps within one operation's polls.
-fn find(context: &Context, jumps: &Jumps, _: &Rebalances, findings: &mut Findings) {
+fn find(context: &Context, _: &Jumps, findings: &mut Findings) {
     let facts = context.facts;
-    for jump in jumps.within_polls.iter().filter(|jump| jump.delta() < 1) {
+    let jumps = context.jumps_within_polls();
+    for (jump, rebalance) in jumps.filter(|(jump, _)| jump.delta() < 1) {
         let about = context.excuses.of_jump(jump);
+        let about = about.dismissed(rebalance.map(Ruling::Excused));
         findings.add(Kind::IntNonmonotonicPoll, about, || jump.within(facts));
     }
 }

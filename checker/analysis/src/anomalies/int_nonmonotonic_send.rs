@@ -6,7 +6,6 @@
 use super::nonmonotonic_send::{describe, recheck};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::jumps::Jumps;
-use crate::evidence::rebalances::Rebalances;
 use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::need::Need;
@@ -60,7 +59,7 @@ const IN_LOGS: InLogs = InLogs {
 };
 
 /// Reports backward jumps within one operation's sends.
-fn find(context: &Context, jumps: &Jumps, _: &Rebalances, findings: &mut Findings) {
+fn find(context: &Context, jumps: &Jumps, findings: &mut Findings) {
     let facts = context.facts;
     for jump in jumps.within_sends.iter().filter(|jump| jump.delta() < 1) {
         let about = context.excuses.of_jump(jump);

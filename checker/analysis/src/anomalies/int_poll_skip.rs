@@ -1,12 +1,13 @@
 //! `int-poll-skip`: one operation's polls skipped messages.
 //!
 //! Within one operation of any type, across all its polls, two consecutive messages of a key are
-//! more than one index apart. Keys that were rebalanced during the operation are not checked.
+//! more than one index apart. An assignment during the operation may explain one such jump
+//! ([`crate::excuses::rebalances`]).
 
 use super::poll_skip::{about_skip, describe, recheck};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::jumps::Jumps;
-use crate::evidence::rebalances::Rebalances;
+use crate::excuses::Ruling;
 use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::need::Need;
@@ -46,10 +47,16 @@ const IN_LOGS: InLogs = InLogs {
 };
 
 /// Reports forward jumps within one operation's polls.
-fn find(context: &Context, jumps: &Jumps, _: &Rebalances, findings: &mut Findings) {
+fn find(context: &Context, _: &Jumps, findings: &mut Findings) {
     let facts = context.facts;
-    for jump in jumps.within_polls.iter().filter(|jump| jump.delta() > 1) {
-        if let Some(about) = about_skip(context, jump, context.excuses.of_jump(jump)) {
+    let jumps = context.jumps_within_polls();
+    for (jump, rebalance) in jumps.filter(|(jump, _)| jump.delta() > 1) {
+        let about = context.excuses.of_jump(jump);
+        let about = match rebalance {
+            Some(reason) => Some(about.dismissed(Some(Ruling::Excused(reason)))),
+            None => about_skip(context, jump, about),
+        };
+        if let Some(about) = about {
             findings.add(Kind::IntPollSkip, about, || jump.within(facts));
         }
     }

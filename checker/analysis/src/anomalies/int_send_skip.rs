@@ -9,7 +9,6 @@ use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::jumps::Jumps;
-use crate::evidence::rebalances::Rebalances;
 use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::jump_holds;
@@ -44,7 +43,7 @@ const IN_LOGS: InLogs = InLogs {
 };
 
 /// Reports forward jumps within one operation's sends.
-fn find(context: &Context, jumps: &Jumps, _: &Rebalances, findings: &mut Findings) {
+fn find(context: &Context, jumps: &Jumps, findings: &mut Findings) {
     let facts = context.facts;
     for jump in jumps.within_sends.iter().filter(|jump| jump.delta() > 1) {
         findings.add(Kind::IntSendSkip, jump.key, || jump.within(facts));

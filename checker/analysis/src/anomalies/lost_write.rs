@@ -20,7 +20,6 @@ use serde_json::Value as Json;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::full_reads::FullReads;
 use crate::evidence::jumps::Jump;
-use crate::evidence::rebalances::Rebalances;
 use crate::evidence::survivors::Survivors;
 use crate::excuses::Ruling;
 use crate::facts::compaction::END;
@@ -173,23 +172,20 @@ fn is_unread(facts: &Facts, message: &Message) -> bool {
 fn first_skips(context: &Context, findings: &Findings) -> FxHashMap<(KeyId, u32), Moment> {
     let facts = context.facts;
     let excuses = context.excuses;
-    let jumps = context.jumps();
-    let rebalances = Rebalances::collect(facts);
-    let was_moved = |jump: &Jump| {
-        let about = excuses.of_jump_between_polls(&rebalances, jump);
+    let was_moved = |jump: &Jump, rebalance| {
+        let about = excuses.of_jump_between_polls(jump, rebalance);
         let ruling = findings.rule(Kind::PollSkip, &about);
         about
             .candidate
             .is_some_and(|it| ruling == Ruling::Excused(it))
             || ruling == Ruling::Allowed
     };
-    let across = jumps
-        .across_polls
-        .iter()
-        .filter(|it| it.delta() > 1 && !was_moved(it));
-    let within = jumps.within_polls.iter().filter(|it| it.delta() > 1);
+    let across = (context.jumps_across_polls())
+        .filter(|&(jump, rebalance)| jump.delta() > 1 && !was_moved(jump, rebalance));
+    let within = (context.jumps_within_polls())
+        .filter(|(jump, rebalance)| jump.delta() > 1 && rebalance.is_none());
     let mut skips: FxHashMap<(KeyId, u32), Moment> = replacements(facts).collect();
-    for jump in within.chain(across) {
+    for (jump, _) in within.chain(across) {
         let about = excuses.of_skip(jump, jump.key.into());
         if about.is_none_or(|it| it.dismissal.is_some()) {
             continue;

@@ -9,7 +9,6 @@ use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::jumps::Jumps;
-use crate::evidence::rebalances::Rebalances;
 use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::jump_holds;
@@ -61,15 +60,11 @@ const IN_LOGS: InLogs = InLogs {
 };
 
 /// Reports backward jumps between consecutive polls.
-fn find<'h>(
-    context: &Context<'h>,
-    jumps: &Jumps,
-    rebalances: &Rebalances<'h>,
-    findings: &mut Findings,
-) {
+fn find(context: &Context, _: &Jumps, findings: &mut Findings) {
     let facts = context.facts;
-    for jump in jumps.across_polls.iter().filter(|jump| jump.delta() < 1) {
-        let about = context.excuses.of_jump_between_polls(rebalances, jump);
+    let jumps = context.jumps_across_polls();
+    for (jump, rebalance) in jumps.filter(|(jump, _)| jump.delta() < 1) {
+        let about = context.excuses.of_jump_between_polls(jump, rebalance);
         findings.add(Kind::NonmonotonicPoll, about, || jump.across(facts));
     }
 }

@@ -8,7 +8,6 @@ use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::jumps::Jumps;
-use crate::evidence::rebalances::Rebalances;
 use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::jump_holds;
@@ -65,7 +64,7 @@ const IN_LOGS: InLogs = InLogs {
 };
 
 /// Reports backward jumps between consecutive sends.
-fn find(context: &Context, jumps: &Jumps, _: &Rebalances, findings: &mut Findings) {
+fn find(context: &Context, jumps: &Jumps, findings: &mut Findings) {
     let facts = context.facts;
     for jump in jumps.across_sends.iter().filter(|jump| jump.delta() < 1) {
         let about = context.excuses.of_jump(jump);

@@ -4,7 +4,7 @@
 //! first message of the next operation of any type that reads it, are more than one index apart.
 //! The messages between them are known to exist: they were read, or acknowledged with an offset.
 //! Control records and other gaps have no index, so they cause no skip. See
-//! [`crate::evidence::jumps`] for what an assign resets, and [`crate::evidence::rebalances`] for
+//! [`crate::evidence::jumps`] for what an assign resets, and [`crate::excuses::rebalances`] for
 //! what a subscription excuses.
 
 use checker_history::RunKind;
@@ -12,7 +12,6 @@ use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::jumps::{Jump, Jumps};
-use crate::evidence::rebalances::Rebalances;
 use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::jump_holds;
@@ -64,15 +63,11 @@ const IN_LOGS: InLogs = InLogs {
 };
 
 /// Reports forward jumps between consecutive polls.
-fn find<'h>(
-    context: &Context<'h>,
-    jumps: &Jumps,
-    rebalances: &Rebalances<'h>,
-    findings: &mut Findings,
-) {
+fn find(context: &Context, _: &Jumps, findings: &mut Findings) {
     let facts = context.facts;
-    for jump in jumps.across_polls.iter().filter(|jump| jump.delta() > 1) {
-        let about = context.excuses.of_jump_between_polls(rebalances, jump);
+    let jumps = context.jumps_across_polls();
+    for (jump, rebalance) in jumps.filter(|(jump, _)| jump.delta() > 1) {
+        let about = context.excuses.of_jump_between_polls(jump, rebalance);
         let Some(about) = about_skip(context, jump, about) else {
             continue;
         };

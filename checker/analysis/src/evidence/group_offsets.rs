@@ -75,6 +75,17 @@ impl Entry {
     }
 }
 
+/// Where a member may have resumed, compared with the first record that it then polled.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Resumption {
+    /// The committed offset is unknown, or `auto.offset.reset` may have applied.
+    Anywhere,
+    /// The highest offset up to that record that may have been committed.
+    From(i64),
+    /// Every offset that may have been committed is beyond that record.
+    Higher,
+}
+
 /// A poll by a group member that returned records of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Delivery {
@@ -366,55 +377,47 @@ impl<'h> GroupOffsets<'h> {
         self.by_group.get(&(group, key)).map_or(&[], Vec::as_slice)
     }
 
-    /// Whether a consumer that was assigned a key cannot legally have resumed at `first`. Its group
-    /// is known to have committed before the rebalance began, and every offset that may have been
-    /// committed before the consumer resumed leads elsewhere. `between` holds those two moments.
-    /// An offset below the log start may lead anywhere.
-    pub fn lead_elsewhere(
+    /// The position from which a consumer may have reached the offset `first` after a rebalance.
+    /// `between` holds the start of the rebalance, and the end of the poll that returned `first`.
+    pub fn resumption(
         &self,
-        facts: &Facts,
         (process, key): (ProcessId, KeyId),
         between: (u32, u32),
         (log_start, first): (i64, i64),
-    ) -> bool {
-        let group = self.groups.get(process.at()).copied().flatten();
-        let Some(group) = group else {
-            return false;
+    ) -> Resumption {
+        let (rebalanced, polled) = between;
+        let Some(group) = self.groups.get(process.at()).copied().flatten() else {
+            return Resumption::Anywhere;
         };
-        let recorded = self.of(group, key).iter();
-        let recorded =
-            recorded.filter(|entry| matches!(entry.source, Source::Attempt | Source::Fetched));
-        let known =
-            |entry: &Entry| entry.proven && entry.offset >= 0 && entry.completed < between.0;
-        let unknown_offset = |entry: &Entry| entry.source == Source::Attempt && entry.offset < 0;
-        if !recorded.clone().any(known)
-            || recorded.clone().any(unknown_offset)
-            || self.unknown_between(0, between.1)
-            || self.unknown_polls(group) < between.1
-        {
-            return false;
+        let recorded = self.of(group, key).iter().filter(|entry| {
+            matches!(entry.source, Source::Attempt | Source::Fetched) && entry.invoked < polled
+        });
+        let known = (recorded.clone())
+            .filter(|entry| entry.proven && entry.offset >= 0 && entry.completed < rebalanced);
+        let Some(settled) = known.map(|entry| entry.invoked).max() else {
+            return Resumption::Anywhere;
+        };
+        let deletes_offset = |entry: &Entry| entry.source == Source::Attempt && entry.offset < 0;
+        let is_unknown = recorded.clone().any(deletes_offset)
+            || self.unknown_between(0, polled)
+            || !self.manual_commit && self.unknown_polls(group) < polled;
+        let mut current = recorded.clone().filter(|entry| entry.completed > settled);
+        let may_be_out_of_range =
+            log_start > 0 && (!self.manual_commit || current.any(|entry| entry.offset < log_start));
+        if is_unknown || may_be_out_of_range {
+            return Resumption::Anywhere;
         }
-        let settled = recorded
-            .clone()
-            .filter(|it| known(it))
-            .map(|it| it.invoked)
-            .max();
-        let mut current = recorded.clone().filter(|it| Some(it.completed) > settled);
-        if log_start > 0 && current.any(|it| it.offset < log_start || !self.manual_commit) {
-            return false;
-        }
-        // A consumer resumes at the first record at or after the committed offset.
-        let offsets = &facts.key(key).log.offsets;
-        let leads = |at: i64| at <= first && offsets.after(at - 1) == Some(first);
-        let mut recorded = recorded.filter(|entry| entry.invoked < between.1);
         // Auto-commit may also commit a position in the middle of a poll's records.
-        let within = |poll: &Delivery| {
-            let last = offsets.before(first).map_or(0, |last| last + 1);
-            poll.invoked < between.1 && poll.first < first && poll.next >= last
+        let polls = match self.manual_commit {
+            true => &[],
+            false => self.delivered(group, key),
         };
-        let mut delivered = self.delivered(group, key).iter();
-        let auto_commit = !self.manual_commit && delivered.any(within);
-        !auto_commit && !recorded.any(|entry| leads(entry.offset))
+        let reached = (polls.iter())
+            .filter(|poll| poll.invoked < polled && poll.first < first)
+            .map(|poll| poll.next.min(first));
+        let positions = recorded.map(|entry| entry.offset).chain(reached);
+        let nearest = positions.filter(|offset| (0..=first).contains(offset)).max();
+        nearest.map_or(Resumption::Higher, Resumption::From)
     }
 
     /// Whether an unknown offset may have been committed between two moments.
@@ -525,6 +528,8 @@ struct Resumed {
     /// The last such moment after which the process received records, and the offset after the last
     /// record.
     known: FxHashMap<(ProcessId, KeyId), (u32, i64)>,
+    /// By process, the invocation of its last poll or transaction.
+    last_poll: FxHashMap<ProcessId, u32>,
 }
 
 impl Resumed {
@@ -553,6 +558,10 @@ impl Resumed {
         if !op.function.is_data() {
             return;
         }
+        let previous_poll = match op.function {
+            Function::Send => None,
+            _ => self.last_poll.insert(process, op.invoked.seq),
+        };
         let rebalanced = detail.map_or(&[][..], |detail| &detail.rebalanced);
         // The records may predate the rebalance, unless it is the key's first assignment.
         let mut first_assigned = Vec::new();
@@ -580,6 +589,18 @@ impl Resumed {
             let ambiguous = now && before.is_some();
             let known = if ambiguous { 0 } else { since };
             self.known.insert(of, (known, next));
+            let reached = before.map(|(_, reached)| reached);
+            // Only the rebalance explains a step back. A client that rebalances in the background
+            // may have fetched the offset at any time since its previous poll.
+            let begins_poll = || {
+                let mut runs = history.runs_of(op, RunKind::Poll);
+                let earliest = runs.find(|other| other.key == run.key && other.len > 0);
+                earliest.is_some_and(|earliest| std::ptr::eq(earliest, run))
+            };
+            if ambiguous && Some(first.offset) < reached && begins_poll() {
+                let since = previous_poll.unwrap_or(subscribed);
+                visit((Source::Resumed, reached), run.key, first.offset, since);
+            }
             if ambiguous || before.is_some_and(|(known, _)| known == since) {
                 continue;
             }
@@ -592,7 +613,6 @@ impl Resumed {
             } else {
                 since
             };
-            let reached = before.map(|(_, reached)| reached);
             visit((source, reached), run.key, first.offset, since);
         }
     }

@@ -14,6 +14,7 @@
 //! The checker's own dialect adds these rules:
 //! * `seek-to-beginning?`, a crash and the start of a full read also reset positions.
 //! * The process must be known.
+//! * A poll is checked even if its key was rebalanced during the operation.
 //! * Messages that were sent twice are ambiguous, and yield no step.
 //! * An acknowledged send is remembered across an assign, a subscribe or a full read.
 
@@ -54,16 +55,18 @@ impl Jump {
     /// been replaced by control records or gaps. `lost-write` then reports and rules on each.
     pub fn is_only_a_loss(&self, facts: &Facts) -> bool {
         let key = facts.key(self.key);
+        self.may_pass_losses(facts) && self.between(facts).all(|index| !key.at_index(index).read())
+    }
+
+    /// Whether control records or gaps may have replaced lost messages in its log.
+    pub fn may_pass_losses(&self, facts: &Facts) -> bool {
         let may_lose = facts.acks != Acks::All || facts.excuses_aborts;
         let may_be_replaced = || {
             facts.acks == Acks::Nobody
                 || facts.in_transactions(self.key)
                 || facts.has_gaps(self.key)
         };
-        facts.dialect == Dialect::Own
-            && may_lose
-            && may_be_replaced()
-            && self.between(facts).all(|index| !key.at_index(index).read())
+        facts.dialect == Dialect::Own && may_lose && may_be_replaced()
     }
 
     /// The indices between the two records, except those that compaction may have removed.
@@ -372,8 +375,9 @@ impl Walk<'_, '_> {
                         self.empty.push(run.key);
                         continue;
                     }
-                    let rebalanced = detail.is_some_and(|d| d.rebalanced.contains(&run.key));
-                    (&mut self.polled, &mut self.steps.within_polls, !rebalanced)
+                    let is_exempt = self.facts.dialect == Dialect::Jepsen
+                        && detail.is_some_and(|detail| detail.rebalanced.contains(&run.key));
+                    (&mut self.polled, &mut self.steps.within_polls, !is_exempt)
                 }
                 RunKind::Send => (
                     &mut self.sent,

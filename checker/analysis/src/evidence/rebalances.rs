@@ -1,153 +1,246 @@
-//! Tracks when a consumer's position may have moved: rebalances and other disturbances.
+//! The events that may have moved a consumer's position: assignments, rollbacks and subscriptions.
 //!
-//! If a client records its rebalances, a subscription excuses a skip or a step back only across a
-//! rebalance. A client is known to record them for a key once an operation of its process lists the
+//! A client is known to record its rebalances for a key once an operation of its process lists the
 //! key in its rebalance log. The log has an entry for every assignment and revocation, including
 //! the first. A consumer with a manual assignment is never rebalanced.
-//!
-//! After a rebalance a consumer resumes at its group's committed offset. Resuming anywhere else is
-//! not excused, provided that the group is known to have committed and all possible commits are
-//! known.
 
-use std::cell::OnceCell;
-
-use checker_history::{Function, KeyId, Op, OpId, Outcome, ProcessId};
+use checker_history::{Detail, Function, History, KeyId, Op, OpId, Outcome, ProcessId, RunKind};
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::group_offsets::GroupOffsets;
 use super::jumps::Jump;
-use crate::facts::Facts;
 
-/// The events that moved positions, by process and in order of completion.
-#[derive(Default)]
-pub(crate) struct Rebalances<'h> {
-    logged: FxHashMap<(ProcessId, KeyId), Vec<u32>>,
-    /// Maps the completion of each operation with a rebalance to its invocation.
-    began: FxHashMap<u32, u32>,
-    disturbed: FxHashMap<ProcessId, Vec<u32>>,
-    /// By process, each assign or subscribe, and whether it was a manual assignment.
-    attached: FxHashMap<ProcessId, Vec<(u32, bool)>>,
-    /// The processes that ever sought to the beginning. Any rebalance may take them there again.
-    seeks: FxHashSet<ProcessId>,
-    offsets: OnceCell<GroupOffsets<'h>>,
+/// Parts of the errors that say that a member has lost its partitions, or is about to. They are in
+/// lower case and have no separators, so that they match both codes and the names of exceptions.
+const REBALANCE_ERRORS: [&str; 8] = [
+    "rebalance",
+    "illegalgeneration",
+    "unknownmember",
+    "memberepoch",
+    "fencedinstance",
+    "maxpollexceeded",
+    "assignmentlost",
+    "commitfailed",
+];
+
+/// Why a consumer's position may have moved.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// It was assigned a key that it did not own, so before the operation's records.
+    Assignment,
+    /// It was assigned a key again, so before, among or after the operation's records.
+    Reassignment,
+    /// It subscribed, rolled back a transaction, or got an error that reports a rebalance.
+    Rewind,
+    /// An indeterminate operation may have consumed records that the history does not show.
+    UnknownPoll,
+    /// It assigned itself the key, and may have chosen any position.
+    ManualAssignment,
 }
 
-impl<'h> Rebalances<'h> {
-    /// Collects the rebalances. Costs almost nothing if no consumer subscribed.
-    pub fn collect(facts: &Facts<'h>) -> Rebalances<'h> {
+/// One event that may have moved a consumer's position.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Move {
+    /// It is unique in the history, because one operation may have several assignments.
+    pub number: usize,
+    pub op: OpId,
+    pub cause: Cause,
+}
+
+/// What one process has logged about one key.
+#[derive(Default)]
+struct KeyLog {
+    /// The first operation with an entry.
+    first: Option<OpId>,
+    assignments: Vec<Move>,
+    revocations: Vec<Move>,
+    /// `None` until the process logs the key or polls its records.
+    may_own: Option<bool>,
+}
+
+/// The events of one process that concern all its keys.
+#[derive(Default)]
+struct Consumer {
+    /// Each assign or subscribe, and whether it was a manual assignment.
+    attachments: Vec<(OpId, bool)>,
+    moves: Vec<Move>,
+}
+
+impl Consumer {
+    fn attachment_before(&self, op: OpId) -> Option<(OpId, bool)> {
+        let earlier = (self.attachments).partition_point(|&(attached, _)| attached < op);
+        self.attachments[..earlier].last().copied()
+    }
+}
+
+/// The events that may have moved positions. Each list is in order of completion.
+#[derive(Default)]
+pub(crate) struct Rebalances {
+    logs: FxHashMap<(ProcessId, KeyId), KeyLog>,
+    consumers: FxHashMap<ProcessId, Consumer>,
+    /// The processes that ever sought to the beginning. Any rebalance may take them there again.
+    seekers: FxHashSet<ProcessId>,
+    move_count: usize,
+}
+
+impl Rebalances {
+    /// Collects the events. Costs almost nothing if no consumer subscribed.
+    pub fn collect(history: &History) -> Rebalances {
         let mut all = Rebalances::default();
         let subscribes = |op: &Op| op.function == Function::Subscribe;
-        let mut details = facts.history.details.iter();
+        let mut details = history.details.iter();
         if details.all(|detail| detail.rebalanced.is_empty())
-            && !facts.history.ops().iter().any(subscribes)
+            && !history.ops().iter().any(subscribes)
         {
             return all;
         }
-        for (_, op) in facts.history.iter() {
-            let detail = facts.history.detail(op);
-            if detail.is_some_and(|detail| detail.seek_to_beginning) {
-                all.seeks.insert(op.process);
-            }
-            for &key in detail.into_iter().flat_map(|detail| &detail.rebalanced) {
-                all.began.insert(op.completed.seq, op.invoked.seq);
-                all.logged
-                    .entry((op.process, key))
-                    .or_default()
-                    .push(op.completed.seq);
-            }
-            let reattached = matches!(op.function, Function::Assign | Function::Subscribe);
-            if reattached {
-                let attached = all.attached.entry(op.process).or_default();
-                attached.push((op.completed.seq, op.function == Function::Assign));
-            }
-            // A poll or transaction that did not complete ok may or may not rewind its consumer.
-            let undone = op.function.is_data() && op.outcome != Outcome::Ok;
-            if reattached || undone || op.function == Function::Crash {
-                all.disturbed
-                    .entry(op.process)
-                    .or_default()
-                    .push(op.completed.seq);
-            }
+        for (id, op) in history.iter() {
+            all.note(history, id, op);
         }
         all
     }
 
-    /// Whether a step is known to have no excuse: there was no rebalance, or none that can have led
-    /// to where the consumer resumed. A committed offset below `log_start` may have been deleted,
-    /// and consumers then follow `auto.offset.reset`.
-    pub fn is_inexcusable(&self, facts: &Facts<'h>, log_start: i64, step: &Jump) -> bool {
-        let to = facts.history.op(step.to_op);
-        // A group in the same run does not excuse consumers outside it.
-        let outside = |attached: &Vec<(u32, bool)>| attached.iter().all(|&(_, manual)| manual);
-        if facts.history.has_members() && self.attached.get(&to.process).is_some_and(outside) {
-            return true;
+    fn note(&mut self, history: &History, id: OpId, op: &Op) {
+        let detail = history.detail(op);
+        if let Some(cause) = cause_of(history, op) {
+            let moved = self.new_move(id, cause);
+            let consumer = self.consumers.entry(op.process).or_default();
+            consumer.moves.push(moved);
+            if matches!(op.function, Function::Assign | Function::Subscribe) {
+                let is_manual = op.function == Function::Assign;
+                consumer.attachments.push((id, is_manual));
+            }
         }
-        self.contiguous(facts, step)
-            || !facts.history.compacts() && self.led_elsewhere(facts, step, log_start)
+        if let Some(detail) = detail {
+            self.note_assignments(id, op.process, detail);
+            if detail.seek_to_beginning {
+                self.seekers.insert(op.process);
+            }
+        }
+        for run in history.runs_of(op, RunKind::Poll).filter(|run| run.len > 0) {
+            self.logs.entry((op.process, run.key)).or_default().may_own = Some(true);
+        }
+        if let Some(detail) = detail {
+            self.note_revocations(id, op.process, detail);
+        }
     }
 
-    /// The last operation before a step's later poll ended that may have moved its consumer.
-    pub fn cause(&self, facts: &Facts, step: &Jump) -> Option<OpId> {
-        let to = facts.history.op(step.to_op);
-        let logged = self.logged.get(&(to.process, step.key));
-        let lists = logged.into_iter().chain(self.disturbed.get(&to.process));
-        let last_of = |events: &Vec<u32>| {
-            let earlier = events.partition_point(|&event| event <= to.completed.seq);
-            events[..earlier].last().copied()
-        };
-        let event = lists.filter_map(last_of).max()?;
-        let ops = facts.history.ops();
-        Some(OpId(
-            ops.partition_point(|op| op.completed.seq < event) as u32
-        ))
+    fn note_assignments(&mut self, id: OpId, process: ProcessId, detail: &Detail) {
+        for &key in &detail.assigned {
+            let attachment = self.attachment_before(process, id);
+            let log = self.logs.entry((process, key)).or_default();
+            // Without a recorded subscription, the history may begin after the first assignment.
+            let cause = match log.may_own.replace(true).unwrap_or(attachment.is_none()) {
+                true => Cause::Reassignment,
+                false => Cause::Assignment,
+            };
+            let moved = self.new_move(id, cause);
+            let log = self.logs.entry((process, key)).or_default();
+            log.first.get_or_insert(id);
+            log.assignments.push(moved);
+        }
     }
 
-    /// Whether a rebalance occurred between two polls or during the later one, the group had
-    /// committed before it, and no possibly committed offset leads to where the later poll starts.
-    fn led_elsewhere(&self, facts: &Facts<'h>, step: &Jump, log_start: i64) -> bool {
-        let (from, to) = (facts.history.op(step.from_op), facts.history.op(step.to_op));
-        let between = from.completed.seq + 1..=to.completed.seq;
-        let mut disturbed = self.disturbed.get(&from.process).into_iter().flatten();
-        let logged = self.logged.get(&(from.process, step.key));
-        let mut moved = logged.into_iter().flatten();
-        let Some(moved) = moved.find(|at| between.contains(at)) else {
-            return false;
-        };
-        let first = step.to.0.offset;
-        let seeks = self.seeks.contains(&from.process);
-        if seeks || first < 0 || disturbed.any(|at| between.contains(at)) {
-            return false;
+    fn note_revocations(&mut self, id: OpId, process: ProcessId, detail: &Detail) {
+        for &key in &detail.rebalanced {
+            let moved = self.new_move(id, Cause::Reassignment);
+            let log = self.logs.entry((process, key)).or_default();
+            // The order of one operation's entries is not kept, so an assignment may be the last.
+            if log.assignments.last().is_none_or(|last| last.op != id) {
+                log.first.get_or_insert(id);
+                log.revocations.push(moved);
+                log.may_own = Some(false);
+            }
         }
-        let offsets = self.offsets.get_or_init(|| GroupOffsets::collect(facts));
-        let moment = (self.began[moved], to.completed.seq);
-        offsets.lead_elsewhere(facts, (from.process, step.key), moment, (log_start, first))
     }
 
-    /// Whether nothing can have moved the consumer between two polls: its rebalances are recorded,
-    /// and none lies in between. A rebalance during the earlier poll may have followed its records,
-    /// unless it is the first since the consumer subscribed, which assigned the key.
-    pub fn contiguous(&self, facts: &Facts, step: &Jump) -> bool {
-        let (from, to) = (facts.history.op(step.from_op), facts.history.op(step.to_op));
-        let within = |seq: &u32| (from.completed.seq..=to.completed.seq).contains(seq);
-        let disturbed = self.disturbed.get(&from.process);
-        if disturbed.is_some_and(|moments| moments.iter().any(within)) {
-            return false;
-        }
-        let attached = self
-            .attached
-            .get(&from.process)
-            .map_or(&[][..], Vec::as_slice);
-        let before = attached.partition_point(|(at, _)| *at < from.completed.seq);
-        if before.checked_sub(1).is_some_and(|last| attached[last].1) {
-            return true;
-        }
-        let Some(logged) = self.logged.get(&(from.process, step.key)) else {
-            return false;
-        };
-        let subscribed = before.checked_sub(1).map_or(0, |last| attached[last].0);
-        let since = logged.partition_point(|at| *at < subscribed);
-        let assigned = logged.get(since) == Some(&from.completed.seq);
-        let after = since + usize::from(assigned);
-        logged[0] <= from.completed.seq && !logged[after..].iter().any(within)
+    fn new_move(&mut self, op: OpId, cause: Cause) -> Move {
+        self.move_count += 1;
+        let number = self.move_count;
+        Move { number, op, cause }
     }
+
+    /// The last assign or subscribe of a process before an operation, and whether it was manual.
+    pub fn attachment_before(&self, process: ProcessId, op: OpId) -> Option<(OpId, bool)> {
+        self.consumers.get(&process)?.attachment_before(op)
+    }
+
+    fn is_manual(&self, process: ProcessId, op: OpId) -> bool {
+        (self.attachment_before(process, op)).is_some_and(|(_, is_manual)| is_manual)
+    }
+
+    /// Whether a process assigned itself keys, and never subscribed.
+    pub fn is_always_manual(&self, process: ProcessId) -> bool {
+        self.consumers.get(&process).is_some_and(|consumer| {
+            let attachments = &consumer.attachments;
+            !attachments.is_empty() && attachments.iter().all(|&(_, is_manual)| is_manual)
+        })
+    }
+
+    /// Whether a process ever sought to the beginning.
+    pub fn seeks(&self, process: ProcessId) -> bool {
+        self.seekers.contains(&process)
+    }
+
+    /// Whether the history would show a rebalance between the two records of a jump.
+    pub fn are_recorded(&self, process: ProcessId, jump: &Jump) -> bool {
+        let log = self.logs.get(&(process, jump.key));
+        let first = log.and_then(|log| log.first);
+        first.is_some_and(|first| first <= jump.to_op) || self.is_manual(process, jump.from_op)
+    }
+
+    /// The assignments that may lie between the two records of a jump.
+    pub fn assignments(&self, process: ProcessId, jump: &Jump) -> impl Iterator<Item = &Move> {
+        // A revocation moves nothing by itself, but some clients record nothing else.
+        let logged = match self.logs.get(&(process, jump.key)) {
+            Some(log) if log.assignments.is_empty() => log.revocations.as_slice(),
+            Some(log) => log.assignments.as_slice(),
+            None => &[],
+        };
+        let first = logged.partition_point(|moved| moved.op < jump.from_op);
+        let end = logged.partition_point(|moved| moved.op <= jump.to_op);
+        let from_op = jump.from_op;
+        logged[first..end].iter().filter(move |moved| {
+            let precedes_both = moved.cause == Cause::Assignment && moved.op == from_op;
+            !precedes_both && !self.is_manual(process, moved.op)
+        })
+    }
+
+    /// The other events between the two operations of a jump.
+    pub fn other_moves(&self, process: ProcessId, jump: &Jump) -> &[Move] {
+        let Some(consumer) = self.consumers.get(&process) else {
+            return &[];
+        };
+        let first = (consumer.moves).partition_point(|moved| moved.op <= jump.from_op);
+        let later = &consumer.moves[first..];
+        &later[..later.partition_point(|moved| moved.op < jump.to_op)]
+    }
+}
+
+/// How an operation may have moved its consumer on every key.
+fn cause_of(history: &History, op: &Op) -> Option<Cause> {
+    let has_polled = || history.runs_of(op, RunKind::Poll).any(|run| run.len > 0);
+    match (op.function, op.outcome) {
+        (Function::Assign, _) => Some(Cause::ManualAssignment),
+        (Function::Subscribe, _) => Some(Cause::Rewind),
+        (_, Outcome::Ok) => None,
+        (Function::Poll | Function::Txn, Outcome::Info | Outcome::Open) if !has_polled() => {
+            Some(Cause::UnknownPoll)
+        }
+        (Function::Poll, _) if has_polled() || reports_rebalance(history, op) => {
+            Some(Cause::Rewind)
+        }
+        (Function::Txn, _) => Some(Cause::Rewind),
+        (Function::Send, _) if op.transactional => Some(Cause::Rewind),
+        _ => None,
+    }
+}
+
+fn reports_rebalance(history: &History, op: &Op) -> bool {
+    let Some(error) = history.detail(op).and_then(|detail| detail.error.as_ref()) else {
+        return false;
+    };
+    let mut name = error.get("code").unwrap_or(error).to_string();
+    name.retain(|character| character.is_ascii_alphabetic());
+    name.make_ascii_lowercase();
+    REBALANCE_ERRORS.iter().any(|part| name.contains(part))
 }

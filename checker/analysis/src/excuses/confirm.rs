@@ -221,8 +221,20 @@ fn tombstone(case: &Case) -> Claim {
 }
 
 fn rebalance(case: &Case) -> Claim {
-    let is_in_time = |op: &Op| op.completed.seq <= case.about.missed;
-    claim(case.op(0).is_none_or(is_in_time), "it came before the poll")
+    let Some(op) = case.op(0) else {
+        return Ok(());
+    };
+    claim(
+        op.completed.seq <= case.about.missed,
+        "it came before the poll",
+    )?;
+    let detail = case.history.detail(op);
+    let is_logged = detail.is_some_and(|detail| detail.rebalanced.contains(&case.about.key));
+    let attaches = matches!(op.function, Function::Assign | Function::Subscribe);
+    claim(
+        is_logged || attaches || op.outcome != Outcome::Ok,
+        "it may have moved the consumer on that partition",
+    )
 }
 
 fn late_commit(case: &Case) -> Claim {

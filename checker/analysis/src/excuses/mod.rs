@@ -20,6 +20,7 @@ pub(crate) mod late_end_txn;
 mod leaders;
 mod messages;
 mod producers;
+pub(crate) mod rebalances;
 pub(crate) mod removal;
 pub(crate) mod replication;
 mod ruling;

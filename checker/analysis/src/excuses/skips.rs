@@ -1,12 +1,11 @@
 //! Why a consumer may go on at another offset than the one after its last record.
 
 use super::removal::Removal;
-use super::{About, Event, Excuse, Excuses};
+use super::{About, Excuses, Reason};
 use crate::evidence::jumps::Jump;
-use crate::evidence::rebalances::Rebalances;
 use crate::facts::Dialect;
 
-impl<'h> Excuses<'h> {
+impl Excuses<'_> {
     /// About a jump within one operation, or between two sends.
     pub fn of_jump(&self, jump: &Jump) -> About {
         let history = self.facts.history;
@@ -24,16 +23,13 @@ impl<'h> Excuses<'h> {
         About::from(jump.key).between(sent, history.op(jump.to_op).completed.seq)
     }
 
-    /// About a jump from one poll to the next, which a rebalance may explain.
-    pub fn of_jump_between_polls(&self, rebalances: &Rebalances<'h>, jump: &Jump) -> About {
-        let polled = self.facts.history.op(jump.to_op).completed;
-        let log_start = self.removal(jump.key, polled).bound();
+    /// About a jump from one poll to the next, with the rebalance that explains it.
+    pub fn of_jump_between_polls(&self, jump: &Jump, rebalance: Option<Reason>) -> About {
         let about = self.of_jump(jump);
-        if rebalances.is_inexcusable(self.facts, log_start, jump) {
-            return about.inexcusable(true);
+        match rebalance {
+            Some(reason) => about.because(reason),
+            None => about.inexcusable(true),
         }
-        let cause = rebalances.cause(self.facts, jump).map(Event::Op);
-        about.because(Excuse::Rebalance.because([cause]))
     }
 
     /// Adds to `about` a forward jump whether its records had been removed. Returns `None` if the
