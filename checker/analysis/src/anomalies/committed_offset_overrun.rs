@@ -18,7 +18,7 @@
 
 use std::collections::BTreeMap;
 
-use checker_history::{KeyId, OpId, Outcome, ProcessId};
+use checker_history::{KeyId, Moment, OpId, Outcome, ProcessId};
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::Value as Json;
 
@@ -103,6 +103,7 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
             committed: None,
             latest: None,
             checked_below: 0,
+            now: END,
         };
         let mut known_commits = KnownCommits::default();
         for (at, entry) in entries.iter().enumerate() {
@@ -175,6 +176,8 @@ struct Progress<'a, 'h> {
     latest: Option<i64>,
     /// Below this offset nothing was skipped, or the skip has been reported.
     checked_below: i64,
+    /// The completion of the entry that is being checked. Later compaction explains nothing.
+    now: Moment,
 }
 
 impl Progress<'_, '_> {
@@ -186,6 +189,7 @@ impl Progress<'_, '_> {
 
     /// Returns `None` if the offset is not ahead; otherwise the first skipped message, if known.
     fn check(&mut self, entry: &Entry) -> Option<Option<i64>> {
+        self.now = self.facts.history.op(entry.op).completed;
         let before = |poll: &&Delivery| poll.invoked < entry.completed;
         while let Some(poll) = self.polls.next_if(before) {
             if poll.is_rebalance() {
@@ -276,7 +280,8 @@ impl Progress<'_, '_> {
             at = facts.log.offsets.after(at - 1).filter(|&at| at < to)?;
             let number = facts.log.order[facts.log.index_of(at)? as usize];
             let message = &facts.messages[number as usize];
-            let is_compacted = (self.facts.compaction()).may_have_removed(self.key, number, END);
+            let compaction = self.facts.compaction();
+            let is_compacted = compaction.may_have_removed(self.key, number, self.now);
             if message.read() && read_is_proof(self.facts, self.key, number) && !is_compacted {
                 return Some(at);
             }
@@ -403,7 +408,7 @@ fn failed_commit<'h>(
         Source::Fetched => true,
         // Without a committed offset, a consumer may start anywhere.
         Source::Resumed => entries[..at].iter().any(|entry| entry.proven),
-        Source::Attempt | Source::Failed | Source::Continued => false,
+        Source::Attempt | Source::Failed | Source::Continued | Source::Rewound => false,
     };
     if !known || offsets.unknown_between(0, observed.completed) {
         return None;

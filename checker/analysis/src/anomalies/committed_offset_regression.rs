@@ -114,9 +114,11 @@ fn auto_committed<'h>(
         (proof.invoked, observed.completed),
         |next| match observed.source {
             Source::Fetched => next == observed.offset,
-            Source::Attempt | Source::Failed | Source::Resumed | Source::Continued => {
-                next <= observed.offset
-            }
+            Source::Attempt
+            | Source::Failed
+            | Source::Resumed
+            | Source::Continued
+            | Source::Rewound => next <= observed.offset,
         },
     )
 }

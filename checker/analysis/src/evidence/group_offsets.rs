@@ -59,6 +59,9 @@ pub(crate) enum Source {
     /// Like `Resumed`, but the consumer had stopped exactly there, so it may not have fetched the
     /// committed offset.
     Continued,
+    /// Like `Resumed`, but in the poll of the rebalance, and below the consumer's position. It only
+    /// shows that the committed offset was no higher.
+    Rewound,
 }
 
 impl Entry {
@@ -416,7 +419,9 @@ impl<'h> GroupOffsets<'h> {
             .filter(|poll| poll.invoked < polled && poll.first < first)
             .map(|poll| poll.next.min(first));
         let positions = recorded.map(|entry| entry.offset).chain(reached);
-        let nearest = positions.filter(|offset| (0..=first).contains(offset)).max();
+        let nearest = positions
+            .filter(|offset| (0..=first).contains(offset))
+            .max();
         nearest.map_or(Resumption::Higher, Resumption::From)
     }
 
@@ -599,7 +604,7 @@ impl Resumed {
             };
             if ambiguous && Some(first.offset) < reached && begins_poll() {
                 let since = previous_poll.unwrap_or(subscribed);
-                visit((Source::Resumed, reached), run.key, first.offset, since);
+                visit((Source::Rewound, reached), run.key, first.offset, since);
             }
             if ambiguous || before.is_some_and(|(known, _)| known == since) {
                 continue;
