@@ -1,14 +1,16 @@
-//! `stale-committed-offset`: a group's offset came back after it was rewound or deleted.
+//! `stale-committed-offset`: a group's offset came back after a lower one had replaced it.
 //!
 //! An ok commit set a lower offset, or none, and a later `fetch-offsets` returned one that had been
-//! committed before it. No attempt to commit that offset can have taken effect in between, and the
-//! run disables auto-commit.
+//! committed before it. Or two commits raced, a `fetch-offsets` showed that the lower one had won,
+//! and a later one returned the higher. No attempt to commit that offset can have taken effect in
+//! between, and the run disables auto-commit. A lower offset that comes back is a
+//! `committed-offset-regression`.
 
-use checker_history::{Function, Outcome};
+use checker_history::{Function, History, Outcome};
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
-use crate::evidence::group_offsets::{GroupOffsets, Source};
+use crate::evidence::group_offsets::{Entry, GroupOffsets, Source};
 use crate::excuses::late_commits::LateCommits;
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
@@ -20,8 +22,9 @@ use crate::wording::{field, has, operations_of};
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "stale-committed-offset",
     title: "Rewound offset came back",
-    meaning: "A group's committed offset came back after it had been rewound, or the group \
-              deleted. Its consumers skip what they were to read again.",
+    meaning: "A group's committed offset came back after it had been rewound, had lost a race with \
+              another commit, or the group had been deleted. Its consumers skip what they were to \
+              read again.",
     cause: "The coordinator keeps the highest offset instead of the last, or does not replay a \
             deletion.",
     sketch: "committed 9, then 4  ·  fetched 9",
@@ -53,41 +56,82 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
     let history = context.facts.history;
     for (group, key, entries) in offsets.iter().filter(|_| !offsets.auto_commit_possible()) {
         let mut late = LateCommits::new(key, entries);
-        for (at, fetched) in entries
-            .iter()
-            .enumerate()
-            .filter(|it| it.1.source == Source::Fetched)
-        {
-            let last = entries[..at].iter().rfind(|it| {
-                it.source == Source::Attempt && it.proven && it.completed < fetched.invoked
-            });
-            let Some(rewind) = last.filter(|it| {
-                it.offset < fetched.offset && history.op(it.op).function == Function::CommitOffsets
-            }) else {
+        for (position, fetched) in entries.iter().enumerate() {
+            if fetched.source != Source::Fetched {
+                continue;
+            }
+            let is_stale = |proof: &&Entry| {
+                !late.is_concurrent(proof, fetched)
+                    && !offsets.unknown_between(proof.invoked, fetched.completed)
+            };
+            let rewind = last_rewind(history, entries, position).filter(is_stale);
+            let Some(proof) = rewind.or_else(|| winner_of_race(entries, position).filter(is_stale))
+            else {
                 continue;
             };
-            let mut attempts = entries
-                .iter()
-                .filter(|it| it.source == Source::Attempt && it.offset == fetched.offset);
-            let is_stale = attempts.any(|it| it.proven && it.completed < rewind.invoked)
-                && !late.is_concurrent(rewind, fetched)
-                && !offsets.unknown_between(rewind.invoked, fetched.completed);
-            if is_stale {
-                let about = late
-                    .about(rewind, fetched)
-                    .dismissed(late.explain(rewind, fetched));
-                findings.add(Kind::StaleCommittedOffset, about, || {
-                    Details::new(history)
-                        .key(key)
-                        .json("group", group)
-                        .json("from", (rewind.offset >= 0).then_some(rewind.offset))
-                        .json("to", fetched.offset)
-                        .ops("ops", &[rewind.op, fetched.op])
-                        .finish()
-                });
-            }
+            let about = late.about(proof, fetched);
+            let about = about.dismissed(late.explain(proof, fetched));
+            findings.add(Kind::StaleCommittedOffset, about, || {
+                let details = Details::new(history)
+                    .key(key)
+                    .json("group", group)
+                    .json("from", (proof.offset >= 0).then_some(proof.offset))
+                    .json("to", fetched.offset)
+                    .ops("ops", &[proof.op, fetched.op]);
+                match proof.source {
+                    Source::Fetched => details.json("raced", true).finish(),
+                    _ => details.finish(),
+                }
+            });
         }
     }
+}
+
+fn commits_of(entries: &[Entry], offset: i64) -> impl Iterator<Item = &Entry> + Clone {
+    let attempts = entries
+        .iter()
+        .filter(|entry| entry.source == Source::Attempt);
+    attempts.filter(move |entry| entry.offset == offset)
+}
+
+/// The last commit before the response at `position`, if it replaced that offset by a lower one.
+fn last_rewind<'e>(history: &History, entries: &'e [Entry], position: usize) -> Option<&'e Entry> {
+    let fetched = &entries[position];
+    let last = entries[..position].iter().rfind(|entry| {
+        entry.source == Source::Attempt && entry.proven && entry.completed < fetched.invoked
+    })?;
+    let replaces = |commit: &Entry| commit.proven && commit.completed < last.invoked;
+    let is_rewind = last.offset < fetched.offset
+        && history.op(last.op).function == Function::CommitOffsets
+        && commits_of(entries, fetched.offset).any(replaces);
+    is_rewind.then_some(last)
+}
+
+/// The last response before the one at `position`, if it showed that a lower offset had won
+/// against a completed commit of the later response's offset.
+fn winner_of_race(entries: &[Entry], position: usize) -> Option<&Entry> {
+    let fetched = &entries[position];
+    let previous = (entries[..position].iter())
+        .rposition(|entry| entry.source == Source::Fetched && entry.completed < fetched.invoked)?;
+    let shown = &entries[previous];
+    // Nearly every higher offset has simply been committed since.
+    let mut since = commits_of(&entries[previous..position], fetched.offset);
+    if shown.offset >= fetched.offset || since.any(|commit| commit.proven) {
+        return None;
+    }
+    let mut losers = commits_of(entries, fetched.offset);
+    // A client that does not wait for stable offsets may see a transaction's only after it ended.
+    let may_be_pending = |commit: &Entry| !commit.proven && commit.requests_in_transit == 0;
+    if losers.clone().any(may_be_pending) {
+        return None;
+    }
+    let has_lost = |loser: &Entry| {
+        let mut winners = commits_of(entries, shown.offset);
+        loser.proven
+            && loser.completed < shown.invoked
+            && winners.any(|winner| winner.may_commit(loser.invoked, shown.completed))
+    };
+    losers.any(has_lost).then_some(shown)
 }
 
 fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
@@ -96,7 +140,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     };
     claim(
         rewind.outcome == Outcome::Ok && rewind.precedes(fetch),
-        "the commit completed before the fetch",
+        "the first completed before the fetch",
     )?;
     let to = integer(finding, "to");
     claim(
@@ -111,12 +155,14 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
 
 fn describe(witness: &Json) -> String {
     let is = |name: &str| field(witness, name);
-    let change = match has(witness, "from") {
-        true => format!("rewound to {}", is("from")),
-        false => "deleted".to_owned(),
+    let change = match (has(witness, "from"), has(witness, "raced")) {
+        (true, true) => format!("{} after two commits had raced", is("from")),
+        (true, false) => format!("rewound to {}", is("from")),
+        (false, _) => "deleted".to_owned(),
     };
+    let again = if has(witness, "raced") { "" } else { " again" };
     format!(
-        "the committed offset of group {} for {} was {change}, and then was {} again ({}).",
+        "the committed offset of group {} for {} was {change}, and then was {}{again} ({}).",
         is("group"),
         is("key"),
         is("to"),
