@@ -46,6 +46,7 @@ macro_rules! every_anomaly {
             int_nonmonotonic_poll: IntNonmonotonicPoll;
             nonmonotonic_send: NonmonotonicSend;
             int_nonmonotonic_send: IntNonmonotonicSend;
+            reordered_send: ReorderedSend;
             int_send_skip: IntSendSkip;
             g0: G0, G0Process = PROCESS, G0Realtime = REALTIME;
             g1c: G1c, G1cProcess = PROCESS, G1cRealtime = REALTIME;

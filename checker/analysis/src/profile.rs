@@ -502,7 +502,10 @@ mod tests {
         let found = forbidden_at_acks_1(&same_leader);
         assert!(found.contains(&"inconsistent-offsets"), "{found:?}");
         let delivered = format!("{replaced}\n2 ok poll x:1@0");
-        assert_eq!(forbidden_at_acks_1(&delivered), ["inconsistent-offsets"]);
+        assert_eq!(
+            forbidden_at_acks_1(&delivered),
+            ["inconsistent-offsets", "nonmonotonic-send"]
+        );
     }
 
     #[test]

@@ -16,7 +16,7 @@ pub enum Allowed {
     WriteDependencies,
     /// The cycle includes a write dependency (`--ww-deps`), or consumers used read_uncommitted.
     NotIsolated,
-    /// Producers were not idempotent, by the run's settings.
+    /// Producers were not idempotent, by the run's settings, and a retry cannot be ruled out.
     NotIdempotent,
     /// A transaction sent the message, and consumers used read_uncommitted.
     ReadUncommitted,
@@ -52,7 +52,7 @@ impl Allowed {
             Allowed::NotIsolated => {
                 "allowed with a write-write dependency, or under read_uncommitted"
             }
-            Allowed::NotIdempotent => "allowed without idempotence",
+            Allowed::NotIdempotent => "allowed without idempotence, where a retry may explain it",
             Allowed::ReadUncommitted => "allowed under read_uncommitted",
             Allowed::LeaderChangedUnread => {
                 "allowed if the leader changed before it was committed or polled"

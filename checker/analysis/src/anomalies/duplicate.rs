@@ -96,8 +96,7 @@ fn find(context: &Context, findings: &mut Findings) {
                 .map(|&(_, offset)| offset)
                 .collect();
             let message = &key.messages[number as usize];
-            let earlier = offsets[offsets.len().saturating_sub(2)];
-            let about = context.excuses.of_duplicate(key.key, message, earlier);
+            let about = context.excuses.of_duplicate(key.key, message, &offsets);
             findings.add(Kind::Duplicate, about, || {
                 Details::new(facts.history)
                     .key(key.key)

@@ -62,7 +62,7 @@ const IN_LOGS: InLogs = InLogs {
 fn find(context: &Context, jumps: &Jumps, findings: &mut Findings) {
     let facts = context.facts;
     for jump in jumps.within_sends.iter().filter(|jump| jump.delta() < 1) {
-        let about = context.excuses.of_jump(jump);
+        let about = context.excuses.of_reordered_batch(jump);
         findings.add(Kind::IntNonmonotonicSend, about, || jump.within(facts));
     }
 }

@@ -3,11 +3,13 @@
 //! For each process and key, compares the last message of its last ok or info send with the first
 //! message of its next one.
 
-use checker_history::RunKind;
+use checker_history::{RunKind, Value};
 use serde_json::Value as Json;
 
+use crate::about::About;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::jumps::Jumps;
+use crate::excuses::Ruling;
 use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::jump_holds;
@@ -35,9 +37,9 @@ const IN_LOGS: InLogs = InLogs {
     ),
     exceptions: &[
         rule(
-            Allowed::NotIdempotent,
-            "without sequence numbers, a retry may be stored after later messages",
-            source::IN_FLIGHT,
+            Allowed::LeaderChangedUnread,
+            "an indeterminate send may be stored late, and a lost message's offset is reused",
+            source::ACKS,
         )
         .under(ProfileId::Acks1),
         rule(
@@ -67,9 +69,37 @@ const IN_LOGS: InLogs = InLogs {
 fn find(context: &Context, jumps: &Jumps, findings: &mut Findings) {
     let facts = context.facts;
     for jump in jumps.across_sends.iter().filter(|jump| jump.delta() < 1) {
-        let about = context.excuses.of_jump(jump);
+        let log = &facts.key(jump.key).log;
+        let placed =
+            [jump.from, jump.to].map(|(record, index)| (record.value, log.offsets.at(index)));
+        let about = context.excuses.of_reordered_sends(jump);
+        let about = allowing_for_a_loss(context, findings, Kind::NonmonotonicSend, about, placed);
         findings.add(Kind::NonmonotonicSend, about, || jump.across(facts));
     }
+}
+
+/// Completes `about` for two messages, each with its offset, that are out of order. With `acks=1`,
+/// either may have been in a log that was truncated, so the loss with the best ruling counts.
+pub(super) fn allowing_for_a_loss(
+    context: &Context,
+    findings: &Findings,
+    kind: Kind,
+    about: About,
+    placed: [(Value, i64); 2],
+) -> About {
+    let losses = placed.into_iter();
+    let losses = losses.filter_map(|message| context.excuses.of_truncated(about, message));
+    let without_loss = About {
+        was_read: true,
+        ..about
+    };
+    let severity = |about: &About| match findings.rule(kind, about) {
+        Ruling::Allowed | Ruling::Excused(_) => 0,
+        Ruling::NotJudged(_) => 1,
+        Ruling::Forbidden => 2,
+    };
+    let all = std::iter::once(without_loss).chain(losses);
+    all.min_by_key(severity).unwrap_or(without_loss)
 }
 
 pub(super) fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
@@ -122,8 +152,9 @@ mod tests {
     #[test]
     fn other_producers_may_interleave() {
         let findings = own("
+            1> send x=2
             0 ok send x=1@7
-            1 ok send x=2@3
+            1< ok send x=2@3
             0 ok send x=3@8
             2 ok poll x:2@3,1@7,3@8
         ");

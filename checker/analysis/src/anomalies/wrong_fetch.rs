@@ -246,7 +246,8 @@ impl Fetched<'_, '_> {
         if known == self.offset || message.sends != 1 || !idempotent(facts.history, facts.acks) {
             return None;
         }
-        let duplicate = (context.excuses).of_duplicate(key.key, message, known.min(self.offset));
+        let offsets = [known.min(self.offset), known.max(self.offset)];
+        let duplicate = (context.excuses).of_duplicate(key.key, message, &offsets);
         let difference = format!("message {}, which is at offset {known}", self.json);
         (duplicate.candidate.is_none())
             .then(|| Flaw::new(difference).shown_by("writer", message.writer()))

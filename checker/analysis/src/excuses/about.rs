@@ -29,6 +29,8 @@ pub struct About {
     pub renewed: bool,
     /// No truncation of a log explains it: a record was changed, or left a hole.
     pub(crate) is_beyond_truncation: bool,
+    /// No retry explains it, even if the producer was not idempotent.
+    pub(crate) is_beyond_retry: bool,
     /// The offset of the record that it concerns.
     pub(crate) offset: Option<i64>,
     /// The message that it concerns.
@@ -88,6 +90,13 @@ impl About {
         About { candidate, ..self }
     }
 
+    pub(crate) fn without_retry(self) -> About {
+        About {
+            is_beyond_retry: true,
+            ..self
+        }
+    }
+
     /// Sets whether the usual excuse is known not to apply.
     #[must_use]
     pub fn inexcusable(self, inexcusable: bool) -> About {
@@ -119,6 +128,7 @@ impl From<KeyId> for About {
             stored: u32::MAX,
             renewed: false,
             is_beyond_truncation: false,
+            is_beyond_retry: false,
             offset: None,
             value: None,
             writer: None,

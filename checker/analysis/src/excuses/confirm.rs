@@ -378,7 +378,9 @@ fn not_idempotent(case: &Case) -> Claim {
         .get("idempotence")
         .is_some_and(|it| *it == true);
     let needs_all = case.history.acks() == Some(Acks::All);
-    claim(!(is_on && needs_all), "the producers were not idempotent")
+    claim(!(is_on && needs_all), "the producers were not idempotent")?;
+    case.is_send(0)?;
+    case.step(1).map_or(Ok(()), |_| case.began_in_time(1))
 }
 
 fn epoch_bump(case: &Case) -> Claim {

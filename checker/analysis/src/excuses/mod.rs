@@ -23,6 +23,7 @@ mod producers;
 pub(crate) mod rebalances;
 pub(crate) mod removal;
 pub(crate) mod replication;
+mod retries;
 mod ruling;
 mod skips;
 

@@ -5,19 +5,32 @@ use checker_history::{KeyId, OpId};
 use super::{About, Event, Excuse, Excuses, Reason, Ruling};
 use crate::evidence::faults::{ClockError, Effect, Fault};
 use crate::evidence::watermarks::ListOffsetsResponse;
-use crate::facts::Message;
+use crate::facts::{Message, idempotent};
+
+/// How many records before a copy are examined. The first message of a late batch shows it at once.
+const NEIGHBOURS: usize = 64;
 
 impl Excuses<'_> {
-    /// About a message that was stored again after its copy at the offset `earlier`.
-    pub fn of_duplicate(&self, key: KeyId, message: &Message, earlier: i64) -> About {
+    /// About a message that was stored at each of these offsets, in ascending order.
+    pub fn of_duplicate(&self, key: KeyId, message: &Message, offsets: &[i64]) -> About {
         let history = self.facts.history;
-        let about = About::from(key).at(earlier);
-        let Some(send) = message.writer() else {
-            return about;
+        let (&[.., earlier, last], Some(send)) = (offsets, message.writer()) else {
+            return About::from(key);
         };
-        let reason = match history.renewed(history.op(send)) {
+        let was_stored_late = || message.acknowledged() && self.follows_later_send(key, send, last);
+        let about = About::from(key).at(earlier);
+        if !idempotent(history, self.facts.acks) {
+            return self.by_retry(about, send, was_stored_late);
+        }
+        // Once a broker has stored the new epoch's copy, it refuses the old epoch's.
+        let reason = match history.renewed(history.op(send)) && !was_stored_late() {
             true => Some(Excuse::EpochBump.because([Some(send.into())])),
-            false => self.forgotten_producer(key, send, earlier),
+            false => {
+                let takeovers = self.takeovers(key, send, offsets[0]).count();
+                let has_one_for_each_copy = takeovers >= offsets.len() - 1;
+                let reason = self.takeovers(key, send, earlier).next();
+                reason.filter(|_| has_one_for_each_copy)
+            }
         };
         About {
             renewed: reason.is_some(),
@@ -26,8 +39,19 @@ impl Excuses<'_> {
         }
     }
 
-    /// Looks for a broker that took over during a send, after the copy at `offset` was deleted.
-    fn forgotten_producer(&self, key: KeyId, send: OpId, offset: i64) -> Option<Reason> {
+    /// Whether the record at an offset follows one whose send began after `send` had completed.
+    fn follows_later_send(&self, key: KeyId, send: OpId, offset: i64) -> bool {
+        let (history, key) = (self.facts.history, self.facts.key(key));
+        let earlier = (0..key.log.index_of(offset).unwrap_or(0)).rev();
+        let neighbours = earlier.take(NEIGHBOURS).map(|index| key.at_index(index));
+        let sent_once = neighbours.filter(|message| message.sends == 1);
+        let mut writers = sent_once.filter_map(Message::writer);
+        self.sends_are_awaited()
+            && writers.any(|other| history.op(send).precedes(history.op(other)))
+    }
+
+    /// The brokers that took over during a send, after the copy at `offset` was deleted.
+    fn takeovers(&self, key: KeyId, send: OpId, offset: i64) -> impl Iterator<Item = Reason> {
         let send = self.facts.history.op(send);
         let began = send.invoked.seq;
         let ended = send.completed.seq;
@@ -36,7 +60,7 @@ impl Excuses<'_> {
         let from = all.partition_point(|it| it.completed < began);
         let to = all.partition_point(|it| it.completed < ended);
         let responses = &all[from.saturating_sub(1)..all.len().min(to + 1)];
-        responses.windows(2).find_map(|pair| {
+        responses.windows(2).filter_map(move |pair| {
             let (old, new) = pair[0].sample.leader.zip(pair[1].sample.leader)?;
             let deletion = pair.iter().find(|it| it.sample.log_start > Some(offset));
             let deletion = deletion.filter(|_| old != new)?;

@@ -19,8 +19,8 @@ impl Judge for AppliedProfile {
         if self.may_be_compacted(kind) {
             return Ruling::NotJudged(Lack::RecordKeys);
         }
-        // `one-copy` only adds to what `safe` allows.
-        if self.profile.id == ProfileId::OneCopy {
+        // These profiles only add to what `safe` allows.
+        if matches!(self.profile.id, ProfileId::OneCopy | ProfileId::Acks1) {
             let safe = PROFILES[ProfileId::Safe as usize].clause(kind);
             let ruling = self.rule_by(safe.allowed, about);
             if ruling != Ruling::Forbidden {
@@ -67,7 +67,10 @@ impl AppliedProfile {
             Allowed::Rebalanced => by_candidate(self.subscribed && is_excusable),
             Allowed::CrashedOrReplaced => by_candidate(is_excusable),
             Allowed::NotIdempotent if self.idempotent => by_candidate(is(|it| it.renewed)),
-            Allowed::NotIdempotent => by_setting(true, Excuse::NotIdempotent),
+            Allowed::NotIdempotent if is(|about| about.candidate.is_some()) => by_candidate(true),
+            Allowed::NotIdempotent => {
+                by_setting(!is(|about| about.is_beyond_retry), Excuse::NotIdempotent)
+            }
             Allowed::ReadUncommitted => {
                 let is_transactional = about.is_none_or(|it| it.transactional);
                 by_setting(

@@ -73,10 +73,11 @@ pub(super) fn explains(lead: Kind, other: &Member, shares_key: bool) -> bool {
 }
 
 /// What a wrong offset in a Produce response looks like to the other analyses.
-pub(super) const OF_WRONG_OFFSETS: [Kind; 5] = [
+pub(super) const OF_WRONG_OFFSETS: [Kind; 6] = [
     Kind::InconsistentOffsets,
     Kind::Duplicate,
     Kind::NonmonotonicSend,
     Kind::IntNonmonotonicSend,
+    Kind::ReorderedSend,
     Kind::StaleWatermark,
 ];

@@ -200,7 +200,7 @@ fn is_of_group(member: &Member) -> bool {
 }
 
 fn depends_on_order(member: &Member) -> bool {
-    const OF_ORDER: [Kind; 7] = [
+    const OF_ORDER: [Kind; 8] = [
         Kind::PollSkip,
         Kind::IntPollSkip,
         Kind::NonmonotonicPoll,
@@ -208,6 +208,7 @@ fn depends_on_order(member: &Member) -> bool {
         Kind::IntSendSkip,
         Kind::NonmonotonicSend,
         Kind::IntNonmonotonicSend,
+        Kind::ReorderedSend,
     ];
     OF_ORDER.contains(&member.kind) || !member.details["cycle"].is_null()
 }
@@ -301,7 +302,7 @@ fn defect_of_library(lead: &Member) -> &'static str {
              epoch or sequence number for a retry (`epoch_bumped` declares that), or reports a \
              wrong offset"
         }
-        Kind::InconsistentOffsets => "reports wrong offsets",
+        Kind::InconsistentOffsets | Kind::ReorderedSend => "reports wrong offsets",
         Kind::UnwrittenRead => "changes records, or sends them to another partition",
         Kind::G1a | Kind::ReadPastLso | Kind::PrecommittedRead => {
             "reports a definite failure of a write that took effect, or ignores read_committed"

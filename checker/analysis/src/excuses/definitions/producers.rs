@@ -6,13 +6,19 @@ pub(super) const NOT_IDEMPOTENT: Definition = Definition {
     name: "not-idempotent",
     is_harmful: true,
     what: "A message is duplicated or reordered.",
-    only_if: "The producer is not idempotent. The history need not show any fault or retry.",
-    refuted_if: "",
+    only_if: "The producer is not idempotent, and may have retried the send or left its request \
+              in transit. Clients retry without saying so, so the history need not show a fault.",
+    refuted_if: "No retry puts a send before a message that was acknowledged before that send \
+                 began. A send was not retried if it succeeded within 50 ms, during no fault and \
+                 no [election](#elections) of its partition. If the history says nothing about \
+                 faults, such a send may still have been retried at once, but no copy can follow \
+                 the message of a later send. A send that may have been retried explains any \
+                 number of copies.",
     source: "KIP-98",
     because: "its producer was not idempotent",
-    events: &[],
+    events: &["{} was that send", "{} may have caused a retry"],
     inside: "hard-cases/duplicate-without-idempotence",
-    outside: "hard-cases/duplicate-within-an-epoch",
+    outside: "hard-cases/duplicate-of-a-quick-send",
 };
 
 pub(super) const EPOCH_BUMP: Definition = Definition {
@@ -21,7 +27,10 @@ pub(super) const EPOCH_BUMP: Definition = Definition {
     what: "An idempotent producer's message is duplicated under a new epoch.",
     only_if: "The producer bumped its epoch during the send, so no broker could recognise the \
               retry.",
-    refuted_if: "",
+    refuted_if: "The message was acknowledged, and a copy follows the message of a send that \
+                 began afterwards. A broker that has stored the new epoch's copy refuses the old \
+                 epoch's. A history does not count the bumps, so they explain any number of \
+                 copies.",
     source: "KIP-360",
     because: "its producer bumped its epoch, so no broker could recognise the retry",
     events: &["{} was that send"],
@@ -38,7 +47,8 @@ pub(super) const FORGOTTEN_PRODUCER: Definition = Definition {
               offset, without producer state. The checker accepts this if, during the send, a \
               fault hit that broker or the network, or the partition was being reassigned. In \
               a history that says nothing about faults, a deletion by retention is enough.",
-    refuted_if: "",
+    refuted_if: "Each change of leader explains only one further copy, and only if the previous \
+                 copy had been deleted.",
     source: "`UnifiedLog.truncateFullyAndStartAt`",
     because: "the first copy was deleted, and the new leader never had it",
     events: &[

@@ -1,0 +1,126 @@
+//! Why a producer that is not idempotent may have its messages duplicated or reordered.
+//!
+//! Clients retry within one operation, and do not say so. An attempt that they gave up may be
+//! stored at any later time. But the acknowledged attempt is stored before its send completes, so
+//! no retry puts a later send before it.
+
+use checker_history::{Acks, KeyId, Op, OpId, Outcome, Value};
+
+use super::{Event, Excuse, Excuses};
+use crate::about::About;
+use crate::evidence::faults::Effect;
+use crate::evidence::jumps::Jump;
+use crate::facts::{acknowledged, idempotent};
+
+/// A send that is acknowledged in fewer ns has waited for no timeout and no backoff. This is half
+/// the default of `retry.backoff.ms`, which allows for jitter.
+const TOO_QUICK_FOR_A_RETRY: i64 = 50_000_000;
+
+impl Excuses<'_> {
+    /// About two messages of one operation that were stored in reverse order.
+    pub fn of_reordered_batch(&self, jump: &Jump) -> About {
+        self.by_retry(self.of_jump(jump), jump.to_op, || false)
+    }
+
+    /// About a producer's message that was stored before the one of its previous send.
+    pub fn of_reordered_sends(&self, jump: &Jump) -> About {
+        let facts = self.facts;
+        let about = self.of_jump(jump);
+        if idempotent(facts.history, facts.acks) {
+            return about;
+        }
+        let (earlier, later) = (facts.history.op(jump.from_op), facts.history.op(jump.to_op));
+        let (record, _) = jump.from;
+        let key = facts.key(jump.key);
+        let has_copies = |number: u32| {
+            let message = &key.messages[number as usize];
+            key.first(message) != key.last(message)
+        };
+        // Without an offset, it is unknown which copy was acknowledged.
+        let is_placed = record.offset >= 0 || !key.find(record.value).is_some_and(has_copies);
+        let was_stored_first = self.sends_are_awaited()
+            && acknowledged(earlier, record)
+            && earlier.precedes(later)
+            && is_placed;
+        match was_stored_first {
+            true => about.without_retry(),
+            false => about.because(Excuse::NotIdempotent.because([Some(jump.from_op.into())])),
+        }
+    }
+
+    /// About a message at an offset, if a leader that acknowledged it with `acks=1` may have lost
+    /// it. `order` is about the finding that such a loss would explain.
+    pub fn of_truncated(&self, order: About, (value, offset): (Value, i64)) -> Option<About> {
+        let key = self.facts.key(order.key);
+        let message = &key.messages[key.find(value)? as usize];
+        // A message with several copies may have been polled at another offset.
+        let was_polled_there = message.read() && key.first(message) == key.last(message);
+        if self.facts.acks != Acks::Leader || was_polled_there {
+            return None;
+        }
+        let send = self.facts.history.op(message.writer()?);
+        let about = About {
+            value: Some(value),
+            writer: message.writer(),
+            ..order.between(send.invoked.seq, order.missed)
+        };
+        Some(about.stored(send.completed.seq).at(offset))
+    }
+
+    /// Adds to `about` whether the producer may have retried a send. `was_stored_late` says whether
+    /// an attempt is known to have been stored after the send completed.
+    pub(super) fn by_retry(
+        &self,
+        about: About,
+        send: OpId,
+        was_stored_late: impl FnOnce() -> bool,
+    ) -> About {
+        let history = self.facts.history;
+        if idempotent(history, self.facts.acks) {
+            return about;
+        }
+        let op = history.op(send);
+        let disturbance = self.disturbance(about.key, op);
+        // Some clients retry at once on a broken connection, which an unrecorded fault may cause.
+        let is_possible = disturbance.is_some()
+            || !self.succeeded_at_once(op)
+            || !self.timeline().faults.are_recorded && !was_stored_late()
+            || !history.has_nanosecond_times();
+        match is_possible {
+            true => about.because(Excuse::NotIdempotent.because([Some(send.into()), disturbance])),
+            false => about.without_retry(),
+        }
+    }
+
+    /// Whether a send's invocation and completion enclose the storing of its acknowledged messages.
+    pub fn sends_are_awaited(&self) -> bool {
+        self.facts.acks != Acks::Nobody && !self.has_late_invocations
+    }
+
+    fn succeeded_at_once(&self, send: &Op) -> bool {
+        let history = self.facts.history;
+        let has_times = send.invoked.seq > 0 && send.invoked.time >= 0;
+        let duration = send.completed.time.saturating_sub(send.invoked.time);
+        let lacks_response = (history.unanswered(send)).is_some_and(|apis| !apis.is_empty());
+        self.sends_are_awaited()
+            && send.outcome == Outcome::Ok
+            && !lacks_response
+            && has_times
+            && (0..TOO_QUICK_FOR_A_RETRY).contains(&duration)
+    }
+
+    /// A fault or an election during a send. A fault may duplicate a request, and a client that is
+    /// told the new leader retries without a backoff (KIP-951).
+    fn disturbance(&self, key: KeyId, send: &Op) -> Option<Event> {
+        let timeline = self.timeline();
+        let (began, ended) = (send.invoked.seq, send.completed.seq);
+        let mut faults = timeline.faults.iter();
+        let fault =
+            faults.find(|fault| fault.effect != Effect::Clock && fault.overlaps(began, ended));
+        fault.map(|fault| fault.event).or_else(|| {
+            let elections = timeline.elections.of_key(key).iter();
+            let mut during = elections.filter(|election| election.overlaps(began, ended));
+            during.find_map(|election| Some(election.new?.first.sample.op.into()))
+        })
+    }
+}
