@@ -6,7 +6,7 @@
 use checker_history::{RunKind, Value};
 use serde_json::Value as Json;
 
-use crate::about::About;
+use crate::excuses::About;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::jumps::Jumps;
 use crate::excuses::Ruling;

@@ -7,7 +7,7 @@
 use checker_history::{Acks, KeyId, Op, OpId, Outcome, Value};
 
 use super::{Event, Excuse, Excuses};
-use crate::about::About;
+use crate::excuses::About;
 use crate::evidence::faults::Effect;
 use crate::evidence::jumps::Jump;
 use crate::facts::{acknowledged, idempotent};
