@@ -104,7 +104,8 @@ fn sends_and_polls(history: &History, op: &Op) -> bool {
 
 /// Whether the settings rule out the deletion of some record.
 fn limits_deletion(facts: &Facts) -> bool {
-    Retention::of(facts.history).is_some_and(|limits| !limits.is_size_unbounded())
+    Retention::of(facts.history)
+        .is_some_and(|limits| limits.is_complete && !limits.is_size_unbounded())
 }
 
 /// The checks that could not have failed, each with the reason.

@@ -6,10 +6,11 @@
 
 use serde_json::Value as Json;
 
+use super::shared::read_witnesses::{EXCEPTIONS, request};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
-use crate::evidence::read_witnesses::{EXCEPTIONS, raw_read, request, was_stored};
 use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
+use crate::lookup::reads::{raw_read, was_stored};
 use crate::lookup::{Claim, Lookup, claim, integer};
 use crate::promise::{Allowed, rule};
 use crate::wording::{field, message};

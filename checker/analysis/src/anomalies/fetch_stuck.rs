@@ -11,12 +11,13 @@ use checker_base::text::duration;
 use checker_history::{FaultStage, History};
 use serde_json::Value as Json;
 
+use super::shared::read_witnesses::{EXCEPTIONS, request};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
-use crate::evidence::read_witnesses::{EXCEPTIONS, raw_read, request, was_stored};
 use crate::evidence::timeouts::{self, Timer};
 use crate::facts::random_reads::Read;
 use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
+use crate::lookup::reads::{raw_read, was_stored};
 use crate::lookup::{Claim, Lookup, claim};
 use crate::promise::{Allowed, rule};
 use crate::wording::{field, message};

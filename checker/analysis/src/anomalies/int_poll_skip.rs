@@ -4,11 +4,11 @@
 //! more than one index apart. An assignment during the operation may explain one such jump
 //! ([`crate::excuses::rebalances`]).
 
-use super::poll_skip::{about_skip, describe, recheck};
+use super::poll_skip::{about_skip, describe, recheck, skipped};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::jumps::Jumps;
 use crate::excuses::Ruling;
-use crate::findings::Findings;
+use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
@@ -57,7 +57,15 @@ fn find(context: &Context, _: &Jumps, findings: &mut Findings) {
             None => about_skip(context, jump, about),
         };
         if let Some(about) = about {
-            findings.add(Kind::IntPollSkip, about, || jump.within(facts));
+            findings.add(Kind::IntPollSkip, about, || {
+                Details::new(facts.history)
+                    .key(jump.key)
+                    .values("values", [jump.from.0.value, jump.to.0.value])
+                    .json("delta", jump.delta())
+                    .values("skipped", skipped(context, &context.excuses.skip_in(jump)))
+                    .op("op", Some(jump.to_op))
+                    .finish()
+            });
         }
     }
 }

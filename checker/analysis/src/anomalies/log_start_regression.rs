@@ -2,8 +2,9 @@
 //!
 //! Kafka responds once the live replicas have the new log start offset, and checkpoints it only
 //! from time to time and at a graceful shutdown (KIP-107). So a broker may forget it in a crash,
-//! and one that was down may be elected without it. Consecutive responses with the same log start
-//! offset are one finding.
+//! and one that was down may be elected without it. A broker may also lag by the declared
+//! visibility delay, but not behind itself. Consecutive responses with the same log start offset
+//! are one finding.
 
 use checker_history::deletion::Deletion;
 use checker_history::{KeyId, Outcome};
@@ -11,6 +12,7 @@ use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
+use crate::evidence::visibility_delay::VisibilityDelay;
 use crate::evidence::watermarks::ListOffsetsResponse;
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
@@ -48,8 +50,26 @@ const IN_LOGS: InLogs = InLogs {
     ..InLogs::found_by(Search::Alone(find), recheck)
 };
 
+/// By broker, its responses whose log start offset is above those of all its later responses.
+#[derive(Default)]
+struct OwnReports<'r>(FxHashMap<i64, Vec<&'r ListOffsetsResponse>>);
+
+impl<'r> OwnReports<'r> {
+    /// Adds a response. Returns its broker's last earlier response with a higher log start offset.
+    fn add(&mut self, response: &'r ListOffsetsResponse) -> Option<&'r ListOffsetsResponse> {
+        let start = response.sample.log_start;
+        let reports = self.0.entry(response.sample.asked?).or_default();
+        reports.truncate(reports.partition_point(|report| report.sample.log_start > start));
+        let mut higher = reports.iter().copied();
+        let higher = higher.rfind(|report| report.completed < response.invoked);
+        reports.push(response);
+        higher
+    }
+}
+
 fn find(context: &Context, findings: &mut Findings) {
     let history = context.facts.history;
+    let delay = VisibilityDelay::of(history);
     // By key, each deletion that went further than all before it.
     let mut deletions: FxHashMap<KeyId, Vec<Deletion>> = FxHashMap::default();
     for deletion in history
@@ -65,24 +85,35 @@ fn find(context: &Context, findings: &mut Findings) {
         let Some(deletions) = deletions.get(&key) else {
             continue;
         };
-        let (mut previous, mut reported) = (None::<&ListOffsetsResponse>, None);
-        for response in responses.answers.iter().filter(|it| !it.is_of_follower()) {
-            let is_current = previous.is_none_or(|it| it.term <= response.term);
-            let Some(start) = response.sample.log_start.filter(|_| is_current) else {
+        let mut latest_term = None;
+        let mut reported = None;
+        let mut own_reports = OwnReports::default();
+        for response in &responses.answers {
+            let Some(start) = response.sample.log_start else {
                 continue;
             };
-            let (earlier, broker) = (previous.replace(response), response.sample.asked);
+            let higher = own_reports.add(response);
+            if response.is_of_follower() || response.term < latest_term {
+                continue;
+            }
+            latest_term = response.term;
+            let broker = response.sample.asked;
             let done = deletions.partition_point(|it| it.op.completed.seq < response.invoked);
-            let Some(deletion) = deletions[..done].last().filter(|it| it.before > start) else {
+            let visible = deletions[..done].partition_point(|deletion| {
+                higher.is_some() || delay.has_passed(deletion.id, response.sample.op)
+            });
+            let Some(deletion) = deletions[..visible].last().filter(|it| it.before > start) else {
                 continue;
             };
-            let had_it = earlier.is_some_and(|it| {
-                broker.is_some()
-                    && it.sample.asked == broker
-                    && it.completed < response.invoked
-                    && it.sample.log_start == Some(deletion.before)
+            let excuses = &context.excuses;
+            let higher = higher.filter(|report| {
+                excuses.keeps_log_start(key, report, response.term, response.completed)
+                    && !excuses.may_have_crashed_after(report, deletion.op.invoked.seq)
             });
-            let span = (deletion.op.invoked.seq, response.completed);
+            let had_it = higher.is_some();
+            // A crash does not explain the loss of what the broker reported after that crash.
+            let held_from = higher.map_or(0, |report| report.invoked);
+            let span = (held_from.max(deletion.op.invoked.seq), response.completed);
             let leader = (broker, response.term);
             let details = || {
                 Details::new(history)
@@ -96,7 +127,6 @@ fn find(context: &Context, findings: &mut Findings) {
                     )
                     .finish()
             };
-            let excuses = &context.excuses;
             let deleted = deletion.op.completed.seq;
             let of_deposed =
                 excuses.of_deletion_by_successor(key, response.term, deleted, response.sample.op);

@@ -13,19 +13,21 @@
 
 use std::cell::LazyCell;
 
-use checker_history::{KeyId, Moment, OpId, Outcome, RunKind};
+use checker_history::{KeyId, OpId, Outcome, RunKind};
 use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
+use super::shared::compaction::details_of_missing;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::full_reads::FullReads;
 use crate::evidence::jumps::Jump;
 use crate::evidence::survivors::Survivors;
 use crate::excuses::Ruling;
+use crate::excuses::removal::Reading;
 use crate::facts::compaction::END;
 use crate::facts::{Dialect, Facts, KeyFacts, Message, NONE};
 use crate::findings::losses::ProvenLosses;
-use crate::findings::{Details, Finding, Findings};
+use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim};
 use crate::need::Need;
@@ -113,7 +115,6 @@ fn find(
         let max_read = reader_at(key, bound);
         let passed = max_read.map_or(END, |reader| facts.history.op(reader).completed);
         let removal = LazyCell::new(|| excuses.removal(key.key, passed));
-        let compaction = facts.compaction();
         let mut unread: Vec<(u32, &Message)> = (0..)
             .zip(&key.messages)
             .filter(|(_, message)| key.last(message) != NONE && key.last(message) <= bound)
@@ -128,7 +129,7 @@ fn find(
             if about.dismissal.is_some() || removal.is_below_reported_start(offset) {
                 let skips = skips.get_or_insert_with(|| first_skips(context, findings));
                 if let Some(&skipped) = skips.get(&(key.key, number)) {
-                    let then = excuses.removal(key.key, skipped);
+                    let then = excuses.removal_during(key.key, skipped);
                     about = excuses.of_missing(key.key, number, Some(offset), &then);
                 } else if about.dismissal.is_none() {
                     continue;
@@ -136,8 +137,7 @@ fn find(
             }
             let about = excuses.beside_survivors(about, number, &survivors);
             let ruling = findings.add(Kind::LostWrite, about, || {
-                let details = Details::new(facts.history);
-                (compaction.explain(facts, (key.key, number), details))
+                details_of_missing(facts, key.key, number)
                     .key(key.key)
                     .value(message.value)
                     .json("index", key.first(message))
@@ -166,10 +166,10 @@ fn is_unread(facts: &Facts, message: &Message) -> bool {
     }
 }
 
-/// For each unread message, when a consumer first skipped it although neither a deletion nor a
-/// rebalance had moved that consumer, or polled another message at its offset. Retention that came
-/// later does not excuse its loss.
-fn first_skips(context: &Context, findings: &Findings) -> FxHashMap<(KeyId, u32), Moment> {
+/// For each unread message, the read that first skipped it although neither a deletion nor a
+/// rebalance had moved its consumer, or that polled another message at its offset. Retention that
+/// came later does not excuse its loss.
+fn first_skips(context: &Context, findings: &Findings) -> FxHashMap<(KeyId, u32), Reading> {
     let facts = context.facts;
     let excuses = context.excuses;
     let was_moved = |jump: &Jump, rebalance| {
@@ -184,21 +184,19 @@ fn first_skips(context: &Context, findings: &Findings) -> FxHashMap<(KeyId, u32)
         .filter(|&(jump, rebalance)| jump.delta() > 1 && !was_moved(jump, rebalance));
     let within = (context.jumps_within_polls())
         .filter(|(jump, rebalance)| jump.delta() > 1 && rebalance.is_none());
-    let mut skips: FxHashMap<(KeyId, u32), Moment> = replacements(facts).collect();
-    for (jump, _) in within.chain(across) {
-        let about = excuses.of_skip(jump, jump.key.into());
+    let mut skips: FxHashMap<(KeyId, u32), Reading> = replacements(facts).collect();
+    let in_jumps = within.chain(across).map(|(jump, _)| excuses.skip_in(jump));
+    let first_polls = excuses.consumer_starts().first_polls.iter();
+    for skip in in_jumps.chain(first_polls.filter_map(|first| excuses.skip_before(first))) {
+        let about = excuses.of_skip(&skip, skip.key.into());
         if about.is_none_or(|it| it.dismissal.is_some()) {
             continue;
         }
-        let key = facts.key(jump.key);
-        let polled = facts.history.op(jump.to_op).completed;
-        let skipped = &key.log.order[jump.from.1 as usize + 1..jump.to.1 as usize];
-        for &number in skipped
-            .iter()
-            .filter(|&&it| !key.messages[it as usize].read())
-        {
-            let first = skips.entry((jump.key, number)).or_insert(polled);
-            *first = std::cmp::min_by_key(*first, polled, |it| it.seq);
+        let key = facts.key(skip.key);
+        let skipped = skip.indices.map(|index| key.log.order[index as usize]);
+        for number in skipped.filter(|&number| !key.messages[number as usize].read()) {
+            let first = skips.entry((skip.key, number)).or_insert(skip.reading);
+            *first = std::cmp::min_by_key(*first, skip.reading, |reading| reading.until.seq);
         }
     }
     skips
@@ -206,7 +204,7 @@ fn first_skips(context: &Context, findings: &Findings) -> FxHashMap<(KeyId, u32)
 
 /// The unread messages at whose offset another one was polled after their acknowledgement, each
 /// with the end of that poll.
-fn replacements<'f>(facts: &'f Facts) -> impl Iterator<Item = ((KeyId, u32), Moment)> + 'f {
+fn replacements<'f>(facts: &'f Facts) -> impl Iterator<Item = ((KeyId, u32), Reading)> + 'f {
     facts.keys.iter().flat_map(move |key| {
         let conflicts = key.log.conflicts.iter();
         let rivals = conflicts
@@ -216,7 +214,7 @@ fn replacements<'f>(facts: &'f Facts) -> impl Iterator<Item = ((KeyId, u32), Mom
             let stored = facts.history.op(message.writer()?).completed;
             let poll = facts.history.op(reader_at(key, index)?);
             let is_replaced = !message.read() && stored.seq < poll.invoked.seq;
-            is_replaced.then_some(((key.key, number), poll.completed))
+            is_replaced.then_some(((key.key, number), Reading::any(poll.completed)))
         })
     })
 }

@@ -6,9 +6,9 @@
 use checker_history::{RunKind, Value};
 use serde_json::Value as Json;
 
-use crate::excuses::About;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::jumps::Jumps;
+use crate::excuses::About;
 use crate::excuses::Ruling;
 use crate::findings::{Finding, Findings};
 use crate::kind::Kind;

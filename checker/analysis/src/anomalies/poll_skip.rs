@@ -6,12 +6,17 @@
 //! Control records and other gaps have no index, so they cause no skip. See
 //! [`crate::evidence::jumps`] for what an assign resets, and [`crate::excuses::rebalances`] for
 //! what a subscription excuses.
+//!
+//! A consumer that seeks to the beginning skips the messages before the first one that it polls. If
+//! nobody has polled any of them, `lost-write` reports them instead.
 
-use checker_history::RunKind;
+use checker_history::{RunKind, Value};
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
-use crate::evidence::jumps::{Jump, Jumps};
+use crate::evidence::jumps::{Jump, Jumps, SKIPPED_MAX};
+use crate::excuses::skips::Skip;
+use crate::facts::{Dialect, Message};
 use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::jump_holds;
@@ -75,8 +80,33 @@ fn find(context: &Context, _: &Jumps, findings: &mut Findings) {
             Details::new(facts.history)
                 .key(jump.key)
                 .json("delta", jump.delta())
-                .values("skipped", jump.skipped(facts))
+                .values("skipped", skipped(context, &context.excuses.skip_in(jump)))
                 .ops("ops", &[jump.from_op, jump.to_op])
+                .finish()
+        });
+    }
+    if facts.dialect == Dialect::Own {
+        find_in_first_polls(context, findings);
+    }
+}
+
+fn find_in_first_polls(context: &Context, findings: &mut Findings) {
+    let excuses = context.excuses;
+    for first in &excuses.consumer_starts().first_polls {
+        let Some(skip) = excuses.skip_before(first) else {
+            continue;
+        };
+        let about = excuses.of_first_poll(&skip);
+        let is_covered = || !uncompacted(context, &skip).any(Message::read);
+        let Some(about) = about.filter(|about| about.dismissal.is_some() || !is_covered()) else {
+            continue;
+        };
+        findings.add(Kind::PollSkip, about, || {
+            Details::new(context.facts.history)
+                .key(skip.key)
+                .json("delta", skip.indices.len() + 1)
+                .values("skipped", skipped(context, &skip))
+                .ops("ops", &[first.assign.op, first.poll])
                 .finish()
         });
     }
@@ -84,8 +114,22 @@ fn find(context: &Context, _: &Jumps, findings: &mut Findings) {
 
 /// Completes `about` for a forward jump; `None` if another finding covers it.
 pub(super) fn about_skip(context: &Context, jump: &Jump, about: About) -> Option<About> {
-    let about = context.excuses.of_skip(jump, about)?;
-    (about.dismissal.is_some() || !jump.is_only_a_loss(context.facts)).then_some(about)
+    let skip = context.excuses.skip_in(jump);
+    let about = context.excuses.of_skip(&skip, about)?;
+    let is_own_finding = about.dismissal.is_some() || !context.excuses.is_only_a_loss(jump, &skip);
+    is_own_finding.then_some(about)
+}
+
+fn uncompacted<'c>(context: &'c Context, skip: &'c Skip) -> impl Iterator<Item = &'c Message> {
+    let messages = &context.facts.key(skip.key).messages;
+    let numbers = context.excuses.uncompacted(skip);
+    numbers.map(|number| &messages[number as usize])
+}
+
+/// The first of the skipped messages that compaction does not explain.
+pub(super) fn skipped(context: &Context, skip: &Skip) -> Vec<Value> {
+    let messages = uncompacted(context, skip).take(SKIPPED_MAX);
+    messages.map(|message| message.value).collect()
 }
 
 pub(super) fn recheck(raw: &Lookup, finding: &Finding) -> Claim {

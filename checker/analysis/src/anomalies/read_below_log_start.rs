@@ -12,12 +12,14 @@ use checker_history::random_reads::FETCH_AT;
 use checker_history::{OpId, Outcome};
 use serde_json::Value as Json;
 
+use super::shared::read_witnesses::{request, who_read};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
-use crate::evidence::read_witnesses::{has_returned, request, who_read};
+use crate::evidence::visibility_delay::VisibilityDelay;
 use crate::facts::random_reads::Read;
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::samples;
+use crate::lookup::reads::has_returned;
 use crate::lookup::{Claim, Lookup, claim, integer};
 use crate::promise::{Allowed, rule};
 use crate::wording::field;
@@ -53,7 +55,7 @@ struct Start {
     shown_by: OpId,
     /// The event from which a crash may have undone it.
     since: u32,
-    /// The broker that served the read has reported it, as the same leader.
+    /// The broker that served the read has reported it, and can have lost it only in a crash.
     is_own: bool,
     /// The event at which the deletion was acknowledged, unless a response has shown it.
     acknowledged: Option<u32>,
@@ -63,6 +65,7 @@ fn find(context: &Context, findings: &mut Findings) {
     let history = context.facts.history;
     let mut reported = BTreeSet::new();
     let reads = context.facts.random_reads().of_records();
+    let delay = VisibilityDelay::of(history);
     let deletions = LazyCell::new(|| Vec::from_iter(history.deletions()));
     for read in reads.filter(|it| it.value.at >= 0 && it.highest_record().is_some()) {
         let op = history.op(read.op);
@@ -82,7 +85,8 @@ fn find(context: &Context, findings: &mut Findings) {
         let requested = || {
             let earlier = deletions
                 .iter()
-                .filter(|it| it.key == read.key && it.op.precedes(op));
+                .filter(|it| it.key == read.key && it.op.precedes(op))
+                .filter(|deletion| delay.has_passed(deletion.id, read.op));
             let mut acknowledged = earlier.filter(|it| it.op.outcome == Outcome::Ok);
             acknowledged.rfind(|it| it.before > offset).map(|it| Start {
                 offset: it.before,
@@ -96,7 +100,7 @@ fn find(context: &Context, findings: &mut Findings) {
             .watermarks
             .of(read.key)
             .was_requested(offset, op.invoked.seq);
-        let start = own_start(context, read, term).filter(|it| offset < it.offset);
+        let start = own_start(context, read, term, offset);
         let Some(start) = start.or_else(|| was_requested.then(requested).flatten()) else {
             continue;
         };
@@ -127,18 +131,20 @@ fn find(context: &Context, findings: &mut Findings) {
     }
 }
 
-/// The log start offset in the last response of the read's broker before the read.
-fn own_start(context: &Context, read: &Read, term: Option<i64>) -> Option<Start> {
+/// The log start offset in the last response of the read's broker before the read, if it is above
+/// `offset`.
+fn own_start(context: &Context, read: &Read, term: Option<i64>, offset: i64) -> Option<Start> {
     let all = &context.watermarks.of(read.key).answers;
     let broker = read.value.asked?;
-    let invoked = context.facts.history.op(read.op).invoked.seq;
+    let op = context.facts.history.op(read.op);
+    let invoked = op.invoked.seq;
     let earlier = &all[..all.partition_point(|it| it.completed < invoked)];
     let response = earlier.iter().rfind(|it| it.sample.asked == Some(broker))?;
     Some(Start {
-        offset: response.sample.log_start?,
+        offset: response.sample.log_start.filter(|start| offset < *start)?,
         shown_by: response.sample.op,
         since: response.invoked,
-        is_own: term.is_some() && response.term == term,
+        is_own: (context.excuses).keeps_log_start(read.key, response, term, op.completed.seq),
         acknowledged: None,
     })
 }

@@ -7,14 +7,15 @@
 
 use serde_json::Value as Json;
 
+use super::shared::read_witnesses::who_read;
 use super::shared::uncovered::{End, uncovered, uncovered_reads};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::evidence::reach::Reached;
-use crate::evidence::read_witnesses::{has_returned, who_read};
 use crate::evidence::visibility_delay::VisibilityDelay;
 use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::samples;
+use crate::lookup::reads::has_returned;
 use crate::lookup::{Claim, Lookup, claim, integer};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};

@@ -10,8 +10,8 @@ use checker_history::{Op, OpId, Process, RunKind};
 use serde_json::Value as Json;
 
 use super::nonmonotonic_send::allowing_for_a_loss;
-use crate::excuses::About;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
+use crate::excuses::About;
 use crate::facts::{Facts, KeyFacts};
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;

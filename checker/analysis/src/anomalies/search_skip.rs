@@ -7,10 +7,11 @@
 use checker_history::random_reads::MAX_TIMESTAMP;
 use serde_json::Value as Json;
 
+use super::shared::read_witnesses::{EXCEPTIONS, request};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
-use crate::evidence::read_witnesses::{EXCEPTIONS, raw_read, raw_record, request, was_stored};
 use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
+use crate::lookup::reads::{raw_read, raw_record, was_stored};
 use crate::lookup::{Claim, Lookup, claim};
 use crate::promise::{Allowed, rule};
 use crate::wording::{field, has, message};

@@ -21,19 +21,20 @@ mod taken_offsets;
 
 use std::cell::{LazyCell, OnceCell};
 
-use checker_history::History;
+use checker_history::{History, Moment};
 use serde_json::{Map, Value as Json};
 
 use super::lost_write;
+use super::shared::compaction::details_of_missing;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::full_reads::{FullRead, FullReads, UNPROVEN};
 use crate::evidence::reported_watermarks::ReportedWatermarks;
 use crate::evidence::survivors::Survivors;
 use crate::evidence::watermarks::KeyResponses;
-use crate::excuses::removal::Removal;
+use crate::excuses::removal::{Reader, Reading, Removal};
 use crate::facts::{Facts, Message, NONE};
 use crate::findings::losses::ProvenLosses;
-use crate::findings::{Details, Finding, Findings, Repeats};
+use crate::findings::{Finding, Findings, Repeats};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim, integer};
 use crate::need::Need;
@@ -89,6 +90,11 @@ fn find(
         let responses = watermarks.of(key.key);
         let survivors = Survivors::new(facts, key, responses, of_key);
         let removals = Vec::from_iter(of_key.iter().map(|it| removal_for(context, it)));
+        // A read has passed the records before its first one by the time that it returns that one.
+        let removals_at_heads =
+            Vec::from_iter(of_key.iter().map(|full_read| {
+                Some(removal_until(context, full_read, full_read.first_delivery?))
+            }));
         let first_returned = LazyCell::new(|| {
             let first = |full_read: &FullRead| {
                 let mut order = key.log.order.iter();
@@ -125,14 +131,23 @@ fn find(
                                     || was_not_deleted(at, message))
                         }
                     };
-                let excuse = || removals[at].excuse(message, offset?);
-                if !is_missed || repeats.counts(findings, excuse()) {
+                if !is_missed {
                     continue;
                 }
-                let mut about =
-                    (context.excuses).of_missing(key.key, number, offset, &removals[at]);
-                let has_reset = removals[at].deleted_below() > full_read.drain.from;
-                if about.dismissal.is_none() && has_reset && offset < Some(first_returned[at]) {
+                let is_at_head = offset < Some(first_returned[at]);
+                let at_head = removals_at_heads[at].as_ref();
+                let at_head = at_head.filter(|_| is_at_head && offset.is_some());
+                let removal = at_head.unwrap_or(&removals[at]);
+                let excuse = offset.and_then(|offset| {
+                    let excuse = removal.excuse(message, offset)?;
+                    (!removal.is_deletion_refuted(number, offset)).then_some(excuse)
+                });
+                if repeats.counts(findings, excuse) {
+                    continue;
+                }
+                let mut about = (context.excuses).of_missing(key.key, number, offset, removal);
+                let has_reset = removal.deleted_below() > full_read.drain.from;
+                if about.dismissal.is_none() && has_reset && is_at_head {
                     about = about.dismissed(context.excuses.of_reset());
                 }
                 let about = context.excuses.beside_survivors(about, number, &survivors);
@@ -154,7 +169,16 @@ fn find(
 /// What may have been removed while a full read was under way.
 pub(super) fn removal_for<'h>(context: &Context<'h>, full_read: &FullRead) -> Removal<'h> {
     let ended = context.facts.history.op(full_read.drain.op).completed;
-    (context.excuses).removal_during(full_read.drain.key, full_read.invoked, ended)
+    removal_until(context, full_read, ended)
+}
+
+fn removal_until<'h>(context: &Context<'h>, full_read: &FullRead, until: Moment) -> Removal<'h> {
+    let reading = Reading {
+        since: full_read.invoked,
+        until,
+        reader: Reader::FinalRead,
+    };
+    (context.excuses).removal_during(full_read.drain.key, reading)
 }
 
 pub(super) fn covers_whole_log(
@@ -204,19 +228,16 @@ fn detail(
     offset: Option<i64>,
     again: bool,
 ) -> crate::findings::Finding {
-    let details = Details::new(facts.history);
-    (facts
-        .compaction()
-        .explain(facts, (full_read.drain.key, number), details))
-    .key(full_read.drain.key)
-    .value(message.value)
-    .json("offset", offset)
-    .json("range", vec![full_read.drain.from, full_read.drain.to])
-    .json("returned-later", again)
-    .op("writer", message.writer())
-    .op("reader", message.first_reader())
-    .op("op", Some(full_read.drain.op))
-    .finish()
+    details_of_missing(facts, full_read.drain.key, number)
+        .key(full_read.drain.key)
+        .value(message.value)
+        .json("offset", offset)
+        .json("range", vec![full_read.drain.from, full_read.drain.to])
+        .json("returned-later", again)
+        .op("writer", message.writer())
+        .op("reader", message.first_reader())
+        .op("op", Some(full_read.drain.op))
+        .finish()
 }
 
 fn recheck(raw: &Lookup, finding: &Finding) -> Claim {

@@ -9,10 +9,10 @@
 use checker_history::RunKind;
 use serde_json::Value as Json;
 
+use super::shared::read_witnesses::who_read;
 use super::shared::uncovered::{End, uncovered, uncovered_reads};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::evidence::reach::Reached;
-use crate::evidence::read_witnesses::who_read;
 use crate::evidence::visibility_delay::VisibilityDelay;
 use crate::findings::{Finding, Findings};
 use crate::kind::Kind;

@@ -8,13 +8,14 @@
 use checker_history::{Audit, AuditRecord, KeyId, OpId, RunKind};
 use serde_json::Value as Json;
 
+use super::shared::read_witnesses::{EXCEPTIONS, request};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
-use crate::evidence::read_witnesses::{EXCEPTIONS, raw_read, raw_record, request, was_stored};
 use crate::evidence::retention::LogEnds;
 use crate::facts::idempotent;
 use crate::facts::random_reads::{Fetched, Read};
 use crate::findings::{About, Finding, Findings};
 use crate::kind::Kind;
+use crate::lookup::reads::{raw_read, raw_record, was_stored};
 use crate::lookup::{Claim, Lookup, claim, integer};
 use crate::need::Need;
 use crate::promise::{Allowed, rule, source};

@@ -14,15 +14,16 @@
 use checker_history::{Acks, OpId};
 use serde_json::Value as Json;
 
+use super::shared::read_witnesses::{EXCEPTIONS, request};
 use super::vanished::removal_for;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::evidence::full_reads::FullReads;
-use crate::evidence::read_witnesses::{EXCEPTIONS, raw_read, request};
 use crate::facts::random_reads::Read;
 use crate::facts::{Message, NONE, idempotent};
 use crate::findings::losses::ProvenLosses;
 use crate::findings::{About, Finding, Findings};
 use crate::kind::Kind;
+use crate::lookup::reads::raw_read;
 use crate::lookup::{Claim, Lookup, claim, integer};
 use crate::promise::{Allowed, rule, source};
 use crate::wording::field;

@@ -9,12 +9,13 @@ use std::collections::BTreeSet;
 
 use serde_json::Value as Json;
 
+use super::shared::read_witnesses::{EXCEPTIONS, request};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
-use crate::evidence::read_witnesses::{EXCEPTIONS, raw_read, request};
 use crate::facts::random_reads::Read;
 use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::samples;
+use crate::lookup::reads::raw_read;
 use crate::lookup::{Claim, Lookup, claim};
 use crate::promise::{Allowed, rule};
 use crate::wording::field;

@@ -6,7 +6,7 @@
 //! and proves nothing. If its consumer polled past the last record and received nothing, it also
 //! proves where the log ends, whatever the brokers report.
 
-use checker_history::{Drain, Function, KeyId, Op, Outcome, ProcessId, RunKind};
+use checker_history::{Drain, Function, KeyId, Moment, Op, Outcome, ProcessId, RunKind};
 use rustc_hash::FxHashMap;
 
 use crate::facts::{Facts, NONE, acknowledged};
@@ -22,6 +22,8 @@ pub struct FullRead {
     pub completed: u32,
     /// Its consumer polled past the last record it received, and got nothing.
     pub asked_on: bool,
+    /// The end of the poll that returned its first record.
+    pub(crate) first_delivery: Option<Moment>,
     returned: Vec<bool>,
 }
 
@@ -69,6 +71,7 @@ impl FullReads {
                 invoked: op.invoked.seq,
                 completed: op.completed.seq,
                 asked_on: false,
+                first_delivery: None,
                 returned: vec![false; messages],
             };
             let of_key = full_reads.by_key.entry(drain.key).or_default();
@@ -148,6 +151,9 @@ impl FullReads {
                 full_read.asked_on &= facts.history.records(run).is_empty();
                 for (_, number) in facts.messages_of(run).filter(|&(_, n)| n != NONE) {
                     full_read.returned[number as usize] = true;
+                }
+                if run.len > 0 {
+                    full_read.first_delivery.get_or_insert(op.completed);
                 }
             }
         }

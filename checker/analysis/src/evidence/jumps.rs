@@ -27,7 +27,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use crate::facts::{Dialect, Facts, NONE};
 
 /// Longer lists of skipped messages are truncated.
-const SKIPPED_MAX: usize = 256;
+pub const SKIPPED_MAX: usize = 256;
 
 /// Two consecutive records of one key that are not adjacent in its log.
 #[derive(Clone, Copy, Debug)]
@@ -51,13 +51,6 @@ impl Jump {
         i64::from(self.to.1) - i64::from(self.from.1)
     }
 
-    /// Whether a forward jump only passes messages that were never delivered, and that may have
-    /// been replaced by control records or gaps. `lost-write` then reports and rules on each.
-    pub fn is_only_a_loss(&self, facts: &Facts) -> bool {
-        let key = facts.key(self.key);
-        self.may_pass_losses(facts) && self.between(facts).all(|index| !key.at_index(index).read())
-    }
-
     /// Whether control records or gaps may have replaced lost messages in its log.
     pub fn may_pass_losses(&self, facts: &Facts) -> bool {
         let may_lose = facts.acks != Acks::All || facts.excuses_aborts;
@@ -69,19 +62,10 @@ impl Jump {
         facts.dialect == Dialect::Own && may_lose && may_be_replaced()
     }
 
-    /// The indices between the two records, except those that compaction may have removed.
-    fn between<'f>(&self, facts: &'f Facts) -> impl Iterator<Item = u32> + use<'f> {
-        let (key, compaction) = (facts.key(self.key), facts.compaction());
-        let polled = facts.history.op(self.to_op).completed;
-        (self.from.1 + 1..self.to.1).filter(move |&index| {
-            !compaction.may_have_removed(key.key, key.log.order[index as usize], polled)
-        })
-    }
-
     /// The skipped messages, in order; at most [`SKIPPED_MAX`] of them (`delta` counts all).
     pub fn skipped<'f>(&self, facts: &'f Facts) -> impl Iterator<Item = Value> + use<'f> {
         let key = facts.key(self.key);
-        self.between(facts)
+        (self.from.1 + 1..self.to.1)
             .take(SKIPPED_MAX)
             .map(|index| key.at_index(index).value)
     }

@@ -2,6 +2,8 @@
 //! excuse or a finding.
 
 mod absences;
+mod compaction;
+pub mod consumer_starts;
 pub mod elections;
 pub mod event;
 pub mod faults;
@@ -12,7 +14,6 @@ pub mod leaders;
 pub mod presence;
 mod probes;
 pub mod reach;
-pub(crate) mod read_witnesses;
 pub mod rebalances;
 pub mod reported_watermarks;
 pub mod retention;

@@ -22,12 +22,14 @@ const DEFAULT_RETENTION: i64 = 7 * 24 * 3_600 * 1_000_000_000;
 /// Kafka's default of `max.message.bytes`.
 const MAX_MESSAGE_BYTES: i64 = 1_048_588;
 
-/// The retention limits of a run that records all of them.
+/// The known retention limits of a run.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Retention {
     /// `retention.ms` in ns; `None` is unlimited.
     pub time: Option<i64>,
     pub bytes: Option<i64>,
+    /// If this is false, a limit that the cluster did not report may delete any record.
+    pub is_complete: bool,
     /// The largest payload that the workload sends, or that the topic accepts.
     payload: i64,
     /// The rate of the fastest broker clock.
@@ -97,8 +99,12 @@ impl Period {
 #[must_use]
 pub fn is_unknown(history: &History) -> bool {
     let settings = history.config.get("topic-config").and_then(Json::as_object);
+    let bounds_deletion = |name: &str| {
+        name.starts_with("retention.") || ["cleanup.policy", "max.message.bytes"].contains(&name)
+    };
+    let mut settings = settings.into_iter().flatten();
     !history.only_compacts()
-        && settings.is_some_and(|all| all.values().any(|value| value == UNKNOWN))
+        && settings.any(|(name, value)| value == UNKNOWN && bounds_deletion(name))
 }
 
 /// The limit of a topic whose settings name no `retention.ms`. If no broker's clock can have
@@ -117,10 +123,10 @@ impl Retention {
     pub fn of(history: &History) -> Option<Self> {
         let topic = history.config.get("topic-config")?;
         let broker = history.config.get("broker-config").unwrap_or(&Json::Null);
-        if is_unknown(history) {
+        if topic["cleanup.policy"] == UNKNOWN {
             return None;
         }
-        // Some(None) is unlimited, and None a value that is not understood.
+        // Some(None) is no known limit, and None a value that is not understood.
         let limit = |units: &[(&str, i64)], default: fn(&History) -> Option<i64>| {
             let in_topic = |&(name, unit): &(&str, i64)| Some((topic.get(name)?, unit));
             let in_broker = |&(name, unit): &(&str, i64)| {
@@ -132,6 +138,9 @@ impl Retention {
             let Some((value, unit)) = set.find(|(value, _)| !value.is_null()) else {
                 return Some(default(history));
             };
+            if value == UNKNOWN && is_unknown(history) {
+                return Some(None);
+            }
             let number = number(value)?;
             Some((number >= 0).then(|| number.saturating_mul(unit)))
         };
@@ -152,6 +161,7 @@ impl Retention {
         Some(Self {
             time: retention(&time_units, default_retention)?,
             bytes: retention(&[("retention.bytes", 1)], |_| None)?,
+            is_complete: !is_unknown(history),
             payload: sent.or(accepted).unwrap_or(MAX_MESSAGE_BYTES).max(0),
             clock_rate: clock_rates(history).1,
             began: history.time_span().map_or(0, |(first, _)| first),

@@ -1,7 +1,7 @@
 //! The declared time for which a broker's offsets may lag what is already known.
 
 use checker_history::declarations::VISIBILITY_DELAY;
-use checker_history::{History, OpId};
+use checker_history::{History, Moment, OpId};
 
 /// The bound of such a lag. Unless the user has declared one, it is zero.
 #[derive(Clone, Copy)]
@@ -31,6 +31,26 @@ impl<'h> VisibilityDelay<'h> {
 
     pub fn is_declared(self) -> bool {
         self.nanoseconds > 0
+    }
+
+    /// The latest moment that a request must reflect which is invoked at that moment.
+    pub fn before(self, invoked: Moment) -> Moment {
+        if !self.is_declared() {
+            return invoked;
+        }
+        let time = invoked.time.saturating_sub(self.nanoseconds);
+        let next = self.history.first_event_from(time).min(invoked.seq);
+        let seq = next.saturating_sub(1);
+        Moment { seq, time }
+    }
+
+    /// The event after which every request must reflect that moment.
+    pub fn after(self, moment: Moment) -> u32 {
+        if !self.is_declared() {
+            return moment.seq;
+        }
+        let time = moment.time.saturating_add(self.nanoseconds);
+        self.history.first_event_from(time).max(moment.seq)
     }
 
     /// Whether `request` must reflect what `earlier`, which had completed before it, has shown.

@@ -89,7 +89,7 @@ impl<'h> Excuses<'h> {
             excuses: self,
             full_reads,
             key,
-            at_end: self.removal(key, END),
+            at_end: self.removal_at_end(key),
             shown: None,
         }
     }

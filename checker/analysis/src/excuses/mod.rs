@@ -25,7 +25,7 @@ pub(crate) mod removal;
 pub(crate) mod replication;
 mod retries;
 mod ruling;
-mod skips;
+pub(crate) mod skips;
 
 use std::sync::OnceLock;
 
@@ -37,6 +37,7 @@ pub use describe::Description;
 pub use lack::Lack;
 pub use ruling::{Reason, Ruling};
 
+use crate::evidence::consumer_starts::ConsumerStarts;
 use crate::evidence::watermarks::Watermarks;
 use crate::facts::Facts;
 use removal::Deletions;
@@ -51,6 +52,7 @@ pub(crate) struct Excuses<'h> {
     has_late_invocations: bool,
     timeline: OnceLock<Timeline>,
     deletions: OnceLock<Deletions>,
+    consumer_starts: OnceLock<ConsumerStarts>,
 }
 
 impl<'h> Excuses<'h> {
@@ -62,6 +64,7 @@ impl<'h> Excuses<'h> {
             has_late_invocations: facts.history.has_late_invocations(),
             timeline: OnceLock::new(),
             deletions: OnceLock::new(),
+            consumer_starts: OnceLock::new(),
         }
     }
 

@@ -157,9 +157,10 @@ impl Search<'_, '_> {
         if jump.delta() < 1 {
             return false;
         }
-        let about = self.excuses.of_skip(jump, jump.key.into());
+        let skip = self.excuses.skip_in(jump);
+        let about = self.excuses.of_skip(&skip, jump.key.into());
         about.is_none_or(|about| about.dismissal.is_some())
-            || jump.is_only_a_loss(self.excuses.facts)
+            || self.excuses.is_only_a_loss(jump, &skip)
             || self.compacts_unknown_keys
     }
 

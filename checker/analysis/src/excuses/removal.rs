@@ -2,22 +2,34 @@
 //!
 //! Retention deletes only the beginning of a log. So for any moment there is an offset below which
 //! all records were *due*, by their age or by the size of what followed them. It is further bounded
-//! by the log start offsets that the leaders of that moment reported afterwards.
+//! by the log start offsets that the leaders of that moment reported afterwards, and so is a
+//! request that had not been acknowledged. No removal explains a record that its replica serves
+//! later.
 
 mod due;
+mod later_reads;
+mod log_start;
+mod reading;
+mod requests;
 
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use std::sync::OnceLock;
 
 use checker_history::{Function, KeyId, Moment, OpId};
 
 use super::{Event, Excuse, Excuses, Lack, Ruling};
+use crate::evidence::consumer_starts::ConsumerStarts;
 use crate::evidence::elections::Election;
 use crate::evidence::retention::{Period, Retention};
-use crate::evidence::settings::{changes, setting};
+use crate::evidence::settings::{acknowledges_one_copy, changes, elects_uncleanly, setting};
+use crate::evidence::visibility_delay::VisibilityDelay;
 use crate::evidence::watermarks::ListOffsetsResponse;
-use crate::facts::{Dialect, Facts, Message};
+use crate::facts::compaction::END;
+use crate::facts::{Dialect, Facts, Message, NONE};
 use due::{Due, Sends};
+use later_reads::{LaterReads, polls_by_key};
+pub(crate) use reading::{Reader, Reading};
+use requests::Requests;
 
 /// The topic settings that change what compaction removes.
 /// Each has a name for a topic, and one for the brokers' default.
@@ -40,11 +52,16 @@ pub(super) struct Deletions {
     has_times: bool,
     /// Whether any topic's settings were changed.
     has_changes: bool,
+    /// The settings promise that a new leader has every committed record.
+    has_safe_elections: bool,
     has_unstable_log_start: OnceLock<bool>,
     policies: Vec<OnceLock<Policy>>,
     sends: Vec<OnceLock<Sends>>,
     /// For each election, the offset below which every record was due by its end.
     due_by_elections: Vec<OnceLock<Vec<i64>>>,
+    requests: OnceLock<Vec<Requests>>,
+    polls: OnceLock<Vec<Vec<(OpId, u32)>>>,
+    later_reads: Vec<OnceLock<LaterReads>>,
 }
 
 impl Deletions {
@@ -56,10 +73,15 @@ impl Deletions {
         Self {
             has_times: facts.history.has_nanosecond_times(),
             has_changes: ops.any(|op| op.function == Function::ChangeTopic),
+            has_safe_elections: !elects_uncleanly(facts.history)
+                && !acknowledges_one_copy(facts.history),
             has_unstable_log_start: OnceLock::new(),
             policies: by_key(facts),
             sends: by_key(facts),
             due_by_elections: by_key(facts),
+            requests: OnceLock::new(),
+            polls: OnceLock::new(),
+            later_reads: by_key(facts),
         }
     }
 }
@@ -76,11 +98,13 @@ impl Policy {
             .then(|| changes(history, key))
             .into_iter()
             .flatten();
+        // The limits of compaction mean nothing to a topic until a change makes it compacted.
+        let is_relevant = |name: &str| name == "cleanup.policy" || history.compacts();
         let of_compaction = changes.filter(|(_, settings)| {
             OF_COMPACTION.iter().any(|&(name, of_brokers)| {
                 let before = setting(history, name, of_brokers);
                 let before = before.map(|it| it.as_str().map_or(it.to_string(), str::to_owned));
-                let after = settings.get(name);
+                let after = settings.get(name).filter(|_| is_relevant(name));
                 after.is_some_and(|after| may_remove_more(name, before.as_deref(), after))
             })
         });
@@ -93,6 +117,17 @@ impl Policy {
             compaction_changed: of_compaction.map(|(op, _)| op.invoked.seq).min(),
         }
     }
+
+    /// What the history lacks to rule out that retention has deleted a record.
+    fn lack(&self) -> Option<Lack> {
+        match &self.retention {
+            Ok(periods) => {
+                let is_complete = periods.iter().all(|period| period.limits.is_complete);
+                (!is_complete).then_some(Lack::RetentionSettings)
+            }
+            Err(lack) => Some(*lack),
+        }
+    }
 }
 
 /// Whether a new value of one of [`OF_COMPACTION`] may remove a record that the run's first value
@@ -100,7 +135,8 @@ impl Policy {
 fn may_remove_more(name: &str, first: Option<&str>, new: &str) -> bool {
     let number = |text: &str| text.trim().parse::<i64>().ok();
     match (name, first) {
-        ("cleanup.policy", Some(first)) => {
+        ("cleanup.policy", first) => {
+            let first = first.unwrap_or("delete");
             let is_old = |policy: &str| first.split(',').any(|old| old.trim() == policy.trim());
             !new.split(',').all(is_old)
         }
@@ -118,7 +154,9 @@ pub(crate) struct Removal<'e> {
     excuses: &'e Excuses<'e>,
     key: KeyId,
     pub at: Moment,
-    /// The highest offset that a request named, and that request.
+    /// The read that ended at that moment.
+    reading: Reading,
+    /// The offset below which requests may have deleted records, and the highest request.
     requested: Option<(i64, OpId)>,
     /// The highest log start offset that had been reported, rightly or not.
     reported: i64,
@@ -135,16 +173,71 @@ pub(crate) struct Removal<'e> {
 impl<'h> Excuses<'h> {
     /// What may be missing from a read that ended at that moment.
     pub fn removal(&self, key: KeyId, at: Moment) -> Removal<'_> {
-        self.removal_during(key, 0, at)
+        self.removal_during(key, Reading::any(at))
     }
 
-    /// The same for a read that fetched nothing before the event `since`.
-    pub fn removal_during(&self, key: KeyId, since: u32, at: Moment) -> Removal<'_> {
-        let mut removal = self.unbounded_removal(key, at);
+    /// What may be missing from one particular read.
+    pub fn removal_during(&self, key: KeyId, reading: Reading) -> Removal<'_> {
+        let mut removal = Removal {
+            reading,
+            ..self.unbounded_removal(key, reading.until)
+        };
+        if reading.reader == Reader::StoppingConsumer {
+            removal.due.clear();
+            removal.requested = None;
+            removal.reported = i64::MIN;
+        }
+        let requested = removal.requested.map(|(before, _)| before);
+        let requested = requested.filter(|_| reading.reader != Reader::Unknown);
+        if removal.due.is_empty() && requested.is_none() {
+            return removal;
+        }
+        let since = reading.since;
+        let until = VisibilityDelay::between_brokers(self.facts.history).after(reading.until);
+        // The last leader is taken to have deleted by retention what others had.
+        let of_last_leader = self.watermarks.of(key).log_start_of_last_leader(until);
+        let of_last_leader = of_last_leader.unwrap_or(i64::MAX);
         if !removal.due.is_empty() {
-            removal.possible = self.highest_log_start(key, since, at.seq);
+            removal.possible = self.highest_log_start(key, since, until, of_last_leader);
+        }
+        if let Some(requested) = requested {
+            // A request may time out because its leader fails, and then never reach the next one.
+            let limit = match reading.reader {
+                Reader::FinalRead => requested.min(of_last_leader),
+                _ => requested,
+            };
+            removal.limit_requests(|| self.highest_log_start(key, since, until, limit));
         }
         removal
+    }
+
+    /// What may have been removed by the end of the history. A request that no later response
+    /// confirms has deleted nothing, unless it was acknowledged.
+    pub(super) fn removal_at_end(&self, key: KeyId) -> Removal<'_> {
+        let mut removal = self.removal(key, END);
+        let ended = |(_, request): (i64, OpId)| self.facts.history.op(request).completed.seq;
+        let responses = self.watermarks.of(key);
+        let ended = removal.requested.map(ended);
+        if ended.is_some_and(|event| responses.log_start_of_last_leader(event).is_some()) {
+            let reported = removal.ever_reported;
+            removal.limit_requests(|| reported);
+        }
+        removal
+    }
+
+    /// The highest offset that a client can have taken for the beginning of a log by that moment:
+    /// one that a leader may have told it, or that it had requested as the log start offset.
+    pub(super) fn highest_beginning(&self, key: KeyId, at: Moment) -> i64 {
+        let has_no_start = self.watermarks.of(key).log_start.is_none();
+        if has_no_start && self.policy(key).lack().is_some() || self.of_reset().is_some() {
+            return i64::MAX;
+        }
+        let mut removal = self.unbounded_removal(key, at);
+        if !removal.due.is_empty() {
+            let until = VisibilityDelay::between_brokers(self.facts.history).after(at);
+            removal.possible = self.highest_log_start(key, 0, until, i64::MAX);
+        }
+        removal.bound()
     }
 
     /// What may be missing below the offset at which an operation shows that the log starts.
@@ -158,6 +251,24 @@ impl<'h> Excuses<'h> {
 
     fn deletions(&self) -> &Deletions {
         self.deletions.get_or_init(|| Deletions::of(self.facts))
+    }
+
+    /// When and where consumers began to fetch.
+    pub fn consumer_starts(&self) -> &ConsumerStarts {
+        (self.consumer_starts).get_or_init(|| ConsumerStarts::of(self.facts))
+    }
+
+    fn requests(&self, key: KeyId) -> &Requests {
+        let derive = || Requests::all(self.facts, self.watermarks);
+        &self.deletions().requests.get_or_init(derive)[key.at()]
+    }
+
+    fn polls_of(&self, key: KeyId) -> &[(OpId, u32)] {
+        &self.deletions().polls.get_or_init(|| polls_by_key(self))[key.at()]
+    }
+
+    fn later_reads(&self, key: KeyId) -> &LaterReads {
+        self.deletions().later_reads[key.at()].get_or_init(|| LaterReads::of(self, key))
     }
 
     fn policy(&self, key: KeyId) -> &Policy {
@@ -191,6 +302,7 @@ impl<'h> Excuses<'h> {
             excuses: self,
             key,
             at,
+            reading: Reading::any(at),
             requested: None,
             reported: i64::MIN,
             ever_reported: i64::MIN,
@@ -224,20 +336,17 @@ impl<'h> Excuses<'h> {
             .due
             .extend(requests.map(|&it| self.due_by_request(key, it)));
         // Where the settings are unknown, only a response can suggest a deletion.
-        if let (Err(lack), Some(start)) = (&policy.retention, responses.log_start) {
-            removal.due.push(Due::undecided(*lack, start));
+        if let Some((lack, start)) = policy.lack().zip(responses.log_start) {
+            removal.due.push(Due::undecided(lack, start));
         }
         removal
     }
 
-    /// The highest log start offset that a leader can have had between two events. Each leader's
-    /// next response bounds its own, and the last leader is taken to have deleted what others had.
-    fn highest_log_start(&self, key: KeyId, since: u32, until: u32) -> i64 {
+    /// The highest log start offset that a leader can have had between two events, up to `limit`.
+    /// Each leader's next response bounds its own.
+    fn highest_log_start(&self, key: KeyId, since: u32, until: u32, limit: i64) -> i64 {
         let responses = self.watermarks.of(key);
         let timeline = self.timeline();
-        let of_last_leader = responses
-            .log_start_of_last_leader(until)
-            .unwrap_or(i64::MAX);
         let mut highest = responses.log_start_before(until).unwrap_or(0);
         let elections = timeline.elections.of_key(key);
         let due_by_elections = self.deletions().due_by_elections[key.at()].get_or_init(|| {
@@ -245,55 +354,124 @@ impl<'h> Excuses<'h> {
             elections.iter().map(due).collect()
         });
         for (election, &due_by_end) in elections.iter().zip(due_by_elections) {
-            if highest >= of_last_leader {
+            if highest >= limit {
                 break;
             }
             if election.latest < since && election.old.is_none_or(|it| it.last.invoked <= until) {
                 continue;
             }
             let began = self.beginning(key, election);
-            let is_unseen = election.may_hide_leaders && election.old.is_some();
-            if is_unseen && began < until && since <= election.latest {
-                return of_last_leader;
-            }
             let Some(leader) = election.old else { continue };
+            // What no response shows can only have been due by then.
+            let due = || {
+                let due = match election.latest <= until {
+                    true => due_by_end,
+                    false => self.due_by(key, until),
+                };
+                due.min(self.end_of_earlier_leaders(election))
+            };
+            if election.may_hide_leaders && began < until && since <= election.latest {
+                highest = highest.max(due());
+            }
             if leader.last.invoked > until {
                 let next = responses.next_with_log_start(leader.term, until);
                 // A crash may undo a deletion.
                 let undone = |it: &&ListOffsetsResponse| {
                     let mut restarts = timeline.faults.restarts(leader.broker, since, it.completed);
-                    restarts.any(|restart| restart.last_step >= until)
+                    let is_steady = || {
+                        let span = self.steady_span(key, election);
+                        span.is_some_and(|span| span.start <= until && it.completed < span.end)
+                    };
+                    restarts.any(|restart| restart.last_step >= until) && !is_steady()
                 };
                 let start = next
                     .filter(|it| !undone(it))
                     .and_then(|it| it.sample.log_start);
                 highest = highest.max(start.unwrap_or(i64::MAX));
             } else if since <= election.latest {
-                // It may have deleted more after its last response, but only what was due by then.
-                highest = highest.max(match election.latest <= until {
-                    true => due_by_end,
-                    false => self.due_by(key, until),
-                });
+                // It may have deleted more after its last response.
+                highest = highest.max(due());
             }
             if began >= until {
                 break;
             }
         }
         let has_leaders = responses.highest_term.is_some();
-        of_last_leader.min(if has_leaders { highest } else { i64::MAX })
+        limit.min(if has_leaders { highest } else { i64::MAX })
     }
 
-    /// The offset below which every record was due by an event.
+    /// The offset below which every record was due, or requested for deletion, by an event.
     fn due_by(&self, key: KeyId, event: u32) -> i64 {
         let ops = self.facts.history.ops();
         let next = ops.get(ops.partition_point(|op| op.completed.seq < event));
         let Some(next) = next else { return i64::MAX };
-        let due = self.unbounded_removal(key, next.completed).due;
-        due.iter().map(|it| it.below).max().unwrap_or(0)
+        self.unbounded_removal(key, next.completed).deleted_below()
     }
 }
 
 impl Removal<'_> {
+    /// Lets the requests that had not been acknowledged count only below the offset that
+    /// `confirmed` returns.
+    fn limit_requests(&mut self, confirmed: impl FnOnce() -> i64) {
+        let Some((before, _)) = &mut self.requested else {
+            return;
+        };
+        let requests = self.excuses.requests(self.key);
+        let acknowledged = requests.acknowledged_below(self.at.seq);
+        if acknowledged < *before {
+            *before = confirmed().clamp(acknowledged, *before);
+        }
+    }
+
+    /// Whether the replica that served the read served this message afterwards.
+    fn is_served_later(&self, number: u32) -> bool {
+        if self.reading.reader == Reader::Unknown {
+            return false;
+        }
+        let facts = self.excuses.facts;
+        let key = facts.key(self.key);
+        let message = &key.messages[number as usize];
+        let index = key.first(message);
+        let has_one_offset =
+            index != NONE && index == key.last(message) && !key.log.has_conflict(index);
+        // Whether a read returns an aborted record depends on its isolation level.
+        let may_be_aborted =
+            |writer| facts.history.op(writer).transactional && !facts.must_have_committed(writer);
+        has_one_offset
+            && !message.writer().is_some_and(may_be_aborted)
+            && (self.excuses.later_reads(self.key)).have(
+                number,
+                key.log.offsets.at(index),
+                self.reading,
+            )
+    }
+
+    /// Whether a later read shows that the message at that offset had not been deleted. Below a log
+    /// start offset that had been reported, a client may have left it out all the same.
+    #[inline]
+    pub fn is_deletion_refuted(&self, number: u32, offset: i64) -> bool {
+        offset >= self.reported && self.is_served_later(number)
+    }
+
+    /// Whether the log of a leader that served the read can have started at one of these offsets,
+    /// the first of which is at most [`Self::bound`]. Without retention, a leader's log start
+    /// offset goes from one request's offset to the next, but a follower's may be in between.
+    pub fn may_start_within(&self, offsets: RangeInclusive<i64>) -> bool {
+        let may_be_due = self.due.iter().any(|due| due.below >= *offsets.start());
+        if may_be_due || self.bound() <= *offsets.end() {
+            return true;
+        }
+        let Reading { since, until, .. } = self.reading;
+        let requests = self.excuses.requests(self.key);
+        let mut elections = self.excuses.timeline().elections.of_key(self.key).iter();
+        requests.may_start_within(offsets, until.seq)
+            || elections.any(|election| {
+                let first_response = election.new.map(|leader| leader.first.completed);
+                let ended = first_response.map(|event| event.max(election.latest));
+                election.earliest < until.seq && Some(since) <= ended
+            })
+    }
+
     /// The offset below which a reader need not find anything. Below a wrong log start offset it
     /// does not look, and that is a finding of its own.
     pub fn bound(&self) -> i64 {
@@ -321,7 +499,10 @@ impl Removal<'_> {
     pub fn of_message(&self, number: u32, offset: Option<i64>) -> Option<Ruling> {
         let facts = self.excuses.facts;
         let message = &facts.key(self.key).messages[number as usize];
-        let deleted = offset.and_then(|offset| self.of_deleted(message, offset));
+        let deleted = offset.and_then(|offset| {
+            let ruling = self.of_deleted(message, offset)?;
+            (!self.is_deletion_refuted(number, offset)).then_some(ruling)
+        });
         if let Some(Ruling::Excused(_)) = deleted {
             return deleted;
         }
@@ -330,12 +511,35 @@ impl Removal<'_> {
 
     /// Rules on a message that compaction may have removed.
     pub fn of_compacted(&self, number: u32) -> Option<Ruling> {
+        let ruling = match self.is_compaction_unknown {
+            true => Ruling::NotJudged(Lack::ChangedCompaction),
+            false => self.of_cleaner(number)?,
+        };
+        (!self.is_served_later(number)).then_some(ruling)
+    }
+
+    /// Rules on a message by what the run's first settings let the cleaner remove.
+    fn of_cleaner(&self, number: u32) -> Option<Ruling> {
         let facts = self.excuses.facts;
-        let ruling = facts.compaction().ruling(facts, self.key, number, self.at);
-        match self.is_compaction_unknown {
-            true => Some(Ruling::NotJudged(Lack::ChangedCompaction)),
-            false => ruling,
+        let compaction = facts.compaction();
+        let log = compaction.log(self.key)?;
+        if !compaction.may_have_removed(self.key, number, self.at) {
+            return None;
         }
+        if log.record_key[number as usize] == NONE {
+            return Some(Ruling::NotJudged(Lack::RecordKeys));
+        }
+        if log.may_be_replaced(number, self.at) {
+            let successor = Some(log.replaced[number as usize].sent).filter(|sent| *sent > 0);
+            let reason = Excuse::Compaction.because([successor.map(Event::Invocation)]);
+            return Some(Ruling::Excused(reason));
+        }
+        let writer = facts.key(self.key).messages[number as usize].writer();
+        Some(match compaction.tombstones_stay {
+            Some(_) => Ruling::Excused(Excuse::TombstoneExpiry.because([writer.map(Event::Op)])),
+            None if facts.history.delete_retention().is_some() => Ruling::NotJudged(Lack::Times),
+            None => Ruling::NotJudged(Lack::TombstoneRetention),
+        })
     }
 
     /// Rules on a message that would have been deleted if it had that offset.
@@ -389,11 +593,6 @@ impl Removal<'_> {
             None => Ruling::NotJudged(Lack::LogStart),
         })
     }
-
-    /// Whether requests are all that can have deleted records.
-    pub fn is_only_by_request(&self) -> bool {
-        self.due.is_empty()
-    }
 }
 
 #[cfg(test)]
@@ -413,6 +612,8 @@ mod tests {
             ("cleanup.policy", Some("compact,delete"), "delete", false),
             ("cleanup.policy", Some("compact"), "compact,delete", true),
             ("cleanup.policy", Some("delete"), "compact", true),
+            ("cleanup.policy", None, "delete", false),
+            ("cleanup.policy", None, "compact", true),
         ] {
             assert_eq!(
                 may_remove_more(name, first, new),

@@ -7,9 +7,9 @@
 use checker_history::{Acks, KeyId, Op, OpId, Outcome, Value};
 
 use super::{Event, Excuse, Excuses};
-use crate::excuses::About;
 use crate::evidence::faults::Effect;
 use crate::evidence::jumps::Jump;
+use crate::excuses::About;
 use crate::facts::{acknowledged, idempotent};
 
 /// A send that is acknowledged in fewer ns has waited for no timeout and no backoff. This is half

@@ -1,11 +1,26 @@
 //! Why a consumer may go on at another offset than the one after its last record.
 
-use super::removal::Removal;
+use std::ops::Range;
+
+use checker_history::KeyId;
+
+use super::removal::{Reader, Reading};
 use super::{About, Excuses, Reason};
+use crate::evidence::consumer_starts::FirstPoll;
 use crate::evidence::jumps::Jump;
 use crate::facts::Dialect;
 
-impl Excuses<'_> {
+/// The records that a consumer passed without polling them.
+pub(crate) struct Skip {
+    pub key: KeyId,
+    /// Their indices. The consumer went on at the end of that range.
+    pub indices: Range<u32>,
+    /// The offset that it should have fetched next.
+    position: i64,
+    pub reading: Reading,
+}
+
+impl<'h> Excuses<'h> {
     /// About a jump within one operation, or between two sends.
     pub fn of_jump(&self, jump: &Jump) -> About {
         let history = self.facts.history;
@@ -32,31 +47,102 @@ impl Excuses<'_> {
         }
     }
 
-    /// Adds to `about` a forward jump whether its records had been removed. Returns `None` if the
-    /// consumer only followed a wrong log start offset, which is a finding of its own.
-    pub fn of_skip(&self, jump: &Jump, about: About) -> Option<About> {
+    /// What a forward jump has passed.
+    pub fn skip_in(&self, jump: &Jump) -> Skip {
+        let key = self.facts.key(jump.key);
+        let indices = jump.from.1 + 1..jump.to.1;
+        // No consumer passes a record before it is sent.
+        let sent = [jump.from.1, indices.start].map(|index| self.sent_at(jump.key, index));
+        let since = sent.into_iter().flatten().max().unwrap_or(0);
+        Skip {
+            key: jump.key,
+            indices,
+            position: key.log.offsets.at(jump.from.1) + 1,
+            reading: self.reading_of_poll(self.facts.history.op(jump.to_op), since),
+        }
+    }
+
+    /// What a consumer that began at the beginning has passed before its first record, if anything.
+    pub fn skip_before(&self, first: &FirstPoll) -> Option<Skip> {
+        let history = self.facts.history;
+        let offsets = &self.facts.key(first.key).log.offsets;
+        let assigned = history.op(first.assign.op).completed;
+        let beginning = || self.highest_beginning(first.key, assigned);
+        let position = first.from.unwrap_or_else(beginning);
+        let indices = offsets.index_of(offsets.after(position - 1)?)?..first.index;
+        if indices.is_empty() {
+            return None;
+        }
+        let since = self.sent_at(first.key, indices.start).unwrap_or(0);
+        let mut reading = self.reading_of_poll(history.op(first.poll), since);
+        if first.from.is_none() {
+            // It may have asked for the log start offset at any time before its first record.
+            reading.reader = Reader::Consumer;
+        }
+        Some(Skip {
+            key: first.key,
+            indices,
+            position,
+            reading,
+        })
+    }
+
+    /// The event before which the record at an index was in no log, if that is known.
+    pub(super) fn sent_at(&self, key: KeyId, index: u32) -> Option<u32> {
+        let key = self.facts.key(key);
+        let message = key.at_index(index);
+        let is_settled = message.read() && message.sends == 1 && !key.log.has_conflict(index);
+        let writer = message.writer()?;
+        (is_settled && !self.has_late_invocations)
+            .then(|| self.facts.history.op(writer).invoked.seq)
+    }
+
+    /// The skipped messages that compaction does not explain, by number and in order.
+    pub fn uncompacted(&self, skip: &Skip) -> impl Iterator<Item = u32> {
+        let order = &self.facts.key(skip.key).log.order;
+        let removal = self.removal_during(skip.key, skip.reading);
+        let numbers = skip.indices.clone().map(|index| order[index as usize]);
+        numbers.filter(move |&number| removal.of_compacted(number).is_none())
+    }
+
+    /// Whether a jump's skip only passes messages that were never delivered, and that control
+    /// records or gaps may have replaced. `lost-write` then reports and rules on each.
+    pub fn is_only_a_loss(&self, jump: &Jump, skip: &Skip) -> bool {
+        let messages = &self.facts.key(skip.key).messages;
+        let was_polled = |number: u32| messages[number as usize].read();
+        jump.may_pass_losses(self.facts) && !self.uncompacted(skip).any(was_polled)
+    }
+
+    /// Adds to `about` a skip whether its records had been removed. Returns `None` if the consumer
+    /// only followed a wrong log start offset, which is a finding of its own.
+    pub fn of_skip(&self, skip: &Skip, about: About) -> Option<About> {
         if self.facts.dialect == Dialect::Jepsen {
             return Some(about);
         }
-        let history = self.facts.history;
-        let log = &self.facts.key(jump.key).log;
-        let removal = self.removal(jump.key, history.op(jump.to_op).completed);
-        let skipped = &log.order[jump.from.1 as usize + 1..jump.to.1 as usize];
-        let mut compacted = skipped.iter().map(|&number| removal.of_compacted(number));
-        if let Some(Some(first)) = compacted.next()
-            && compacted.all(|it| it.is_some())
-        {
-            return Some(about.dismissed(Some(first)));
-        }
-        let position = log.offsets.at(jump.from.1) + 1;
-        // It goes on at the log start offset, or at the first record that is left from there.
-        let start = removal.bound();
-        let indices = jump.from.1 + 1..jump.to.1;
-        let is_retained = |index: u32| {
-            let number = log.order[index as usize];
-            log.offsets.at(index) >= start && removal.of_compacted(number).is_none()
+        let key = self.facts.key(skip.key);
+        let log = &key.log;
+        let removal = self.removal_during(skip.key, skip.reading);
+        let compacted = |index: u32| removal.of_compacted(log.order[index as usize]);
+        let uncompacted = || (skip.indices.clone().rev()).filter(|&at| compacted(at).is_none());
+        let Some(last) = uncompacted().next() else {
+            return Some(about.dismissed(compacted(skip.indices.start)));
         };
-        if indices.rev().any(is_retained) || self.resumes_within_request(jump, &removal) {
+        // It goes on at the log start offset, or at the first record that is left from there.
+        let is_refuted = |index: u32| {
+            removal.is_deletion_refuted(log.order[index as usize], log.offsets.at(index))
+        };
+        let may_have_started_there = || {
+            // A record that nobody polled may have been lost, and not deleted.
+            let polled = uncompacted().find(|&index| key.at_index(index).read());
+            let deleted = polled.map_or(skip.position, |index| log.offsets.at(index));
+            let resumed = log.offsets.at(skip.indices.end);
+            removal.may_start_within(deleted + 1..=resumed)
+        };
+        let is_deleted = log.offsets.at(last) < removal.bound()
+            && !uncompacted().any(is_refuted)
+            && may_have_started_there();
+        let position = skip.position;
+        if !is_deleted {
             let reset = (position < removal.deleted_below()).then(|| self.of_reset());
             return Some(about.dismissed(reset.flatten()));
         }
@@ -67,22 +153,11 @@ impl Excuses<'_> {
         }
     }
 
-    /// Whether a consumer went on at an offset that no log can have started at. Without retention,
-    /// a leader's log start offset goes from one request's offset to the next, but a follower's may
-    /// be in between.
-    fn resumes_within_request(&self, jump: &Jump, removal: &Removal) -> bool {
-        let history = self.facts.history;
-        let offsets = &self.facts.key(jump.key).log.offsets;
-        let passed = offsets.at(jump.from.1) + 2..=offsets.at(jump.to.1);
-        if !removal.is_only_by_request()
-            || removal.bound() <= *passed.end()
-            || removal.is_below_reported_start(*passed.start() - 1)
-        {
-            return false;
-        }
-        let mut elections = self.timeline().elections.of_key(jump.key).iter();
-        let had_other_leader = elections.any(|it| it.new.is_some() && it.earliest < removal.at.seq);
-        let mut requests = history.deletions().filter(|it| it.key == jump.key);
-        !had_other_leader && !requests.any(|it| passed.contains(&it.before))
+    /// About what a consumer has passed before its first record. No rebalance moves it, because its
+    /// partitions are assigned manually.
+    pub fn of_first_poll(&self, skip: &Skip) -> Option<About> {
+        let sent = self.sent_at(skip.key, skip.indices.start).unwrap_or(0);
+        let about = About::from(skip.key).between(sent, skip.reading.until.seq);
+        self.of_skip(skip, about.inexcusable(true))
     }
 }

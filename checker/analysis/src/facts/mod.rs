@@ -209,7 +209,10 @@ pub struct Facts<'h> {
     late_end_txn: OnceLock<LateEndTxn>,
     /// By key, see [`Facts::last_read`].
     last_read: OnceLock<Vec<Option<u32>>>,
-    compaction: OnceLock<Compaction>,
+    /// The history has a compacted topic and its record keys, and the dialect uses them.
+    pub(crate) has_record_keys: bool,
+    /// See [`Facts::compaction`].
+    pub(crate) compaction: OnceLock<Compaction>,
     random_reads: OnceLock<RandomReads>,
 }
 
@@ -245,6 +248,7 @@ impl<'h> Facts<'h> {
             transactional: OnceLock::new(),
             late_end_txn: OnceLock::new(),
             last_read: OnceLock::new(),
+            has_record_keys: dialect == Dialect::Own && history.has_record_keys(),
             compaction: OnceLock::new(),
             random_reads: OnceLock::new(),
         };
@@ -310,15 +314,9 @@ impl<'h> Facts<'h> {
             .get_or_init(|| RandomReads::of(self.history))
     }
 
-    /// What compaction may have removed.
-    #[must_use]
-    pub fn compaction(&self) -> &Compaction {
-        self.compaction.get_or_init(|| Compaction::of(self))
-    }
-
     /// Whether an offset of a key's log, up to the last that was read, may hold no known message.
     pub(crate) fn has_gaps(&self, key: KeyId) -> bool {
-        self.has_unknown_offsets(key) || self.compaction().is_judged()
+        self.has_unknown_offsets(key) || self.has_record_keys
     }
 
     /// Whether a consumer read past an offset at which no message is known.

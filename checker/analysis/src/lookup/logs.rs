@@ -3,8 +3,8 @@
 use checker_history::{Op, OpId, Outcome, RunKind, Sample, TopicState};
 use serde_json::Value as Json;
 
+use super::reads::has_returned;
 use super::{Claim, Lookup, Seen, claim, integer, text};
-use crate::evidence::read_witnesses::has_returned;
 use crate::evidence::topics::SETTLED;
 use crate::findings::Finding;
 

@@ -5,6 +5,7 @@ pub mod cycles;
 pub mod groups;
 pub mod lists;
 pub mod logs;
+pub mod reads;
 
 use checker_history::arena::Marked;
 use checker_history::{History, KeyId, Op, OpId, RunKind, Value};

@@ -16,10 +16,10 @@ use serde_json::Value as Json;
 use super::received::ReceivedError;
 use crate::definition::Context;
 use crate::evidence::faults::Effect;
-use crate::facts::late_requests::InTransit;
 use crate::evidence::timeouts;
 use crate::excuses::Ruling;
 use crate::excuses::fencing::Fencing;
+use crate::facts::late_requests::InTransit;
 use crate::findings::{About, Findings};
 use crate::kind::Kind;
 
@@ -291,7 +291,9 @@ impl<'c, 'h> Causes<'c, 'h> {
             return true;
         }
         let (fenced, all) = ((transaction, error.code), self.with_same_id(error));
-        let about = fencing.borrow_mut().about(self.context.excuses, fenced, all);
+        let about = fencing
+            .borrow_mut()
+            .about(self.context.excuses, fenced, all);
         about.is_none_or(|(about, _)| about.dismissal.is_some())
     }
 

@@ -2,7 +2,9 @@
 //! depends on the findings of earlier analyses.
 
 pub mod aggregation;
+pub mod compaction;
 pub mod observed;
 pub mod pipeline;
+pub mod read_witnesses;
 pub mod topics;
 pub mod uncovered;

@@ -12,11 +12,12 @@ use std::collections::BTreeSet;
 use checker_history::{Audit, History, KeyId, Outcome, RunKind};
 use rustc_hash::FxHashSet;
 
+use crate::anomalies::shared::compaction::details_of_missing;
 use crate::definition::Context;
 use crate::evidence::presence::{known_since, proven_at};
 use crate::facts::Facts;
+use crate::findings::Findings;
 use crate::findings::losses::ProvenLosses;
-use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 
 /// Finds messages that are on no replica, and that no other analysis has reported as lost.
@@ -65,18 +66,15 @@ pub(super) fn find(context: &Context, losses: &mut ProvenLosses, findings: &mut 
             let about = excuses.of_missing(key.key, number, Some(offset), &removal);
             let ruling = findings.add(Kind::Vanished, about, || {
                 let brokers: BTreeSet<i64> = later.iter().map(|audit| audit.broker).collect();
-                let details = Details::new(facts.history);
-                (facts
-                    .compaction()
-                    .explain(facts, (key.key, number), details))
-                .key(key.key)
-                .value(message.value)
-                .json("offset", offset)
-                .json("brokers", brokers.into_iter().collect::<Vec<_>>())
-                .op("writer", message.writer())
-                .op("reader", message.first_reader())
-                .op("op", later.last().map(|audit| audit.op))
-                .finish()
+                details_of_missing(facts, key.key, number)
+                    .key(key.key)
+                    .value(message.value)
+                    .json("offset", offset)
+                    .json("brokers", brokers.into_iter().collect::<Vec<_>>())
+                    .op("writer", message.writer())
+                    .op("reader", message.first_reader())
+                    .op("op", later.last().map(|audit| audit.op))
+                    .finish()
             });
             losses.missed(&about, number, ruling);
         }

@@ -1,5 +1,7 @@
 //! The records that retention may delete at some moment.
 
+use std::ops::Range;
+
 use checker_history::{Acks, KeyId, Moment, OpId, Outcome};
 
 use crate::evidence::elections::Election;
@@ -264,6 +266,30 @@ impl Excuses<'_> {
         let send = index.map(|index| self.sends(key).latest[index as usize]);
         let send = send.filter(|send| *send != NONE);
         let sent = send.map_or(0, |send| history.op(OpId(send)).invoked.seq);
-        sent.max(election.earliest)
+        // `latest` leaves out what may be compacted, which may be nearly every record.
+        let own_send = index.and_then(|index| self.sent_at(key, index));
+        sent.max(own_send.unwrap_or(0)).max(election.earliest)
+    }
+
+    /// The events between which the leader before an election neither restarted nor got a new log,
+    /// because either would have ended its epoch. A broker whose epoch never changes shows nothing.
+    pub(super) fn steady_span(&self, key: KeyId, election: &Election) -> Option<Range<u32>> {
+        let leader = election.old?;
+        let all = self.timeline().elections.of_key(key);
+        let has_changes = all.iter().any(|any| any.old.is_some() && any.new.is_some());
+        (has_changes && leader.first.sample.epoch.is_some())
+            .then(|| leader.first.completed..self.beginning(key, election))
+    }
+
+    /// The offset from which on the leaders before an election can have served and deleted nothing.
+    /// A deposed leader commits nothing, and its successor's first high watermark covers all that
+    /// it had committed (KIP-207).
+    pub(super) fn end_of_earlier_leaders(&self, election: &Election) -> i64 {
+        let first = election
+            .new
+            .and_then(|leader| leader.first.sample.high_watermark);
+        let first = first.filter(|offset| *offset >= election.committed());
+        let first = first.filter(|_| self.deletions().has_safe_elections);
+        first.unwrap_or(i64::MAX)
     }
 }

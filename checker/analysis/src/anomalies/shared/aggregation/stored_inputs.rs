@@ -7,9 +7,9 @@ use rustc_hash::FxHashMap;
 
 use crate::evidence::faults::{Effect, Faults};
 use crate::evidence::full_reads::read_is_proof;
-use crate::findings::losses::ProvenLosses;
 use crate::evidence::settings::{acknowledges_one_copy, elects_uncleanly};
 use crate::facts::{Facts, KeyFacts, Message, NONE};
+use crate::findings::losses::ProvenLosses;
 
 /// One input partition. It computes nothing until an input is in doubt.
 pub(super) struct StoredInputs<'f> {

@@ -1,4 +1,4 @@
-//! Shared code for the anomalies of random reads: which messages a read must find.
+//! Shared code for the anomalies of reads at any offset: which messages a read must find.
 //!
 //! A witness was polled, or acknowledged with acks=all, and so committed. It has one offset, which
 //! no other message ever had, so every replica whose high watermark covers that offset holds it,
@@ -6,17 +6,16 @@
 
 use std::ops::Range;
 
-use checker_history::random_reads::{FETCH_AT, RandomRead};
-use checker_history::{Acks, KeyId, Op, OpId, Value};
+use checker_history::random_reads::FETCH_AT;
+use checker_history::{Acks, KeyId, OpId, Value};
 use serde_json::Value as Json;
 
-use super::watermarks::ListOffsetsResponse;
 use crate::definition::Context;
-use crate::excuses::removal::Removal;
+use crate::evidence::watermarks::ListOffsetsResponse;
+use crate::excuses::removal::{Reader, Reading, Removal};
 use crate::facts::Message;
 use crate::facts::random_reads::Read;
-use crate::findings::{About, Details, Finding};
-use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::findings::{About, Details};
 use crate::promise::{Allowed, ProfileId, Rule, rule, source};
 use crate::wording::{field, has};
 
@@ -78,7 +77,12 @@ impl<'h> Context<'h> {
     /// What may have been removed when a read was served.
     pub(crate) fn removal_for(&self, read: &Read) -> Removal<'h> {
         let op = self.facts.history.op(read.op);
-        (self.excuses).removal_during(read.key, op.invoked.seq, op.completed)
+        let reading = Reading {
+            since: op.invoked.seq,
+            until: op.completed,
+            reader: Reader::Request(read.value.asked),
+        };
+        self.excuses.removal_during(read.key, reading)
     }
 
     /// The witness at an offset, unless it may have been compacted.
@@ -171,33 +175,6 @@ impl<'h> Context<'h> {
     }
 }
 
-/// The request and the result of an operation, for a recheck.
-pub fn raw_read(raw: &Lookup, op: Option<&Op>) -> Result<RandomRead, &'static str> {
-    let value = op.and_then(|op| raw.history.detail(op)?.other.get("value"));
-    value.and_then(RandomRead::of).ok_or("it names a read")
-}
-
-/// The offset, timestamp and leader epoch of a finding's witness, in the fetch that it names.
-pub fn raw_record(raw: &Lookup, finding: &Finding) -> Result<(i64, i64, i64), &'static str> {
-    let records = raw_read(raw, raw.ops(finding, "ops").pop())?.records;
-    let record = records
-        .iter()
-        .find(|it| Some(it.0) == integer(finding, "offset"));
-    record
-        .map(|it| (it.0, it.2, it.3))
-        .ok_or("a fetch returned that offset")
-}
-
-/// Confirms that the finding's message was polled or acknowledged at its offset.
-pub fn was_stored(raw: &Lookup, finding: &Finding) -> Claim {
-    let seen = raw.message(finding)?;
-    let mut all = seen.polls.iter().chain(&seen.sends);
-    claim(
-        all.any(|it| it.1 == integer(finding, "offset")),
-        "it was polled or acknowledged there",
-    )
-}
-
 /// Who got a record, without an article.
 pub fn who_read(witness: &Json) -> &'static str {
     match witness["request"].as_str() {
@@ -205,17 +182,6 @@ pub fn who_read(witness: &Json) -> &'static str {
         Some(_) => "search by time returned",
         None => "consumer polled",
     }
-}
-
-/// Whether a poll, a fetch or a search returned a record at that offset of the finding's key.
-pub fn has_returned(raw: &Lookup, op: &Op, finding: &Finding, offset: Option<i64>) -> bool {
-    if let Ok(read) = raw_read(raw, Some(op)) {
-        return read.offset == offset || read.records.iter().any(|it| Some(it.0) == offset);
-    }
-    let runs = raw.history.runs(op).iter();
-    let runs = runs.filter(|run| Some(run.key) == finding.key);
-    let mut records = runs.flat_map(|run| raw.history.records(run));
-    records.any(|record| record.offset() == offset)
 }
 
 /// `Fetch v12 to broker 2, read_committed, byte limit 100, operation 7`

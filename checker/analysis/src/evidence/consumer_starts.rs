@@ -1,0 +1,147 @@
+//! When and where consumers began to fetch.
+//!
+//! A consumer may fetch a record long before a poll returns it. But it fetches nothing before the
+//! first operation of its process, and drops what it has fetched when it seeks to the beginning.
+
+use checker_history::{Function, History, KeyId, Op, OpId, Outcome, Process, ProcessId, RunKind};
+use rustc_hash::FxHashMap;
+use serde_json::Value as Json;
+
+use crate::facts::Facts;
+
+/// An operation before which a consumer had fetched none of the records that it polls afterwards.
+#[derive(Clone, Copy)]
+pub(crate) struct Start {
+    pub op: OpId,
+    pub invoked: u32,
+    /// The consumer has `auto.offset.reset=error`, so it does not go on after a deleted position.
+    pub stops_out_of_range: bool,
+}
+
+/// The first poll of a key after a seek to the beginning, if the log has records before its first.
+pub(crate) struct FirstPoll {
+    pub key: KeyId,
+    pub assign: Start,
+    /// The offset at which the consumer began, if it is recorded.
+    pub from: Option<i64>,
+    pub poll: OpId,
+    /// The index of its first record.
+    pub index: u32,
+}
+
+/// The starts of all consumers.
+#[derive(Default)]
+pub(crate) struct ConsumerStarts {
+    /// By process, in the order of their invocations.
+    by_process: Vec<Vec<Start>>,
+    /// In a final read only those with a `from`, because it may seek again to where it had stopped.
+    pub first_polls: Vec<FirstPoll>,
+}
+
+/// A consumer that has sought to the beginning, and the keys of which it has polled nothing since.
+struct Waiting {
+    assign: Start,
+    keys: Vec<KeyId>,
+}
+
+impl ConsumerStarts {
+    pub fn of(facts: &Facts) -> Self {
+        let history = facts.history;
+        let mut all = Self::default();
+        let mut waiting: FxHashMap<ProcessId, Waiting> = FxHashMap::default();
+        for (id, op) in history.iter() {
+            if all.by_process.len() <= op.process.at() {
+                all.by_process.resize_with(op.process.at() + 1, Vec::new);
+            }
+            let starts = &mut all.by_process[op.process.at()];
+            let seeks = op.function == Function::Assign
+                && op.outcome == Outcome::Ok
+                && (history.detail(op)).is_some_and(|detail| detail.seek_to_beginning);
+            let is_start = starts.is_empty() || seeks || op.function == Function::Drain;
+            if is_start && history.process(op.process) != Process::Unknown {
+                let reset = field(history, op, "auto-offset-reset");
+                let start = Start {
+                    op: id,
+                    invoked: op.invoked.seq,
+                    stops_out_of_range: reset.is_some_and(|policy| policy == "error"),
+                };
+                let position = starts.partition_point(|other| other.invoked <= start.invoked);
+                starts.insert(position, start);
+                if seeks {
+                    let keys = history.runs(op).iter().map(|run| run.key).collect();
+                    let assign = start;
+                    waiting.insert(op.process, Waiting { assign, keys });
+                    continue;
+                }
+            }
+            if op.function == Function::Drain {
+                all.first_polls.retain(|first| {
+                    first.from.is_some()
+                        || history.op(first.poll).process != op.process
+                        || first.assign.invoked < op.invoked.seq
+                });
+            }
+            if let Some(consumer) = waiting.get_mut(&op.process)
+                && !consumer.goes_on_waiting(facts, id, &mut all.first_polls)
+            {
+                waiting.remove(&op.process);
+            }
+        }
+        all
+    }
+
+    /// The last start of a poll's consumer.
+    pub fn before(&self, poll: &Op) -> Option<Start> {
+        let starts = self.by_process.get(poll.process.at())?;
+        let earlier = starts.partition_point(|start| start.invoked < poll.completed.seq);
+        starts[..earlier].last().copied()
+    }
+}
+
+impl Waiting {
+    /// Takes in the next operation of its process. Returns whether a first poll may still follow.
+    fn goes_on_waiting(&mut self, facts: &Facts, id: OpId, found: &mut Vec<FirstPoll>) -> bool {
+        let history = facts.history;
+        let op = history.op(id);
+        let from = field(history, history.op(self.assign.op), "from");
+        let is_known = op.function.is_data() && !op.untold;
+        if !is_known || from.is_none() && may_begin_elsewhere(history, op) {
+            return false;
+        }
+        for run in history.runs_of(op, RunKind::Poll) {
+            let Some((record, number)) = facts.messages_of(run).next() else {
+                continue;
+            };
+            let Some(position) = self.keys.iter().position(|key| *key == run.key) else {
+                continue;
+            };
+            self.keys.swap_remove(position);
+            let index = facts.index_of(run.key, record, number);
+            let index = index.filter(|index| *index > 0 && record.offset >= 0);
+            let from = from.and_then(|offsets| offsets[history.keys().name(run.key)].as_i64());
+            found.extend(index.map(|index| FirstPoll {
+                key: run.key,
+                assign: self.assign,
+                from: from.filter(|offset| *offset >= 0),
+                poll: id,
+                index,
+            }));
+        }
+        // Another operation that did not succeed may have consumed records without recording them.
+        let is_recorded = op.outcome == Outcome::Ok
+            || op.outcome == Outcome::Fail && op.function == Function::Poll;
+        is_recorded && !self.keys.is_empty()
+    }
+}
+
+/// Histories of the harness that have no `from` also say `seek-to-beginning?` for two consumers
+/// that begin later: one that polls in transactions, and one that reads what processors have left
+/// of a compacted topic.
+fn may_begin_elsewhere(history: &History, op: &Op) -> bool {
+    let processors = history.config.get("processors").and_then(Json::as_u64);
+    op.function != Function::Poll || processors > Some(0) && history.compacts()
+}
+
+fn field<'h>(history: &'h History, op: &Op, name: &str) -> Option<&'h Json> {
+    history.detail(op)?.other.get(name)
+}
