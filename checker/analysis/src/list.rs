@@ -104,6 +104,7 @@ macro_rules! every_anomaly {
             malformed_response: MalformedResponse;
             nonconformance: Nonconformance;
             stale_committed_offset: StaleCommittedOffset;
+            unwritten_committed_offset: UnwrittenCommittedOffset;
             wrong_out_of_range: WrongOutOfRange;
             read_below_log_start: ReadBelowLogStart;
             wrong_offset_metadata: WrongOffsetMetadata;

@@ -1,20 +1,24 @@
-//! `read-below-log-start`: a fetch or a search by time returned a record that had been deleted.
+//! `read-below-log-start`: a fetch, a search by time or a poll returned a deleted record.
 //!
 //! Before the request, the same broker had reported a higher log start offset, or a DeleteRecords
 //! request for the record had been acknowledged. A search for the highest timestamp is not checked,
 //! because KIP-734 does not say that it leaves deleted records out. There is one finding for each
 //! key and log start offset.
+//!
+//! A poll may return records that were fetched long before. So it counts only if a leader had
+//! reported the higher log start offset before its consumer began.
 
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
 use checker_history::random_reads::FETCH_AT;
-use checker_history::{OpId, Outcome};
+use checker_history::{KeyId, Op, OpId, Outcome, RunKind};
 use serde_json::Value as Json;
 
 use super::shared::read_witnesses::{request, who_read};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::visibility_delay::VisibilityDelay;
+use crate::evidence::watermarks::ListOffsetsResponse;
 use crate::facts::random_reads::Read;
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
@@ -27,7 +31,7 @@ use crate::wording::field;
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "read-below-log-start",
     title: "Deleted records were read",
-    meaning: "A fetch or a search by time returned an offset below the log start offset.",
+    meaning: "A fetch, a search by time or a poll returned an offset below the log start offset.",
     cause: "The first segment still holds deleted records, and reads do not leave them out.",
     sketch: "log start offset 4  ·  search finds 0",
     rank: 107,
@@ -62,6 +66,63 @@ struct Start {
 }
 
 fn find(context: &Context, findings: &mut Findings) {
+    find_in_requests(context, findings);
+    let mut keys = context.watermarks.iter();
+    if keys.any(|(_, responses)| responses.log_start > Some(0)) {
+        find_in_polls(context, findings);
+    }
+}
+
+fn find_in_polls(context: &Context, findings: &mut Findings) {
+    let history = context.facts.history;
+    let mut reported = BTreeSet::new();
+    for (id, poll) in history.iter().filter(|(_, op)| op.outcome == Outcome::Ok) {
+        for run in history.runs_of(poll, RunKind::Poll) {
+            let first = history.records(run).first();
+            let Some(offset) = first.and_then(|record| record.offset()) else {
+                continue;
+            };
+            let Some(response) = response_before_consumer(context, run.key, poll) else {
+                continue;
+            };
+            let Some(log_start) = response.sample.log_start.filter(|start| offset < *start) else {
+                continue;
+            };
+            // The history does not say which broker served the poll.
+            let span = (response.invoked, poll.completed.seq);
+            let about = (context.excuses).of_lower_log_start(run.key, (None, None), span, false);
+            if !reported.insert((run.key, log_start, about.inexcusable)) {
+                continue;
+            }
+            findings.add(Kind::ReadBelowLogStart, about, || {
+                Details::new(history)
+                    .key(run.key)
+                    .json("offset", offset)
+                    .json("log-start", log_start)
+                    .ops("ops", &[response.sample.op])
+                    .op("op", Some(id))
+                    .finish()
+            });
+        }
+    }
+}
+
+/// The last response of a key's leader that every broker must have known when a poll's consumer
+/// began to fetch.
+fn response_before_consumer<'c>(
+    context: &'c Context,
+    key: KeyId,
+    poll: &Op,
+) -> Option<&'c ListOffsetsResponse> {
+    let history = context.facts.history;
+    let start = context.excuses.consumer_starts().before(poll)?;
+    let began = VisibilityDelay::of(history).before(history.op(start.op).invoked);
+    let all = &context.watermarks.of(key).answers;
+    let earlier = &all[..all.partition_point(|response| response.completed < began.seq)];
+    earlier.iter().rfind(|response| !response.is_of_follower())
+}
+
+fn find_in_requests(context: &Context, findings: &mut Findings) {
     let history = context.facts.history;
     let mut reported = BTreeSet::new();
     let reads = context.facts.random_reads().of_records();
@@ -172,9 +233,9 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
 
 fn describe(witness: &Json) -> String {
     let is = |name: &str| field(witness, name);
-    let api = match witness["request"] == FETCH_AT {
-        true => "Fetch",
-        false => "ListOffsets",
+    let api = match witness["request"].as_str() {
+        Some(FETCH_AT) | None => "Fetch",
+        Some(_) => "ListOffsets",
     };
     format!(
         "a {} offset {} of {}, although the log start offset had been {} ({}).",

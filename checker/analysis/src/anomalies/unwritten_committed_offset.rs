@@ -1,0 +1,122 @@
+//! `unwritten-committed-offset`: OffsetFetch returned an offset that no client tried to commit.
+//!
+//! The run disables auto-commit, and the group is known to have had another offset, or none. An
+//! offset that the group has had before is left to `committed-offset-regression` and
+//! `stale-committed-offset`, and one whose commit failed to `committed-offset-overrun`.
+
+use checker_history::{Function, Outcome};
+use rustc_hash::FxHashMap;
+use serde_json::Value as Json;
+
+use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
+use crate::evidence::group_offsets::{Entry, GroupOffsets, Source};
+use crate::findings::{About, Details, Finding, Findings};
+use crate::kind::Kind;
+use crate::lookup::groups::offsets_of;
+use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::promise::{Allowed, rule, source};
+use crate::wording::{field, operations_of};
+
+pub(super) const ANOMALY: Anomaly = Anomaly {
+    name: "unwritten-committed-offset",
+    title: "Offsets that nobody committed",
+    meaning: "OffsetFetch returned an offset that no client had tried to commit for that group and \
+              partition.",
+    cause: "The coordinator mixes up groups or partitions, or misreads its log.",
+    sketch: "committed 4  ·  fetched 7",
+    rank: 242,
+    describe: Some(describe),
+    ..Anomaly::in_logs(IN_LOGS)
+};
+
+const IN_LOGS: InLogs = InLogs {
+    promise: rule(
+        Allowed::Never,
+        "a group's offset is one that a client has committed",
+        source::GROUPS,
+    ),
+    counted: Counted::Each(
+        "offset was fetched that nobody had committed",
+        "offsets were fetched that nobody had committed",
+    ),
+    ..InLogs::found_by(Search::Groups(find), recheck)
+};
+
+fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
+    if offsets.auto_commit_possible() {
+        return;
+    }
+    for (group, key, entries) in offsets.iter() {
+        let Some(known) = entries.iter().find(|entry| entry.proven) else {
+            continue;
+        };
+        let origins = origins(entries);
+        for fetched in entries {
+            let origin = origins.get(&fetched.offset);
+            let is_new = fetched.source == Source::Fetched
+                && fetched.offset >= 0
+                && known.completed < fetched.invoked
+                && origin == Some(&fetched.completed);
+            // A transaction that its client never completed may have had offsets.
+            let is_all_recorded = fetched.completed < offsets.unknown_polls(group);
+            if !is_new || !is_all_recorded || offsets.unknown_between(0, fetched.completed) {
+                continue;
+            }
+            findings.add(Kind::UnwrittenCommittedOffset, About::from(key), || {
+                Details::new(context.facts.history)
+                    .key(key)
+                    .json("group", group)
+                    .json("offset", fetched.offset)
+                    .ops("ops", &[known.op, fetched.op])
+                    .finish()
+            });
+        }
+    }
+}
+
+/// For each offset, the first event at which a client tried to commit it, or was told of it.
+fn origins(entries: &[Entry]) -> FxHashMap<i64, u32> {
+    let mut origins = FxHashMap::default();
+    for entry in entries {
+        let event = match entry.source {
+            Source::Attempt | Source::Failed => entry.invoked,
+            Source::Fetched => entry.completed,
+            Source::Resumed | Source::Continued | Source::Rewound => continue,
+        };
+        let first = origins.entry(entry.offset).or_insert(event);
+        *first = event.min(*first);
+    }
+    origins
+}
+
+fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+    let [known, fetch] = raw.ops(finding, "ops")[..] else {
+        return Err("it names two operations");
+    };
+    let offset = integer(finding, "offset");
+    claim(
+        known.outcome == Outcome::Ok && known.precedes(fetch),
+        "the group's offset was known before",
+    )?;
+    claim(
+        fetch.function == Function::FetchOffsets
+            && offsets_of(raw, fetch, finding).contains(&offset),
+        "that offset was returned",
+    )?;
+    claim(
+        !offsets_of(raw, known, finding).contains(&offset),
+        "the group had another offset",
+    )
+}
+
+fn describe(witness: &Json) -> String {
+    let is = |name: &str| field(witness, name);
+    format!(
+        "OffsetFetch returned offset {} of {} for group {}, which no client had tried to commit \
+         ({}).",
+        is("offset"),
+        is("key"),
+        is("group"),
+        operations_of(witness)
+    )
+}
