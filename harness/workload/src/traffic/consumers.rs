@@ -5,6 +5,7 @@
 //! truncation). Its process ends, and a new one rereads the same partitions from the beginning, so
 //! that whatever changed can be compared.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -14,7 +15,7 @@ use serde_json::{Value as Json, json};
 
 use super::throttling::Api;
 use super::{Clients, threads};
-use crate::clients::{ReadProblem, Reader, Received, expect_ready};
+use crate::clients::{OffsetReset, ReadProblem, Reader, Received, expect_ready};
 use harness_base::history::{Event, Kind, Process, Value};
 
 /// The poll timeout; a full poll returns sooner.
@@ -86,10 +87,22 @@ async fn run_one(clients: &Clients, partitions: &[i32], pause: Duration) {
 /// Starts a consumer with manually assigned partitions, as one recorded operation.
 pub fn assign(clients: &Clients, process: Process, from: &[(i32, i64)]) -> Option<Reader> {
     let keys: Vec<String> = from.iter().map(|(p, _)| clients.key(*p)).collect();
+    let offsets: BTreeMap<&String, i64> = (keys.iter().zip(from))
+        .map(|(key, (_, offset))| (key, *offset))
+        .collect();
+    let options = &clients.settings.manners;
+    // A search by time passes deleted records without an error.
+    let stops_out_of_range = options.reset == OffsetReset::Error && !options.seeks_by_time;
     let event = |kind| {
         let mut event = Event::new(process, kind, "assign", Value::Json(json!(keys)));
-        let seek = ("seek-to-beginning?".to_owned(), json!(true));
-        event.beside.extend([seek]);
+        let beside = &mut event.beside;
+        beside.insert("seek-to-beginning?".to_owned(), json!(true));
+        if kind == Kind::Ok {
+            beside.insert("from".to_owned(), json!(offsets));
+        }
+        if kind == Kind::Ok && stops_out_of_range {
+            beside.insert("auto-offset-reset".to_owned(), json!("error"));
+        }
         event
     };
     let start = || Reader::start(&clients.settings, &clients.topic, clients.run, from);
