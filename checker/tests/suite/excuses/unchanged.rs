@@ -116,7 +116,12 @@ fn faults_that_are_over_before_the_first_send_do_not_matter() {
 #[test]
 fn a_fault_of_a_client_or_a_move_of_another_partition_does_not_matter() {
     assert_same_verdicts(|sample, rng| {
-        let applies = records_faults(sample);
+        // Any fault prolongs the time for which brokers may not know that a setting has changed.
+        let changes_settings = sample
+            .events
+            .iter()
+            .any(|event| event["f"] == "change-topic");
+        let applies = records_faults(sample) && !changes_settings;
         let mut steps = match rng.random() {
             true => fault("client-crash", json!({"targets": []})),
             false => fault(

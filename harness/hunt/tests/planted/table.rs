@@ -59,7 +59,7 @@ impl Table {
 
     pub fn share_in_blind_spots(&self) -> f64 {
         let hidden = self.count(None, |fate| matches!(fate, Fate::Hidden(_)));
-        hidden as f64 / self.errors.len() as f64
+        hidden as f64 / self.errors.len().max(1) as f64
     }
 
     /// Counts the errors of one kind, or else of all kinds, that met such a fate.
