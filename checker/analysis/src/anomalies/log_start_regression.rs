@@ -1,4 +1,5 @@
-//! `log-start-regression`: a leader reports a log start offset below an acknowledged DeleteRecords.
+//! `log-start-regression`: a leader reports a log start offset below an acknowledged DeleteRecords,
+//! or below one that it has itself reported in the same leader epoch.
 //!
 //! Kafka responds once the live replicas have the new log start offset, and checkpoints it only
 //! from time to time and at a graceful shutdown (KIP-107). So a broker may forget it in a crash,
@@ -13,7 +14,7 @@ use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::visibility_delay::VisibilityDelay;
-use crate::evidence::watermarks::ListOffsetsResponse;
+use crate::evidence::watermarks::{KeyResponses, ListOffsetsResponse};
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::samples;
@@ -26,7 +27,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "log-start-regression",
     title: "Deleted records came back",
     meaning: "ListOffsets returned a log start offset below the offset of an acknowledged \
-              DeleteRecords request.",
+              DeleteRecords request, or below an earlier response of the same leader.",
     cause: "The log start offset is kept only in memory, or is derived from the first segment.",
     sketch: "delete below 9  ·  log start offset 4",
     rank: 105,
@@ -68,6 +69,48 @@ impl<'r> OwnReports<'r> {
 }
 
 fn find(context: &Context, findings: &mut Findings) {
+    find_after_requests(context, findings);
+    for (key, responses) in context.watermarks.iter() {
+        find_within_terms(context, key, responses, findings);
+    }
+}
+
+/// A leader only ever raises its log start offset (`UnifiedLog.maybeIncrementLogStartOffset`).
+fn find_within_terms(
+    context: &Context,
+    key: KeyId,
+    responses: &KeyResponses,
+    findings: &mut Findings,
+) {
+    let history = context.facts.history;
+    for (earlier, later) in responses.log_starts_taken_back() {
+        let is_after_request = history.deletions().any(|deletion| {
+            let was_acknowledged =
+                deletion.op.outcome == Outcome::Ok && deletion.op.completed.seq < later.invoked;
+            was_acknowledged
+                && deletion.key == key
+                && Some(deletion.before) > later.sample.log_start
+        });
+        // Without leaders, the brokers share no leader epoch.
+        if is_after_request || later.is_of_follower() || history.is_leaderless() {
+            continue;
+        }
+        let leader = (later.sample.asked, later.term);
+        let span = (earlier.invoked, later.completed);
+        let about = context.excuses.of_lower_log_start(key, leader, span, true);
+        findings.add(Kind::LogStartRegression, about, || {
+            Details::new(history)
+                .key(key)
+                .json("from", earlier.sample.log_start)
+                .json("to", later.sample.log_start)
+                .json("asked", later.sample.asked)
+                .ops("ops", &[earlier.sample.op, later.sample.op])
+                .finish()
+        });
+    }
+}
+
+fn find_after_requests(context: &Context, findings: &mut Findings) {
     let history = context.facts.history;
     let delay = VisibilityDelay::of(history);
     // By key, each deletion that went further than all before it.
@@ -153,9 +196,11 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
         .history
         .deletions()
         .filter(|it| it.op.index == request.index);
+    let is_requested = deletions.any(|it| (Some(it.key), Some(it.before)) == (finding.key, from));
+    let is_reported = samples(raw, request, finding).any(|sample| sample.log_start == from);
     claim(
-        deletions.any(|it| (Some(it.key), Some(it.before)) == (finding.key, from)),
-        "the first deleted up to that offset",
+        is_requested || is_reported,
+        "the first deleted up to that offset, or reported it",
     )?;
     claim(
         request.outcome == Outcome::Ok && request.precedes(response),

@@ -88,9 +88,13 @@ fn find_in_polls(context: &Context, findings: &mut Findings) {
             let Some(log_start) = response.sample.log_start.filter(|start| offset < *start) else {
                 continue;
             };
-            // The history does not say which broker served the poll.
             let span = (response.invoked, poll.completed.seq);
-            let about = (context.excuses).of_lower_log_start(run.key, (None, None), span, false);
+            let is_own = is_served_by(context, run.key, poll, response);
+            let leader = match is_own {
+                true => (response.sample.asked, response.term),
+                false => (None, None),
+            };
+            let about = (context.excuses).of_lower_log_start(run.key, leader, span, is_own);
             if !reported.insert((run.key, log_start, about.inexcusable)) {
                 continue;
             }
@@ -105,6 +109,23 @@ fn find_in_polls(context: &Context, findings: &mut Findings) {
             });
         }
     }
+}
+
+/// Whether only the leader of `response` can have served a poll. A final read follows the recovery
+/// of the cluster, so it meets no deposed leader.
+fn is_served_by(context: &Context, key: KeyId, poll: &Op, response: &ListOffsetsResponse) -> bool {
+    let history = context.facts.history;
+    let mut final_reads = history.drains.iter().map(|drain| history.op(drain.op));
+    let is_in_final_read = final_reads.any(|final_read| {
+        let span = final_read.invoked.seq..final_read.completed.seq;
+        final_read.process == poll.process && span.contains(&poll.completed.seq)
+    });
+    let responses = context.watermarks.of(key).answers.iter();
+    let mut later = responses.filter(|later| later.invoked > poll.completed.seq);
+    let has_same_leader = |later: &ListOffsetsResponse| {
+        later.term.is_some() && later.term == response.term && !history.is_leaderless()
+    };
+    is_in_final_read && later.next().is_some_and(has_same_leader)
 }
 
 /// The last response of a key's leader that every broker must have known when a poll's consumer

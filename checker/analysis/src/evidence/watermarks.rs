@@ -192,14 +192,16 @@ impl KeyResponses {
         later.iter().find(|it| it.sample.log_start.is_some())
     }
 
-    /// Whether a leader's log start offset decreased from one of its responses to the next.
-    pub(crate) fn takes_log_start_back(&self) -> bool {
+    /// The consecutive responses of one leader between which its log start offset decreased.
+    pub(crate) fn log_starts_taken_back(
+        &self,
+    ) -> impl Iterator<Item = (&ListOffsetsResponse, &ListOffsetsResponse)> {
         let with_start = self
             .answers
             .iter()
             .filter(|it| it.sample.log_start.is_some());
-        let mut pairs = with_start.clone().zip(with_start.skip(1));
-        pairs.any(|(earlier, later)| {
+        let pairs = with_start.clone().zip(with_start.skip(1));
+        pairs.filter(|(earlier, later)| {
             earlier.term.is_some()
                 && (earlier.term, earlier.sample.asked) == (later.term, later.sample.asked)
                 && earlier.completed < later.invoked

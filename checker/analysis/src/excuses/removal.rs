@@ -281,7 +281,7 @@ impl<'h> Excuses<'h> {
     pub fn of_reset(&self) -> Option<Ruling> {
         let is_unstable = self.deletions().has_unstable_log_start.get_or_init(|| {
             let mut all = self.watermarks.iter();
-            all.any(|(_, responses)| responses.takes_log_start_back())
+            all.any(|(_, responses)| responses.log_starts_taken_back().next().is_some())
         });
         is_unstable.then_some(Ruling::NotJudged(Lack::UnstableLogStart))
     }

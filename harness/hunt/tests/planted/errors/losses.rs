@@ -14,7 +14,7 @@ const UNUSED_VALUE: i64 = 1_000_000_000;
 
 pub fn lose_everywhere<'r>(run: &'r Run, rng: &mut Rng) -> Option<Planted<'r>> {
     let stored = Stored::some(run, rng)?;
-    remove(run, &stored.reads, &[stored.record])
+    remove(run, &stored.reads, &[stored.record], None)
 }
 
 pub fn lose_in_last_restart<'r>(run: &'r Run, rng: &mut Rng) -> Option<Planted<'r>> {
@@ -25,18 +25,19 @@ pub fn lose_in_last_restart<'r>(run: &'r Run, rng: &mut Rng) -> Option<Planted<'
         .first()?
         .final_read?;
     stored.reads.retain(|read| read.op.invocation > began);
-    remove(run, &stored.reads, &[stored.record])
+    remove(run, &stored.reads, &[stored.record], None)
 }
 
 pub fn skip_in_poll<'r>(run: &'r Run, rng: &mut Rng) -> Option<Planted<'r>> {
     let poll = some_read(run, rng, Source::Poll)?;
     let skipped = some_records(rng, poll);
     let is_head = skipped.contains(&poll.first());
-    // A poll may return fewer records, if the next poll has the rest.
-    if skipped.contains(&poll.last()) && run.history.poll_after(poll).is_none() {
-        return None;
-    }
-    let planted = remove(run, &[poll], skipped)?;
+    // A poll may return fewer records. Only the next poll shows that the consumer has passed them.
+    let next_poll = match skipped.contains(&poll.last()) {
+        true => Some(run.history.poll_after(poll)?),
+        false => None,
+    };
+    let planted = remove(run, &[poll], skipped, next_poll)?;
     let is_start = is_head && run.history.poll_before(poll).is_none();
     let has_unknown_start = is_start && blind_spots::starts_anywhere(&run.history, poll);
     let blind_spot = (planted.blind_spot).or(BlindSpot::UnknownStart.when(has_unknown_start));
@@ -45,7 +46,7 @@ pub fn skip_in_poll<'r>(run: &'r Run, rng: &mut Rng) -> Option<Planted<'r>> {
 
 pub fn skip_in_fetch<'r>(run: &'r Run, rng: &mut Rng) -> Option<Planted<'r>> {
     let fetch = some_read(run, rng, Source::Fetch)?;
-    remove(run, &[fetch], some_records(rng, fetch))
+    remove(run, &[fetch], some_records(rng, fetch), None)
 }
 
 /// Consecutive records from the head, the middle or the tail of a read.
@@ -60,8 +61,14 @@ fn some_records<'r>(rng: &mut Rng, read: &'r Read) -> &'r [Record] {
     &read.records[start..start + count]
 }
 
-/// Removes records from reads, unless the log cleaner was entitled to remove them all.
-fn remove<'r>(run: &'r Run, reads: &[&'r Read], records: &[Record]) -> Option<Planted<'r>> {
+/// Removes records from reads, unless the log cleaner was entitled to remove them all. `next_poll`
+/// is the read that passes them, if they were the last of a poll.
+fn remove<'r>(
+    run: &'r Run,
+    reads: &[&'r Read],
+    records: &[Record],
+    next_poll: Option<&'r Read>,
+) -> Option<Planted<'r>> {
     let history = &run.history;
     let key = &reads.first()?.key;
     let mut draft = Draft::of(history);
@@ -73,6 +80,7 @@ fn remove<'r>(run: &'r Run, reads: &[&'r Read], records: &[Record]) -> Option<Pl
         other_reads.retain(|other| !reads.iter().any(|read| std::ptr::eq(*read, *other)));
         for &read in reads {
             draft.remove_record(read, record.offset);
+            let read = next_poll.unwrap_or(read);
             // Each replica removes records by itself, but none gets them back.
             let is_served_again = other_reads.iter().any(|other| {
                 let span = *read.op.span.start()..=*other.op.span.end();
@@ -145,12 +153,16 @@ pub fn overwrite<'r>(run: &'r Run, rng: &mut Rng) -> Option<Planted<'r>> {
         record_keys.push(json!([UNUSED_VALUE, "unused"]));
     }
 
-    // Until the old leader's next response, clients cannot know that it has kept its place.
+    // Clients only sample the leaders, and cannot tell when between two samples one was elected.
+    let earlier = history
+        .samples_of(key)
+        .filter(|sample| sample.op.precedes(op));
     let mut later = history
         .samples_of(key)
         .filter(|sample| next.reads[0].op.precedes(&sample.op));
-    let until_confirmed = *op.span.start()..=*later.next()?.op.span.end();
-    let is_hidden = has_weak_settings && run.truth.has_election(key, &until_confirmed);
+    let sampled_before = earlier.last().map_or(0, |sample| *sample.op.span.start());
+    let between_samples = sampled_before..=*later.next()?.op.span.end();
+    let is_hidden = has_weak_settings && run.truth.has_election(key, &between_samples);
     let what = format!(
         "event {} acknowledges another message at offset {offset}",
         op.completion

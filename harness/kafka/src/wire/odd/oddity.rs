@@ -141,7 +141,11 @@ impl Oddity {
                 "visible-above-watermark",
                 "read-past-lso",
             ],
-            Self::MovingStart => &["wrong-log-start", "read-below-log-start"],
+            Self::MovingStart => &[
+                "wrong-log-start",
+                "read-below-log-start",
+                "log-start-regression",
+            ],
             // The second copy does not match the request that is in flight by then.
             Self::Twice => &["answers-mixed-up"],
             // Standard clients do not survive all of these codes.
