@@ -189,7 +189,8 @@ impl Cause {
             Self::UnopenedTransaction => {
                 "The transaction version is below 2, no message of the transaction was \
                  acknowledged, and it had another error, a request without a response, or a recent \
-                 fault. The coordinator refuses to abort a transaction to which nothing was added \
+                 fault, or its client does not reveal its requests. The coordinator refuses to \
+                 abort a transaction to which nothing was added \
                  (`TransactionCoordinator.endTransactionWithTV1`)."
             }
             Self::OwnAbort => {

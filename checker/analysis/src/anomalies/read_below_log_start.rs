@@ -95,6 +95,11 @@ fn find_in_polls(context: &Context, findings: &mut Findings) {
                 false => (None, None),
             };
             let about = (context.excuses).of_lower_log_start(run.key, leader, span, is_own);
+            // Each replica applies retention by itself, so another leader may rightly have more.
+            let responses = context.watermarks.of(run.key);
+            if !about.inexcusable && !responses.was_requested(offset, response.completed) {
+                continue;
+            }
             if !reported.insert((run.key, log_start, about.inexcusable)) {
                 continue;
             }

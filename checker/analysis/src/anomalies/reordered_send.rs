@@ -12,7 +12,7 @@ use serde_json::Value as Json;
 use super::nonmonotonic_send::allowing_for_a_loss;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::excuses::About;
-use crate::facts::{Facts, KeyFacts};
+use crate::facts::{Facts, KeyFacts, idempotent};
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::{among, seen_at};
@@ -129,9 +129,8 @@ fn is_overtaken(facts: &Facts, key: &KeyFacts, earlier: Stored, later: Stored) -
         let offset = key.log.offsets.at(earlier.index);
         records.any(|record| record.value == message.value && record.offset >= offset)
     };
-    !is_one_producer
-        && message.acknowledged()
-        && (key.first(message) == earlier.index || is_acknowledged_copy())
+    let is_only_copy = || key.first(message) == earlier.index && idempotent(history, facts.acks);
+    !is_one_producer && message.acknowledged() && (is_only_copy() || is_acknowledged_copy())
 }
 
 fn report(context: &Context, key: &KeyFacts, both: [Stored; 2], findings: &mut Findings) {

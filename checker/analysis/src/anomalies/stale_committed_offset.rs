@@ -126,7 +126,9 @@ fn winner_of_race(entries: &[Entry], position: usize) -> Option<&Entry> {
         return None;
     }
     let has_lost = |loser: &Entry| {
-        let mut winners = commits_of(entries, shown.offset);
+        // If only a late request explains the response, a deposed coordinator may have given it.
+        let winners = commits_of(entries, shown.offset);
+        let mut winners = winners.filter(|winner| winner.requests_in_transit == 0);
         loser.proven
             && loser.completed < shown.invoked
             && winners.any(|winner| winner.may_commit(loser.invoked, shown.completed))

@@ -46,6 +46,10 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
     if offsets.auto_commit_possible() {
         return;
     }
+    // A transaction that its client never completed may have had offsets, of any group.
+    let operations = context.facts.history.ops().iter();
+    let open = operations.filter(|op| op.function == Function::Txn && op.outcome == Outcome::Open);
+    let first_open = open.map(|op| op.invoked.seq).min().unwrap_or(u32::MAX);
     for (group, key, entries) in offsets.iter() {
         let Some(known) = entries.iter().find(|entry| entry.proven) else {
             continue;
@@ -57,8 +61,7 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
                 && fetched.offset >= 0
                 && known.completed < fetched.invoked
                 && origin == Some(&fetched.completed);
-            // A transaction that its client never completed may have had offsets.
-            let is_all_recorded = fetched.completed < offsets.unknown_polls(group);
+            let is_all_recorded = fetched.completed < offsets.unknown_polls(group).min(first_open);
             if !is_new || !is_all_recorded || offsets.unknown_between(0, fetched.completed) {
                 continue;
             }

@@ -41,7 +41,8 @@ fn derive(facts: &Facts) -> Compaction {
             false => i64::MAX,
         };
         log.expires = (key.messages.iter().zip(&log.is_tombstone).map(expires)).collect();
-        log.replaced = replacements(facts, key, log, &offsets, &stability);
+        let log_start = watermarks.of(key.key).log_start;
+        log.replaced = replacements(facts, key, log, &offsets, &stability, log_start);
         if let Some(lag) = clocks.lag {
             let kept_until = |message: &Message| match message.writer() {
                 Some(writer) => clocks.after(history.op(writer).invoked, lag),

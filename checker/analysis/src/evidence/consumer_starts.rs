@@ -67,7 +67,7 @@ impl ConsumerStarts {
                 };
                 let position = starts.partition_point(|other| other.invoked <= start.invoked);
                 starts.insert(position, start);
-                if seeks {
+                if seeks && reset.is_none_or(|policy| policy != "latest") {
                     let keys = history.runs(op).iter().map(|run| run.key).collect();
                     let assign = start;
                     waiting.insert(op.process, Waiting { assign, keys });
@@ -134,12 +134,15 @@ impl Waiting {
     }
 }
 
-/// Histories of the harness that have no `from` also say `seek-to-beginning?` for two consumers
-/// that begin later: one that polls in transactions, and one that reads what processors have left
-/// of a compacted topic.
+/// Histories of the harness that have no `from` also say `seek-to-beginning?` for consumers that
+/// begin later: one that polls in transactions, one that reads what processors have left of a
+/// compacted topic, and those that read a part of a log again after the faults.
 fn may_begin_elsewhere(history: &History, op: &Op) -> bool {
     let processors = history.config.get("processors").and_then(Json::as_u64);
-    op.function != Function::Poll || processors > Some(0) && history.compacts()
+    let mut phases = history.phases.iter();
+    let is_after_faults = history.config.contains_key("runtime")
+        && phases.any(|phase| phase.name == "healed" && phase.at.seq < op.completed.seq);
+    op.function != Function::Poll || processors > Some(0) && history.compacts() || is_after_faults
 }
 
 fn field<'h>(history: &'h History, op: &Op, name: &str) -> Option<&'h Json> {

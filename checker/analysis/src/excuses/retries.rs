@@ -4,7 +4,7 @@
 //! stored at any later time. But the acknowledged attempt is stored before its send completes, so
 //! no retry puts a later send before it.
 
-use checker_history::{Acks, KeyId, Op, OpId, Outcome, Value};
+use checker_history::{Acks, History, KeyId, Op, OpId, Outcome, Value};
 
 use super::{Event, Excuse, Excuses};
 use crate::evidence::faults::Effect;
@@ -15,6 +15,20 @@ use crate::facts::{acknowledged, idempotent};
 /// A send that is acknowledged in fewer ns has waited for no timeout and no backoff. This is half
 /// the default of `retry.backoff.ms`, which allows for jitter.
 const TOO_QUICK_FOR_A_RETRY: i64 = 50_000_000;
+
+/// That time, or half of a shorter backoff that the user has given the clients.
+fn too_quick_for_a_retry(history: &History) -> i64 {
+    let milliseconds = |name: &str| {
+        let setting = history.config.get("client-config")?.get(name)?;
+        setting.as_str()?.parse::<i64>().ok()
+    };
+    let backoffs = ["retry.backoff.ms", "retry.backoff.max.ms"].map(milliseconds);
+    let halves = backoffs
+        .into_iter()
+        .flatten()
+        .map(|backoff| backoff.saturating_mul(500_000));
+    halves.fold(TOO_QUICK_FOR_A_RETRY, i64::min)
+}
 
 impl Excuses<'_> {
     /// About two messages of one operation that were stored in reverse order.
@@ -31,13 +45,8 @@ impl Excuses<'_> {
         }
         let (earlier, later) = (facts.history.op(jump.from_op), facts.history.op(jump.to_op));
         let (record, _) = jump.from;
-        let key = facts.key(jump.key);
-        let has_copies = |number: u32| {
-            let message = &key.messages[number as usize];
-            key.first(message) != key.last(message)
-        };
         // Without an offset, it is unknown which copy was acknowledged.
-        let is_placed = record.offset >= 0 || !key.find(record.value).is_some_and(has_copies);
+        let is_placed = record.offset >= 0;
         let was_stored_first = self.sends_are_awaited()
             && acknowledged(earlier, record)
             && earlier.precedes(later)
@@ -106,7 +115,7 @@ impl Excuses<'_> {
             && send.outcome == Outcome::Ok
             && !lacks_response
             && has_times
-            && (0..TOO_QUICK_FOR_A_RETRY).contains(&duration)
+            && (0..too_quick_for_a_retry(history)).contains(&duration)
     }
 
     /// A fault or an election during a send. A fault may duplicate a request, and a client that is

@@ -91,17 +91,19 @@ pub fn assign(clients: &Clients, process: Process, from: &[(i32, i64)]) -> Optio
         .map(|(key, (_, offset))| (key, *offset))
         .collect();
     let options = &clients.settings.manners;
-    // A search by time passes deleted records without an error.
-    let stops_out_of_range = options.reset == OffsetReset::Error && !options.seeks_by_time;
+    let reset = match options.reset {
+        // A search by time passes deleted records without an error.
+        OffsetReset::Error if !options.seeks_by_time => Some("error"),
+        OffsetReset::Latest => Some("latest"),
+        _ => None,
+    };
     let event = |kind| {
         let mut event = Event::new(process, kind, "assign", Value::Json(json!(keys)));
         let beside = &mut event.beside;
         beside.insert("seek-to-beginning?".to_owned(), json!(true));
         if kind == Kind::Ok {
             beside.insert("from".to_owned(), json!(offsets));
-        }
-        if kind == Kind::Ok && stops_out_of_range {
-            beside.insert("auto-offset-reset".to_owned(), json!("error"));
+            beside.extend(reset.map(|policy| ("auto-offset-reset".to_owned(), json!(policy))));
         }
         event
     };

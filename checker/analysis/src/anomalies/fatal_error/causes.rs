@@ -34,6 +34,8 @@ struct Activity {
 #[derive(Default)]
 struct Operations<'h> {
     by_transactional_id: FxHashMap<&'h str, Vec<OpId>>,
+    /// For each position in those lists, the earliest invocation from that position on.
+    earliest_invocations: FxHashMap<&'h str, Vec<u32>>,
     /// By group and instance id, the processes that were that static member.
     by_instance: FxHashMap<(&'h str, &'h str), Vec<ProcessId>>,
     activity: FxHashMap<ProcessId, Activity>,
@@ -58,6 +60,13 @@ impl<'h> Operations<'h> {
         for (id, op) in history.iter() {
             all.add(history, op);
             all.add_names(history, id, op);
+        }
+        for (name, ids) in &all.by_transactional_id {
+            let mut earliest = Vec::from_iter(ids.iter().map(|id| history.op(*id).invoked.seq));
+            for position in (1..earliest.len()).rev() {
+                earliest[position - 1] = earliest[position - 1].min(earliest[position]);
+            }
+            all.earliest_invocations.insert(*name, earliest);
         }
         all
     }
@@ -145,7 +154,11 @@ impl<'c, 'h> Causes<'c, 'h> {
             let transaction = self.history.op(*id);
             (transaction.invoked.seq..transaction.completed.seq).contains(&op.completed.seq)
         };
-        let mut enclosing = self.with_same_id(error).iter().copied().filter(encloses);
+        let (all, seen) = (self.with_same_id(error), op.completed.seq);
+        let earliest = (self.operations().earliest_invocations).get(error.transactional_id?)?;
+        let start = all.partition_point(|id| self.history.op(*id).completed.seq <= seen);
+        let end = earliest.partition_point(|invoked| *invoked <= seen);
+        let mut enclosing = all[start..end.max(start)].iter().copied().filter(encloses);
         let only = enclosing.next().filter(|_| enclosing.next().is_none());
         only.filter(|id| self.history.op(*id).outcome != Outcome::Open)
     }
@@ -163,9 +176,13 @@ impl<'c, 'h> Causes<'c, 'h> {
             Cause::UnopenedTransaction => {
                 transaction().is_some_and(|id| self.is_unopened(error, id))
             }
-            Cause::OwnAbort => {
-                transaction().is_some_and(|id| history.aborted_on_purpose(history.op(id)))
-            }
+            Cause::OwnAbort => transaction().is_some_and(|id| {
+                let op = history.op(id);
+                let own_error = history.detail(op).and_then(|detail| detail.error.as_ref());
+                // A killed client does not say whether it was aborting.
+                history.aborted_on_purpose(op)
+                    || own_error.is_some_and(|own_error| own_error["code"] == "_CLIENT_CRASHED")
+            }),
             Cause::LaterEpoch => self.has_later_epoch(error),
             Cause::RivalInstance => self.has_rival_instance(error),
             Cause::DelayedRequest => self.follows_fault(error, |effect| {
@@ -326,7 +343,7 @@ impl<'c, 'h> Causes<'c, 'h> {
         }
         let own_error = history.detail(op).and_then(|detail| detail.error.as_ref());
         own_error.is_some_and(|own_error| own_error["code"] != error.code)
-            || history.unanswered(op).is_some_and(|apis| !apis.is_empty())
+            || history.unanswered(op).is_none_or(|apis| !apis.is_empty())
             || self.follows_fault(error, |effect| effect != Effect::Clock)
     }
 

@@ -66,6 +66,7 @@ pub(super) fn replacements(
     log: &CompactedLog,
     offsets: &FxHashMap<(KeyId, u32), i64>,
     stability: &Stability,
+    highest_log_start: Option<i64>,
 ) -> Vec<Replacement> {
     let history = facts.history;
     let final_read = last_complete_read(history, key.key);
@@ -99,6 +100,7 @@ pub(super) fn replacements(
             _ if has_late_invocations || message.sends > 1 => 0,
             _ => stability.lowest_offset(invoked),
         };
+        let may_be_deleted_unread = highest_log_start > Some(lowest_offset);
         Some(Write {
             number,
             invoked,
@@ -115,6 +117,7 @@ pub(super) fn replacements(
             is_lasting: is_placed
                 || is_written
                 || may_expire(number)
+                || may_be_deleted_unread
                 || final_read.is_none_or(|it| op.completed.seq > it.invoked.seq),
         })
     };
