@@ -10,7 +10,8 @@ mod clocks;
 mod stability;
 mod successors;
 
-use super::watermarks::Watermarks;
+use super::reported_watermarks::ReportedWatermarks;
+use super::watermarks::{KeyResponses, Watermarks};
 use crate::facts::compaction::record_keys;
 use crate::facts::{Compaction, Facts, KeyFacts, Message, NONE};
 use clocks::Clocks;
@@ -32,10 +33,15 @@ fn derive(facts: &Facts) -> Compaction {
     }
     let clocks = Clocks::of(history);
     let watermarks = Watermarks::collect(history);
+    let reported = ReportedWatermarks::new(facts, &watermarks);
     let offsets = acknowledged_offsets(facts);
     let mut logs = record_keys(facts);
     for (log, key) in logs.iter_mut().zip(&facts.keys) {
-        let stability = Stability::of(facts, watermarks.of(key.key));
+        // Watermarks that lag are a finding of their own, and do not show what was stable.
+        let stability = match reported.lag(key.key) {
+            true => Stability::of(facts, &KeyResponses::default()),
+            false => Stability::of(facts, watermarks.of(key.key)),
+        };
         let expires = |(message, is_tombstone): (&Message, &bool)| match is_tombstone {
             true => expiry(facts, key, message, &clocks, &stability),
             false => i64::MAX,

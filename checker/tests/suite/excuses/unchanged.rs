@@ -121,7 +121,10 @@ fn a_fault_of_a_client_or_a_move_of_another_partition_does_not_matter() {
             .events
             .iter()
             .any(|event| event["f"] == "change-topic");
-        let applies = records_faults(sample) && !changes_settings;
+        // A crashed member may leave a JoinGroup request in transit, and any move may be that of a
+        // coordinator's partition. Both justify some fatal errors.
+        let has_fatal_error = sample.check().anomalies.contains_key("fatal-error");
+        let applies = records_faults(sample) && !changes_settings && !has_fatal_error;
         let mut steps = match rng.random() {
             true => fault("client-crash", json!({"targets": []})),
             false => fault(

@@ -59,8 +59,15 @@ pub fn may_be_deleted(
     !has_predecessor && next_log_start.is_some_and(|log_start| log_start > record.offset)
 }
 
-/// Whether a later record with the same record key had been sent when a read missed a message.
+/// Whether a later record with the same record key had been sent when a read missed a message, or
+/// whether it is a tombstone that may have expired by a fast clock.
 pub fn may_be_compacted(history: &History, read: &Read, message: &Message) -> bool {
+    let retention = history.setting("topic-config")["delete.retention.ms"].as_str();
+    let retention_ms = retention.and_then(|text| text.parse::<i64>().ok());
+    let age_ms = (read.op.span.end() - message.op.span.start()) / 1_000_000;
+    if message.is_tombstone && retention_ms.is_some_and(|limit| age_ms * 4 >= limit * 3) {
+        return true;
+    }
     history.messages_of(&message.key).any(|later| {
         let is_successor = later.record_key == message.record_key && later.offset > message.offset;
         is_successor && later.record_key.is_some() && later.op.invocation < read.op.completion

@@ -347,6 +347,15 @@ impl History {
         })
     }
 
+    /// Whether clients can tell that a read's records were fetched after an operation. A consumer
+    /// may fetch ahead as soon as it has been assigned.
+    pub fn is_fetched_after(&self, read: &Read, op: &Op) -> bool {
+        let process = &self.completion_of(&read.op)["process"];
+        let mut between = self.events[op.completion..read.op.invocation].iter();
+        read.source == Source::Fetch
+            || between.any(|event| event["process"] == *process && event["f"] == "assign")
+    }
+
     fn polls_beside<'h>(&'h self, poll: &'h Read) -> impl Iterator<Item = &'h Read> {
         let process = &self.completion_of(&poll.op)["process"];
         self.reads_of(&poll.key).filter(move |other| {

@@ -13,7 +13,7 @@ mod runs;
 mod table;
 mod truth;
 
-use std::ops::{ControlFlow, Range};
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
@@ -29,9 +29,13 @@ use table::{Fate, Table};
 /// An error does not fit every place, so this many places are drawn before a run is given up.
 const PLACES: u32 = 40;
 
+/// Between them, these plans have what every kind of error needs: transactions, groups, retention
+/// and compaction.
+const QUICK_SEEDS: [u64; 6] = [1, 2, 5, 6, 14, 17];
+
 #[test]
 fn the_checker_reports_errors_of_every_kind() {
-    let table = plant_in(1..13, 1);
+    let table = plant_in(QUICK_SEEDS.into_iter(), 1);
     assert_eq!(table.failures(), "");
     assert_eq!(table.kinds_never_reported(), [""; 0]);
 }
@@ -67,7 +71,7 @@ fn number_in_environment(name: &str, default: u64) -> u64 {
     number.unwrap_or_else(|_| panic!("{name} must be a whole number, and is `{text}`"))
 }
 
-fn plant_in(seeds: Range<u64>, rounds: u64) -> Table {
+fn plant_in(seeds: impl Iterator<Item = u64> + Send, rounds: u64) -> Table {
     let plans = Plans::of_simulated_hunt().expect("a simulated cluster");
     let mut table = Table::default();
     let try_seed = |seed: u64| {

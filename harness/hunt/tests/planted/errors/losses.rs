@@ -82,12 +82,16 @@ fn remove<'r>(
             draft.remove_record(read, record.offset);
             let read = next_poll.unwrap_or(read);
             // Each replica removes records by itself, but none gets them back.
-            let is_served_again = other_reads.iter().any(|other| {
+            let is_later_read_of_leader = |other: &&&Read| {
                 let span = *read.op.span.start()..=*other.op.span.end();
                 let is_of_same_leader = !run.truth.has_election(key, &span);
                 other.source != Source::Audit && read.op.precedes(&other.op) && is_of_same_leader
-            });
-            let is_allowed = !is_served_again && is_cleanable(run, read, message);
+            };
+            let mut later_reads = other_reads
+                .iter()
+                .filter(is_later_read_of_leader)
+                .peekable();
+            let is_allowed = later_reads.peek().is_none() && is_cleanable(run, read, message);
             if read.source == Source::Audit || is_allowed {
                 continue;
             }
@@ -96,7 +100,8 @@ fn remove<'r>(
             let may_be_removed =
                 blind_spots::may_be_deleted(history, read, record, has_predecessor)
                     || blind_spots::may_be_compacted(history, read, message);
-            is_hidden &= may_be_removed && !is_served_again;
+            let is_refuted = later_reads.any(|later| history.is_fetched_after(later, &read.op));
+            is_hidden &= may_be_removed && !is_refuted;
         }
     }
     let lines: Vec<usize> = reads.iter().map(|read| read.op.completion).collect();
