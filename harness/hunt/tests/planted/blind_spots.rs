@@ -5,6 +5,10 @@
 
 use crate::history::{GroupOffset, History, Message, Op, Outcome, Read, Record, Source};
 use crate::runs::Run;
+use crate::truth::Time;
+
+/// For so long before and after an election, two brokers may act as leaders.
+const BESIDE_ELECTION: Time = 1_000_000_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BlindSpot {
@@ -72,6 +76,13 @@ pub fn may_be_compacted(history: &History, read: &Read, message: &Message) -> bo
         let is_successor = later.record_key == message.record_key && later.offset > message.offset;
         is_successor && later.record_key.is_some() && later.op.invocation < read.op.completion
     })
+}
+
+/// Whether clients can tell that the replica which served `read` served `later` afterwards. A poll
+/// does not name its broker, so beside an election it may have been the old or the new leader.
+pub fn is_refuted_by(run: &Run, read: &Read, later: &Read) -> bool {
+    let span = read.op.span.start() - BESIDE_ELECTION..=later.op.span.end() + BESIDE_ELECTION;
+    run.history.is_fetched_after(later, &read.op) && !run.truth.has_election(&read.key, &span)
 }
 
 /// Whether a consumer chose its own position before this poll, such as a time or the log's end.

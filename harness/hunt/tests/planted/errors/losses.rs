@@ -100,7 +100,7 @@ fn remove<'r>(
             let may_be_removed =
                 blind_spots::may_be_deleted(history, read, record, has_predecessor)
                     || blind_spots::may_be_compacted(history, read, message);
-            let is_refuted = later_reads.any(|later| history.is_fetched_after(later, &read.op));
+            let is_refuted = later_reads.any(|later| blind_spots::is_refuted_by(run, read, later));
             is_hidden &= may_be_removed && !is_refuted;
         }
     }
