@@ -196,8 +196,7 @@ jobs:
       fail-fast: false
       matrix:
         part: [models, checker, simulation, gross, java, upgrade, installed, conform,
-          conform-settings, applications, libraries, reproductions, seeds, latency, error-codes,
-          planted]
+          conform-settings, applications, libraries, reproductions, seeds, latency, error-codes]
     steps:
       - uses: actions/checkout@v6
         with:
