@@ -188,10 +188,10 @@ impl Cause {
             }
             Self::UnopenedTransaction => {
                 "The transaction version is below 2, no message of the transaction was \
-                 acknowledged, and it had another error, a request without a response, or a recent \
-                 fault, or its client does not reveal its requests. The coordinator refuses to \
-                 abort a transaction to which nothing was added \
-                 (`TransactionCoordinator.endTransactionWithTV1`)."
+                 acknowledged, and it was aborted with sends in flight, or had another error, a \
+                 request without a response, or a recent fault, or its client does not reveal its \
+                 requests. The coordinator refuses to abort a transaction to which nothing was \
+                 added (`TransactionCoordinator.endTransactionWithTV1`)."
             }
             Self::OwnAbort => {
                 "The client aborted the transaction on purpose, so its EndTxn request may have \

@@ -342,7 +342,12 @@ impl<'c, 'h> Causes<'c, 'h> {
             return false;
         }
         let own_error = history.detail(op).and_then(|detail| detail.error.as_ref());
-        own_error.is_some_and(|own_error| own_error["code"] != error.code)
+        // A client commits only when its messages are acknowledged, so this was an abort.
+        // librdkafka sends that without waiting for the response to AddPartitionsToTxn.
+        let has_sends = history.runs_of(op, RunKind::Send).next().is_some();
+        let is_abort_in_flight = has_sends && error.apis == [Api::EndTxn];
+        is_abort_in_flight
+            || own_error.is_some_and(|own_error| own_error["code"] != error.code)
             || history.unanswered(op).is_none_or(|apis| !apis.is_empty())
             || self.follows_fault(error, |effect| effect != Effect::Clock)
     }

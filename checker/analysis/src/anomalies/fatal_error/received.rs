@@ -126,7 +126,11 @@ fn codes(op: &Op, error: &Json) -> Vec<&'static str> {
 
 /// The field `api`. The messages of transactions have it as their first word instead.
 fn named_api(error: &Json) -> Option<Api> {
-    let of_message = || error["message"].as_str()?.split([':', ' ']).next();
+    let of_message = || match error["message"].as_str()? {
+        // These are librdkafka's words.
+        message if message.contains("Failed to end transaction") => Some("EndTxn"),
+        message => message.split([':', ' ']).next(),
+    };
     Api::named(error["api"].as_str().or_else(of_message)?)
 }
 
