@@ -1,7 +1,7 @@
 //! The error codes that end a standard client, and what may justify each of them.
 //!
 //! A code is *fatal* if Kafka's Java client or librdkafka stops for it, or passes it to the
-//! application as an error that a retry does not mend. [`TABLE`] has a row for every code of every
+//! application as a non-retriable error. [`TABLE`] has a row for every code of every
 //! API that the workloads use. Clients consult it to learn what they must record, and the anomaly
 //! `fatal-error` looks for the causes that it names.
 
