@@ -109,11 +109,12 @@ impl NemesisStep {
         })
     }
 
-    /// What a fault had already done when this step reported it as skipped.
+    /// What a fault has done all the same, if this step says that it does not count.
     #[must_use]
     pub fn side_effects(&self) -> Option<FaultEffects> {
         let recorded = FaultEffects::recorded(&self.value["side-effects"]);
-        recorded.filter(|_| self.step == FaultStage::Skipped)
+        let has_missed = self.step == FaultStage::Verified && self.value["missed"].is_string();
+        recorded.filter(|_| self.step == FaultStage::Skipped || has_missed)
     }
 }
 

@@ -375,7 +375,7 @@ struct FaultTask {
     recovery: Arc<Recovery>,
     times_ms: BTreeMap<StepKind, u64>,
     measured: Map<String, Value>,
-    /// Why a chained fault, which was reported as effective at once, turned out to have no effect.
+    /// Why a fault that was reported as effective has turned out to have no effect.
     missed: Option<String>,
 }
 
@@ -560,12 +560,14 @@ impl FaultTask {
         let concluded = resolved.effect.conclude(context, &mut gone).await;
         concluded.map_err(|failure| self.not_healed(failure))?;
         let mut about = resolved.about.clone();
-        if self.order.is_chained && self.times_ms.contains_key(&StepKind::Effective) {
+        let is_proven_now = self.order.is_chained || resolved.effect.is_proven_when_healed();
+        if is_proven_now && self.times_ms.contains_key(&StepKind::Effective) {
             let why = self.missed.take().or_else(|| resolved.effect.why_missed());
             self.missed = why.map(|why| context.with_names(&why));
         }
         if let Some(why) = &self.missed {
             about.insert("missed".to_owned(), json!(why));
+            about.extend(proof::side_effects(resolved));
         }
         self.report(StepKind::Verified, &resolved.targets, &about, Some(&gone));
         let released = self.executor.journal.release(self.fault.id);

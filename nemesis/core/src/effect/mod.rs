@@ -82,13 +82,18 @@ pub(crate) trait Effect: Send + Sync {
         false
     }
 
-    /// What applying it has done, if it then had to be skipped.
+    /// What applying it has done, if it then misses its target.
     fn side_effect(&self) -> Option<FaultEffect> {
         None
     }
 
-    /// For a chained fault whose healing has been verified: why it has had no effect, if its own
-    /// counters show none.
+    /// Whether its effect shows only after it has been healed, as that of a chained fault does.
+    fn is_proven_when_healed(&self) -> bool {
+        false
+    }
+
+    /// For such a fault, once its healing has been verified: why it has had no effect, if its own
+    /// measurements show none.
     fn why_missed(&self) -> Option<String> {
         None
     }

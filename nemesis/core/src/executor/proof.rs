@@ -107,8 +107,12 @@ pub(super) async fn why_missed(
 /// The fields of the step that reports a fault as skipped, although it may have been begun.
 pub(super) fn skipped_step(why: &str, resolved: &Resolved) -> Map<String, Value> {
     let mut fields = Map::from_iter([("why".to_owned(), json!(why))]);
-    if let Some(effect) = resolved.effect.side_effect() {
-        fields.insert("side-effects".to_owned(), json!([effect]));
-    }
+    fields.extend(side_effects(resolved));
     fields
+}
+
+/// The field that says what a fault has done although it does not count.
+pub(super) fn side_effects(resolved: &Resolved) -> Option<(String, Value)> {
+    let effect = resolved.effect.side_effect()?;
+    Some(("side-effects".to_owned(), json!([effect])))
 }
