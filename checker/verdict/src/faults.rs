@@ -117,6 +117,8 @@ pub struct Fault {
     /// The positions of its steps in [`History::nemesis`].
     steps: Vec<usize>,
     pub(crate) effects: FaultEffects,
+    /// What it has done although it does not count.
+    side_effects: Option<FaultEffects>,
     /// The fault's first event.
     pub asked: u32,
     /// When its effect was observed, if ever.
@@ -156,7 +158,29 @@ impl Fault {
     /// Whether the operation overlaps the time from the fault's request to its end.
     #[must_use]
     pub fn touches(&self, op: &Op) -> bool {
-        !self.skipped && op.invoked.seq <= self.end() && op.completed.seq >= self.asked
+        self.has_acted() && op.invoked.seq <= self.end() && op.completed.seq >= self.asked
+    }
+
+    /// Whether it may have disturbed the cluster, even if it does not count.
+    #[must_use]
+    pub fn has_acted(&self) -> bool {
+        !self.skipped || self.side_effects.is_some()
+    }
+
+    /// What it has done although it does not count, such as `killed a broker`.
+    #[must_use]
+    pub fn side_effect(&self) -> Option<&'static str> {
+        self.side_effects.map(describe_side_effects)
+    }
+
+    /// Why it does not count, if the history says so.
+    #[must_use]
+    pub fn why_skipped<'a>(&self, history: &'a History) -> Option<&'a str> {
+        let why = |step: &'a NemesisStep| {
+            let value = &step.value;
+            value["why"].as_str().or(value["missed"].as_str())
+        };
+        self.steps(history).find_map(why)
     }
 
     /// The name for readers: `fault 3 (network partition)`.
@@ -173,6 +197,17 @@ impl Fault {
     pub(crate) fn end(&self) -> u32 {
         self.verified.or(self.healed).unwrap_or(u32::MAX)
     }
+}
+
+fn describe_side_effects(effects: FaultEffects) -> &'static str {
+    let phrases = [
+        (FaultEffect::Kill, "killed a broker"),
+        (FaultEffect::Shutdown, "restarted a broker"),
+        (FaultEffect::Network, "reset connections between nodes"),
+        (FaultEffect::Slowness, "put load on a machine"),
+    ];
+    let known = phrases.iter().find(|(effect, _)| effects.has(*effect));
+    known.map_or("disturbed the cluster", |(_, phrase)| phrase)
 }
 
 /// Groups the nemesis steps into faults, in the order in which they were requested.
@@ -219,6 +254,7 @@ fn begin(step: &NemesisStep) -> Fault {
         },
         steps: Vec::new(),
         effects: step.effects(),
+        side_effects: None,
         asked: step.at.seq,
         effective: None,
         healed: None,
@@ -234,6 +270,7 @@ fn apply_step(fault: &mut Fault, step: &NemesisStep) {
     if !step.targets.is_null() {
         fault.window.targets = step.targets.clone();
     }
+    fault.side_effects = step.side_effects().or(fault.side_effects);
     fault.window.aimed_at_leader |= aimed_at_leader(step);
     fault.demands_leader_change |= demands_leader_change(step);
     if step.failed {
@@ -256,7 +293,7 @@ fn apply_step(fault: &mut Fault, step: &NemesisStep) {
         FaultStage::Verified => {
             (fault.verified, fault.window.verified) = (Some(seq), time);
             fault.unhealed = None;
-            // A chained fault is reported as effective before that can be seen.
+            // A chained fault, or an upgrade, is reported as effective before that can be seen.
             if step.value["missed"].is_string() {
                 (fault.effective, fault.window.effective) = (None, None);
                 fault.skipped = true;

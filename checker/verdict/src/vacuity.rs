@@ -186,11 +186,6 @@ fn points_occur(history: &History, faults: &[Fault]) -> Option<Criterion> {
     })
 }
 
-fn why_skipped<'h>(history: &'h History, fault: &Fault) -> Option<&'h str> {
-    let why = |step: &'h NemesisStep| step.value["why"].as_str().or(step.value["missed"].as_str());
-    fault.steps(history).find_map(why)
-}
-
 fn effective(history: &History, faults: &[Fault]) -> Criterion {
     let applied = faults.iter().filter(|fault| !fault.skipped).count();
     let effective = faults
@@ -200,11 +195,12 @@ fn effective(history: &History, faults: &[Fault]) -> Criterion {
     let skipped = faults.len() - applied;
     let mut says = format!("{effective} of {applied} faults took effect");
     if applied == 0 && skipped > 0 {
-        says = match faults.iter().find_map(|it| why_skipped(history, it)) {
-            Some(why) => format!(
-                "every fault was skipped, the first because {}",
-                clip(why, 300)
-            ),
+        let why = faults.iter().find_map(|fault| fault.why_skipped(history));
+        says = match why.map(|why| clip(why, 300)) {
+            Some(why) if faults.iter().any(Fault::has_acted) => {
+                format!("no fault reached its target, the first because {why}")
+            }
+            Some(why) => format!("every fault was skipped, the first because {why}"),
             None => "every fault was skipped".to_owned(),
         };
     } else if skipped > 0 {

@@ -63,11 +63,14 @@ pub fn fault_name(fault: &Fault) -> String {
     checker_verdict::fault_label(&fault.id.to_string(), fault.action.kind().name())
 }
 
-/// The lasting line of a fault: what it did when it took effect, or why it was skipped. A chained
-/// fault that turns out to have missed gets a second one.
+/// The lasting line of a fault: what it did when it took effect, or why it does not count. One that
+/// later turns out to have missed gets a second line.
 pub fn fault_line(step: &Step) -> Option<String> {
     let what = match step.kind {
         StepKind::Effective => effect(step),
+        StepKind::Skipped if step.value["side-effects"].is_array() => {
+            format!("does not count: {}", step.value["why"].as_str()?)
+        }
         StepKind::Skipped => format!("was skipped: {}", step.value["why"].as_str()?),
         StepKind::Verified => format!("does not count: {}", step.value["missed"].as_str()?),
         _ => return None,

@@ -81,6 +81,11 @@ impl Fault {
         self.effective.is_some()
     }
 
+    /// What went wrong, if it does not count although it has disturbed the cluster.
+    pub(crate) fn why_missed(&self) -> Option<&str> {
+        self.trouble.as_deref().filter(|_| self.skipped)
+    }
+
     /// `fault 3 (network partition)`
     #[must_use]
     pub fn label(&self) -> String {
@@ -96,6 +101,10 @@ pub fn faults(history: Option<&History>, verdict: Option<&Verdict>) -> Vec<Fault
         faults.extend(timeline(history).iter().map(|recorded| {
             let mut fault = of_window(&recorded.window);
             fault.skipped = recorded.skipped;
+            fault.trouble = recorded.side_effect().map(|deed| {
+                let why = recorded.why_skipped(history);
+                format!("{}; it only {deed}", why.unwrap_or("it missed its target"))
+            });
             for step in recorded.steps(history) {
                 fault.trouble = trouble(step).or(fault.trouble);
                 fault.role = role(&step.value).or(fault.role);

@@ -102,7 +102,8 @@ pub fn attention(facts: &Facts<'_>, orders: &Orders) -> Attention {
         .filter(|criterion| !criterion.met)
         .map(|criterion| criterion.says.clone())
         .collect();
-    let skipped = facts.faults.iter().filter(|fault| fault.skipped).count();
+    let is_skipped = |fault: &&Fault| fault.skipped && fault.why_missed().is_none();
+    let skipped = facts.faults.iter().filter(is_skipped).count();
     if skipped > 0 {
         weak.push(format!(
             "Skipped for lack of a target: {}.",
@@ -119,6 +120,12 @@ pub fn attention(facts: &Facts<'_>, orders: &Orders) -> Attention {
             "The injected {} did not take effect: {why}.",
             fault.label()
         ));
+    }
+    for fault in facts.faults.iter() {
+        if let Some(why) = fault.why_missed() {
+            let label = fault.label();
+            weak.push(format!("The injected {label} missed its target: {why}."));
+        }
     }
     let unhealed = facts
         .faults

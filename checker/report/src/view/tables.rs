@@ -85,6 +85,7 @@ pub fn availability(facts: &Facts<'_>) -> AvailabilityTable {
             elections: count(facts.leaders.changes_within(injected, until)),
             missed: match (fault.took_effect(), fault.skipped) {
                 (true, _) => "",
+                (false, true) if fault.why_missed().is_some() => "missed its target",
                 (false, true) => "skipped",
                 (false, false) => "did not take effect",
             },

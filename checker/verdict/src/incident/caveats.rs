@@ -1,4 +1,5 @@
-//! Says when an incident follows a fault that was harsher than what a user is likely to meet.
+//! Says when an incident follows a fault that was harsher than what a user is likely to meet, or
+//! one that has disturbed the cluster although it does not count.
 
 use checker_base::text::{clip, in_words};
 use checker_history::Moment;
@@ -74,7 +75,12 @@ pub(super) fn before(sources: &Sources, shown: Moment) -> String {
                 fault.label()
             )
         });
-    let sentences = of_disk.into_iter().chain(of_code);
+    let has_acted = |fault: &&Fault| fault.has_acted() && fault.asked <= shown.seq;
+    let of_side_effect = sources.faults.iter().rfind(has_acted).and_then(|fault| {
+        let (label, deed) = (fault.label(), fault.side_effect()?);
+        Some(format!("{label} missed its target, but it {deed}."))
+    });
+    let sentences = of_disk.into_iter().chain(of_code).chain(of_side_effect);
     let sentences = sentences.map(|sentence| checker_base::text::capitalised(&sentence));
     Vec::from_iter(sentences).join(" ")
 }
@@ -88,21 +94,36 @@ mod tests {
     use super::*;
     use crate::check;
 
-    fn caveat(harsher: &Json) -> String {
+    /// The caveat of an incident that follows a fault whose steps have these further `fields`.
+    fn caveat_after(fault: &str, last_step: &str, fields: &Json) -> String {
         let step = |step: &str| {
-            let value = json!({
-                "fault": "torn-writes", "id": 1, "step": step, "targets": [2],
-                "harsher-than-ext4": harsher,
-            });
-            json!({"process": "nemesis", "type": "info", "f": "torn-writes", "value": value})
+            let mut value = fields.clone();
+            value["fault"] = json!(fault);
+            value["id"] = json!(1);
+            value["step"] = json!(step);
+            value["targets"] = json!([2]);
+            json!({"process": "nemesis", "type": "info", "f": fault, "value": value})
         };
         let lines = format!(
             "0 ok send x=1@0\n{}\n{}\n1 ok poll x:2@0",
             step("asked"),
-            step("effective")
+            step(last_step)
         );
         let verdict = check(&script(&lines), &Options::default()).expect("a verdict");
         verdict.incidents[0].caveat.clone()
+    }
+
+    fn caveat(harsher: &Json) -> String {
+        let fields = json!({"harsher-than-ext4": harsher});
+        caveat_after("torn-writes", "effective", &fields)
+    }
+
+    #[test]
+    fn an_incident_names_what_a_fault_did_before_it_missed_its_target() {
+        let told = caveat_after("new-disk", "skipped", &json!({"side-effects": ["kill"]}));
+        let expected = "missed its target, but it killed a broker.";
+        assert!(told.ends_with(expected), "{told}");
+        assert_eq!(caveat_after("new-disk", "skipped", &json!({})), "");
     }
 
     #[test]

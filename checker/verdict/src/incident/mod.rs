@@ -89,7 +89,8 @@ pub struct Incident {
     /// How far its followers' logs reached, according to those of their fetches that were seen.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub fetches: String,
-    /// How an earlier fault differed from the real thing, so that the incident may depend on that.
+    /// How an earlier fault differed from the real thing, or what one did that missed its target.
+    /// The incident may depend on that.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub caveat: String,
     /// The names that a broker's log may have for it: its partition, group and transactional id.

@@ -120,7 +120,7 @@ pub(super) fn tell(sources: &Sources, group: &Group, sightings: &Sightings) -> O
     let outlived_faults = sources
         .faults
         .iter()
-        .all(|it| it.skipped || it.end() < seen);
+        .all(|it| !it.has_acted() || it.end() < seen);
     let restarted = restart(sources).is_some_and(|at| missed.is_none_or(|it| at.seq < it.seq));
     // A record that was polled may have been lost at any time until it was missed.
     let until = proof.or(missed.filter(|_| fate == Some(Fate::Gone)));
