@@ -78,6 +78,8 @@ pub enum UsageRequest {
     Report,
     /// First makes everything durable, as `sync` does.
     SyncAll,
+    /// Also looks for a file that a corruption could hit.
+    FindRecords,
 }
 
 /// How a fault-injecting disk was used, and where it has differed from a real one.
@@ -87,6 +89,8 @@ pub enum UsageRequest {
 pub struct DiskUsage {
     /// Whether a file has ever been created on it.
     pub is_used: bool,
+    /// Whether [`UsageRequest::FindRecords`] has found no file with data.
+    pub lacks_records: bool,
     /// The syncs that it has begun to delay.
     pub slowed_syncs: u64,
     /// The system calls that it has refused, although ext4 and XFS support them.

@@ -336,7 +336,11 @@ impl Volume {
         if request == UsageRequest::SyncAll {
             self.write_back(Instant::now() + EXPIRE);
         }
-        locked(&self.usage).clone()
+        let mut usage = locked(&self.usage).clone();
+        if request == UsageRequest::FindRecords {
+            usage.lacks_records = record_files(&self.tree).is_ok_and(|files| files.is_empty());
+        }
+        usage
     }
 
     /// Returns the current counters.

@@ -88,6 +88,12 @@ impl Disk {
         self.receive()
     }
 
+    fn lacks_records(&mut self) -> bool {
+        self.send(&UsageRequest::FindRecords);
+        let usage: DiskUsage = self.receive();
+        usage.lacks_records
+    }
+
     fn order(&mut self, order: DiskOrder) -> DiskReport {
         self.ask(&DiskRequest::Order(order))
     }
@@ -228,9 +234,14 @@ pub fn a_disk_fills_up_fails_and_slows_down() {
     let after = read(&disk.file("a.log"));
     let bits = before.iter().zip(&after).map(|(a, b)| (a ^ b).count_ones());
     assert_eq!(bits.sum::<u32>(), 1, "{report:?}");
+    assert!(!disk.lacks_records());
     disk.order(DiskOrder::CutTail);
     let cut = read(&disk.file("a.log"));
     assert!(cut.len() < after.len() && after.starts_with(&cut));
+    for entry in fs::read_dir(&disk.at).unwrap() {
+        File::create(entry.unwrap().path()).unwrap();
+    }
+    assert!(disk.lacks_records());
     disk.end();
 }
 

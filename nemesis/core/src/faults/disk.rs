@@ -101,10 +101,14 @@ async fn command(context: &Context, node: NodeId, command: DiskOrder) -> Result<
     let sent = context.cluster.disk(node, command);
     match with_timeout(node, "a command to the disk", sent).await {
         Err(Failure::Cluster(ClusterError::Refused { why, .. })) if why.contains(NO_RECORDS) => {
-            Err(Failure::NoTarget(format!("{node:#} has written no file")))
+            Err(no_records(node))
         }
         done => done,
     }
+}
+
+fn no_records(node: NodeId) -> Failure {
+    Failure::NoTarget(format!("{node:#} has written no file"))
 }
 
 /// Verifies that a node responds after a disk error. Unless it must survive the error, it is
@@ -432,22 +436,31 @@ impl Behavior for Truncation {
 
     async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
         let node = resolution.node();
-        Some(Box::new(TruncationEffect { node }))
+        let has_killed = AtomicBool::new(false);
+        Some(Box::new(TruncationEffect { node, has_killed }))
     }
 }
 
 struct TruncationEffect {
     node: NodeId,
+    has_killed: AtomicBool,
 }
 
 #[async_trait]
 impl Effect for TruncationEffect {
     fn side_effect(&self) -> Option<FaultEffect> {
-        Some(FaultEffect::Kill)
+        let has_killed = self.has_killed.load(Ordering::Relaxed);
+        has_killed.then_some(FaultEffect::Kill)
     }
 
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
+        let usage = context.disk_usage(self.node, UsageRequest::FindRecords);
+        if usage.await.is_some_and(|usage| usage.lacks_records) {
+            return Err(no_records(self.node));
+        }
+        context.skip_if_halted()?;
         with_timeout(self.node, "kill", context.cluster.kill(self.node)).await?;
+        self.has_killed.store(true, Ordering::Relaxed);
         context.skip_if_halted()?;
         command(context, self.node, DiskOrder::CutTail).await
     }
