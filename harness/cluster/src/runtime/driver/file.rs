@@ -42,6 +42,7 @@ struct Commands {
     upgrade: Option<Spanned<String>>,
     downgrade: Option<Spanned<String>>,
     finish_upgrade: Option<Spanned<String>>,
+    release: Option<Spanned<String>>,
     add_broker: Option<Spanned<String>>,
     decommission_broker: Option<Spanned<String>>,
 }
@@ -190,6 +191,11 @@ impl DriverFile {
         text_of(&self.commands.addresses)
     }
 
+    /// The command that prints which release a broker runs.
+    pub(super) fn release(&self) -> Option<&str> {
+        text_of(&self.commands.release)
+    }
+
     pub(super) fn change(&self, change: ClusterChange) -> Option<&str> {
         text_of(match change {
             ClusterChange::Upgrade(_) => &self.commands.upgrade,
@@ -297,6 +303,7 @@ fn check_commands(locator: &Locator<'_>, commands: &Spanned<Commands>) -> Result
         ("upgrade", &of.upgrade),
         ("downgrade", &of.downgrade),
         ("finish-upgrade", &of.finish_upgrade),
+        ("release", &of.release),
         ("add-broker", &of.add_broker),
         ("decommission-broker", &of.decommission_broker),
     ];
