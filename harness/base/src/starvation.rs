@@ -5,10 +5,11 @@
 //! does neither for long, so a broker that spins is still found to have stalled.
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
 use std::sync::{LazyLock, Mutex};
+use std::thread;
 use std::time::{Duration, Instant};
-use std::{fs, thread};
+
+use nemesis_core::agent::counters::{Threads, threads_of, times_between};
 
 use crate::threads::lock;
 
@@ -100,34 +101,14 @@ impl Clock {
     }
 }
 
-/// How long a thread has run, and has waited for a CPU, since it began.
-struct ThreadTimes {
-    ran: Duration,
-    waited: Duration,
-}
-
-impl ThreadTimes {
-    fn parse(schedstat: &str) -> Option<Self> {
-        let mut fields = schedstat.split_whitespace();
-        let ran = Duration::from_nanos(fields.next()?.parse().ok()?);
-        let waited = Duration::from_nanos(fields.next()?.parse().ok()?);
-        Some(Self { ran, waited })
-    }
-}
-
-/// The threads of one process, by their ids.
-type Threads = BTreeMap<OsString, ThreadTimes>;
-
 /// The starved part of a sample of this `length`. One thread must have waited for nearly all of it.
 /// The whole process must hardly have run, or its threads were only in each other's way.
 fn time_without_cpu(before: &Threads, after: &Threads, length: Duration) -> Duration {
     let mut ran = Duration::ZERO;
     let mut longest_wait = Duration::ZERO;
-    for (id, times) in after {
-        if let Some(earlier) = before.get(id) {
-            ran += times.ran.saturating_sub(earlier.ran);
-            longest_wait = longest_wait.max(times.waited.saturating_sub(earlier.waited));
-        }
+    for times in times_between(before, after) {
+        ran += times.ran;
+        longest_wait = longest_wait.max(times.waited);
     }
     let tenth = length / 10;
     match ran <= tenth && longest_wait + tenth >= length {
@@ -136,22 +117,10 @@ fn time_without_cpu(before: &Threads, after: &Threads, length: Duration) -> Dura
     }
 }
 
-/// It is empty if the process has exited, or the system keeps no such statistics.
-fn read_threads(pid: u32) -> Threads {
-    let Ok(tasks) = fs::read_dir(format!("/proc/{pid}/task")) else {
-        return Threads::new();
-    };
-    let read = |task: fs::DirEntry| {
-        let schedstat = fs::read_to_string(task.path().join("schedstat")).ok()?;
-        Some((task.file_name(), ThreadTimes::parse(&schedstat)?))
-    };
-    tasks.map_while(Result::ok).filter_map(read).collect()
-}
-
 fn read_processes() -> BTreeMap<u32, Threads> {
     let mut pids = lock(&WATCHED).clone();
     pids.push(std::process::id());
-    pids.iter().map(|&pid| (pid, read_threads(pid))).collect()
+    pids.iter().map(|&pid| (pid, threads_of(pid))).collect()
 }
 
 fn keep_watch() {
@@ -177,17 +146,17 @@ fn keep_watch() {
 
 #[cfg(test)]
 mod tests {
+    use nemesis_core::agent::counters::ThreadTimes;
+
     use super::*;
 
     const SECOND: Duration = Duration::from_secs(1);
 
     /// The starved part of a second in which each thread has run and waited for so many ms.
-    fn starved_millis(threads: usize, ran: u64, waited: u64) -> u128 {
+    fn starved_millis(threads: i32, ran: u64, waited: u64) -> u128 {
         let process = |ran: u64, waited: u64| -> Threads {
-            let schedstat = format!("{ran}000000 {waited}000000 7\n");
-            let ids = (0..threads).map(|id| OsString::from(id.to_string()));
-            ids.map(|id| (id, ThreadTimes::parse(&schedstat).unwrap()))
-                .collect()
+            let times = ThreadTimes::new(Duration::from_millis(ran), Duration::from_millis(waited));
+            (0..threads).map(|id| (id, times)).collect()
         };
         let before = process(5_000, 5_000);
         let after = process(5_000 + ran, 5_000 + waited);

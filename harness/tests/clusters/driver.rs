@@ -275,6 +275,26 @@ fn an_upgrade_and_its_way_back_go_through_the_commands() {
     assert_exit(&output, 0, "shut down broker 2 to downgrade it");
     let steps = std::fs::read_to_string(cluster.path("steps")).expect("a file");
     assert_eq!(steps, "up 2\nfinish\ndown 2\n");
+    assert_exit(&output, 0, "nothing shows that their release has changed");
+}
+
+#[test]
+fn a_step_of_an_upgrade_counts_only_if_the_driver_reports_another_release() {
+    let cluster = Cluster::new("");
+    let path = cluster.path("driver.toml");
+    let commands = "[commands]
+        upgrade = 'touch upgraded'
+        downgrade = 'true'
+        release = 'test -e upgraded && echo 2.0 || echo 1.0'";
+    let text = std::fs::read_to_string(&path).expect("a file");
+    std::fs::write(&path, text.replace("[commands]", commands)).expect("written");
+    let file = cluster.path("upgrade.toml");
+    let schedule = "[run]\ntime = 2\n[[fault]]\nat-ms = 100\nfor-ms = 500\nkind = 'upgrade'
+        target = { role = 'node', node = 2 }";
+    std::fs::write(&file, schedule).expect("written");
+    let flags = ["--no-restart", "--schedule", &file.to_string_lossy()];
+    assert_exit(&cluster.run(&flags), 0, "shut down broker 2 to upgrade it");
+    assert_exit(&cluster.run(&flags), 3, "runs the same release as before");
 }
 
 #[test]

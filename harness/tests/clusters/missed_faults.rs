@@ -47,6 +47,27 @@ async fn a_network_fault_that_only_the_probes_would_meet_is_skipped() {
     target.assert_run(&flags, VACUOUS, "no packet of the cluster met its rules");
 }
 
+#[needs(namespaces)]
+#[tokio::test]
+async fn memory_that_no_broker_lacks_misses_its_target() {
+    let target = Target::new(RuntimeKind::Namespaces).await;
+    let flags = target.one_fault(
+        "kind = 'pressure'\nthreads-per-cpu = 0\nmib = 16\ntarget = { role = 'node', node = 2 }",
+    );
+    target.assert_run(&flags, VACUOUS, "broker 2 had enough memory");
+}
+
+#[needs(namespaces)]
+#[tokio::test]
+async fn an_upgrade_to_the_same_release_misses_its_target() {
+    let target = Target::new(RuntimeKind::Namespaces).await;
+    target.edit("[[service]]", "[upgrade]\nenv = {}\n\n[[service]]");
+    let flags = target.one_fault("kind = 'upgrade'\ntarget = { role = 'node', node = 2 }");
+    target.assert_run(&flags, VACUOUS, "broker 2 runs the same release as before");
+    let history = stored_text(&target.out(), "history.jsonl");
+    assert!(history.contains(r#""side-effects":["shutdown"]"#));
+}
+
 /// Like nginx, it refuses plaintext with a status. Its client ends if a connection is reset.
 const TLS_SERVICE: &str = r#"
 [[service]]

@@ -87,7 +87,24 @@ pub async fn executed(stage: &Stage, name: &str, action: &Action, for_ms: u64) -
 
 pub async fn every_fault(kind: RuntimeKind) {
     let begun = Instant::now();
-    each_in_turn(Stage::up(kind).await, begun, every_action(kind)).await;
+    let stage = Stage::up(kind).await;
+    spare_memory_is_held_and_given_back(&stage).await;
+    each_in_turn(stage, begun, every_action(kind)).await;
+}
+
+/// No test may exhaust the machine's memory, so this fault misses its target.
+async fn spare_memory_is_held_and_given_back(stage: &Stage) {
+    let action = Action::Pressure {
+        target: nemesis::Target::Node { node: NodeId(2) },
+        threads_per_cpu: 0,
+        mib: 64,
+    };
+    let execution = execute(stage, &action, HELD_MS).await;
+    assert!(execution.error.is_none(), "{:?}", execution.error);
+    let executed = &execution.faults[0];
+    let why = executed.skipped.as_deref().expect("it does not count");
+    assert!(why.contains("although the agent held 64 MiB"), "{why}");
+    assert_eq!(measured(executed, "verified", "mib"), 0);
 }
 
 /// One fault for each kernel mechanism.
@@ -250,6 +267,7 @@ fn check(name: &str, executed: &ExecutedFault) {
         }
         Action::Kill { .. } => assert_eq!(effect("client-port"), "refused"),
         Action::Pause { .. } => assert_eq!(effect("answers"), false),
+        Action::Pressure { .. } => assert!(effect("broker")["waited-us"].is_u64(), "{name}"),
         // The executor fails if its measurements do not find the effect.
         _ => assert!(executed.verified_ms.is_some(), "{name}"),
     }

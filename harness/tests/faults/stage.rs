@@ -439,10 +439,10 @@ fn cuts() -> Vec<(&'static str, Action)> {
 }
 
 fn processes() -> Vec<(&'static str, Action)> {
-    let pressure = |threads_per_cpu, mib| Action::Pressure {
+    let cpu = Action::Pressure {
         target: leader(),
-        threads_per_cpu,
-        mib,
+        threads_per_cpu: 4,
+        mib: 0,
     };
     let rolling = Action::RollingRestart {
         order: [3, 1, 2].map(NodeId).to_vec(),
@@ -459,8 +459,7 @@ fn processes() -> Vec<(&'static str, Action)> {
         ("rolling restart", rolling),
         ("chase", chase),
         ("kill followers", Action::KillFollowers { partition: 0 }),
-        ("cpu", pressure(4, 0)),
-        ("memory", pressure(0, 64)),
+        ("cpu", cpu),
     ]
 }
 

@@ -144,6 +144,11 @@ impl AgentRequest {
                 words.option("--topic", fetches.topics.join(","));
                 words.0
             }
+            Self::ProcessCounters(listeners) => {
+                let mut words = Words::of(self.name());
+                words.option("--port", listeners.port);
+                words.0
+            }
             Self::HttpPoints(points) => {
                 let mut words = Words::of(self.name());
                 words.option("--sender", points.sender);
@@ -159,6 +164,7 @@ impl AgentRequest {
             Self::Command(command) => command.name(),
             Self::HttpPoints(_) => "http-points",
             Self::Fetches(_) => "fetches",
+            Self::ProcessCounters(_) => "process-counters",
         }
     }
 }

@@ -37,15 +37,19 @@ pub fn session_ports() -> Vec<u16> {
     accepted.map(|it| it.port).chain(ssh).collect()
 }
 
-/// Sends SIGCONT to the processes that listen on a TCP port of this network namespace.
+/// The processes that listen on a TCP port of this network namespace, as far as they can be read.
+pub fn listeners(port: u16) -> Vec<i32> {
+    let listening = sockets().filter(|socket| socket.listens && socket.port == port);
+    let files = Vec::from_iter(listening.map(|socket| socket.file));
+    let listens = |pid: &i32| open_files(*pid).any(|file| files.contains(&file));
+    processes().filter(listens).collect()
+}
+
+/// Sends SIGCONT to the [`listeners`] on a port.
 pub fn resume_listeners(port: u16) {
-    let listeners = sockets().filter(|it| it.listens && it.port == port);
-    let listeners = Vec::from_iter(listeners.map(|it| it.file));
-    for pid in processes() {
-        if open_files(pid).any(|file| listeners.contains(&file)) {
-            // It may have exited, or belong to another user. `harness heal` resumes it then.
-            let _ = kill(Pid::from_raw(pid), Signal::SIGCONT);
-        }
+    for pid in listeners(port) {
+        // It may have exited, or belong to another user. `harness heal` resumes it then.
+        let _ = kill(Pid::from_raw(pid), Signal::SIGCONT);
     }
 }
 

@@ -7,6 +7,7 @@
 
 pub mod cli;
 mod connections;
+pub mod counters;
 mod delayer;
 pub mod disk;
 pub mod echo;
@@ -37,6 +38,7 @@ use std::io::ErrorKind;
 use std::net::{Ipv4Addr, SocketAddrV4};
 
 use clap::{Args, Subcommand};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 /// Anything that the agent can be asked to do. Requests are idempotent. A `tag` identifies the
@@ -51,6 +53,8 @@ pub enum AgentRequest {
     HttpPoints(disk::objects::HttpPoints),
     /// Lists the positions from which followers have fetched through this node's proxy.
     Fetches(fetches::Fetches),
+    /// Reads how long the processes that listen on a port have waited for the CPU and for memory.
+    ProcessCounters(counters::Listeners),
 }
 
 impl AgentRequest {
@@ -58,7 +62,7 @@ impl AgentRequest {
     pub fn command(&self) -> Option<&AgentCommand> {
         match self {
             Self::Command(command) => Some(command),
-            Self::HttpPoints(_) | Self::Fetches(_) => None,
+            Self::HttpPoints(_) | Self::Fetches(_) | Self::ProcessCounters(_) => None,
         }
     }
 }
@@ -391,5 +395,13 @@ impl AgentReply {
             rules: vec![rule],
             ..Self::default()
         }
+    }
+
+    /// Reads the report that such a reply carries.
+    pub(crate) fn report<T: DeserializeOwned>(&self) -> Result<T, String> {
+        let Some(carrier) = self.rules.first() else {
+            return Err(self.error.clone().unwrap_or_default());
+        };
+        serde_json::from_str(&carrier.what).map_err(|error| error.to_string())
     }
 }

@@ -191,7 +191,10 @@ pub(crate) fn parse(arguments: Vec<String>, spare: &[u16]) -> Result<AgentReques
         AgentRequest::Command(AgentCommand::Silence(_)) => {
             return Err("it would cut the agent off".to_owned());
         }
-        AgentRequest::Command(_) | AgentRequest::HttpPoints(_) | AgentRequest::Fetches(_) => {}
+        AgentRequest::Command(_)
+        | AgentRequest::HttpPoints(_)
+        | AgentRequest::Fetches(_)
+        | AgentRequest::ProcessCounters(_) => {}
     }
     Ok(request)
 }

@@ -6,6 +6,7 @@
 use std::io;
 use std::net::Ipv4Addr;
 
+use super::counters::ProcessCounters;
 use super::hold::{self, Request};
 use super::nft::{Hook, Rule, Rules, Test, Verdict};
 use super::{
@@ -22,6 +23,7 @@ pub(crate) fn respond(request: &AgentRequest) -> AgentReply {
         AgentRequest::Command(command) => execute(command),
         AgentRequest::HttpPoints(points) => intercept::points(points).unwrap_or_else(failure),
         AgentRequest::Fetches(fetches) => intercept::fetches(fetches).unwrap_or_else(failure),
+        AgentRequest::ProcessCounters(listeners) => ProcessCounters::reply_to(*listeners),
     }
 }
 

@@ -11,6 +11,7 @@ use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 
 use crate::admin::ClusterChange;
+use crate::agent::counters::ProcessCounters;
 use crate::agent::disk::objects::HttpPoints;
 pub use crate::agent::disk::{DiskOrder, DiskReport};
 use crate::agent::disk::{DiskUsage, PointReport, PointRequest, UsageRequest};
@@ -323,6 +324,25 @@ pub trait Cluster: Send + Sync {
             node: self.nodes().first().copied().unwrap_or(NodeId(0)),
             why: "this cluster has no command for it".to_owned(),
         })
+    }
+
+    /// Reads the kernel's counters of the broker or the service that listens on a port of a node. A
+    /// runtime that has no way to do so returns `None`, and only the agent's own measurements then
+    /// show a pressure.
+    async fn process_counters(
+        &self,
+        node: NodeId,
+        port: u16,
+    ) -> Result<Option<ProcessCounters>, ClusterError> {
+        let _ = (node, port);
+        Ok(None)
+    }
+
+    /// Returns a text that tells the release of a running broker from every other, or `None` if
+    /// the runtime has no way to find out. It may hold secrets, so it is only compared.
+    async fn running_release(&self, node: NodeId) -> Result<Option<String>, ClusterError> {
+        let _ = node;
+        Ok(None)
     }
 
     /// Returns a future that completes when the broker's metadata next changes, or the broker ends.

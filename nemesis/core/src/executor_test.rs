@@ -15,6 +15,8 @@ use std::sync::Mutex;
 use async_trait::async_trait;
 
 use super::*;
+use crate::agent::counters::ProcessCounters;
+use crate::agent::disk::{DiskUsage, UsageRequest};
 use crate::agent::{AgentCommand, AgentReply, ProbeResult, RuleStatus};
 use crate::clock::{ClockReading, Skew};
 use crate::cluster::{DiskOrder, DiskReport, NodeState};
@@ -43,6 +45,8 @@ enum Defect {
     ExitsWhenCutOff,
     /// The broker never calls the fsync that would fail.
     SyncsNothing,
+    /// The broker's files are empty, and its process is hidden from the agent.
+    ShowsNothing,
 }
 
 #[derive(Default)]
@@ -255,6 +259,25 @@ impl Cluster for Fake {
             sync_will_fail: waits,
             ..DiskReport::default()
         }))
+    }
+
+    async fn disk_usage(
+        &self,
+        _: NodeId,
+        _: UsageRequest,
+    ) -> Result<Option<DiskUsage>, ClusterError> {
+        let mut usage = DiskUsage::default();
+        usage.is_used = true;
+        usage.lacks_records = true;
+        Ok((self.defect == Defect::ShowsNothing).then_some(usage))
+    }
+
+    async fn process_counters(
+        &self,
+        _: NodeId,
+        _: u16,
+    ) -> Result<Option<ProcessCounters>, ClusterError> {
+        Ok((self.defect == Defect::ShowsNothing).then(ProcessCounters::default))
     }
 
     async fn set_clock(&self, _: NodeId, _: Skew) -> Result<(), ClusterError> {

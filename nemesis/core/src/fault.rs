@@ -2,6 +2,8 @@
 //!
 //! The fault kinds are defined in `faults/`. Targets and partition shapes are in [`crate::shape`].
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -205,6 +207,7 @@ impl Fault {
         let mut resolution = Resolution {
             context,
             tag,
+            duration: Duration::from_millis(self.for_ms),
             target,
             targets: target.into_iter().collect(),
             about,

@@ -8,7 +8,7 @@ use nemesis_core::{ClusterChange, ClusterError, NodeId};
 
 use super::layout::Layout;
 use super::{Runtime, data, refused, startup};
-use crate::target_file::Task;
+use crate::target_file::{Launch, Task};
 
 /// What containers and processes do differently.
 #[async_trait]
@@ -67,6 +67,13 @@ pub(super) async fn change(host: &impl Host, change: ClusterChange) -> Result<()
         }
         _ => Err(lacking()),
     }
+}
+
+/// See [`nemesis_core::Cluster::running_release`]. A node runs what the harness has launched. Its
+/// `image` is named by id, because one image may have several names.
+pub(super) fn release_of(image: Option<&str>, launch: &Launch) -> String {
+    let program = (image, &launch.entrypoint, &launch.command);
+    format!("{program:?} {:?} {:?}", launch.env, launch.files)
 }
 
 async fn run(host: &impl Host, node: NodeId, task: Task) -> Result<(), ClusterError> {

@@ -13,6 +13,7 @@ use std::{fs, io};
 use async_trait::async_trait;
 use harness_base::interrupt::{self, ChildKind};
 use harness_base::limits::Limits;
+use nemesis_core::agent::counters::ProcessCounters;
 use nemesis_core::agent::disk::{DiskUsage, PointReport, PointRequest, UsageRequest};
 use nemesis_core::agent::{AgentCommand, AgentReply, AgentRequest};
 use nemesis_core::{
@@ -25,16 +26,17 @@ use tokio::time::timeout;
 
 use super::changes::{self, Host};
 use super::exits::{Exits, LogStart};
-use super::layout::Layout;
+use super::in_image::ImageDefaults;
+use super::layout::{Dirs, Layout};
 use super::plan::{self, Disks, Node};
 use super::proxies::ClientProxies;
 use super::{Healed, Runtime, RuntimeError, RuntimeKind, data, lock, refused};
 use super::{commands, patience, startup};
 use crate::artifacts::Executable;
-use crate::target_file::Task;
+use crate::target_file::{CONTAINER_CONFIG, Task};
 use harness_base::process::{Process, Spawner};
 use harness_base::signals::{freeze, send, state_of};
-use harness_base::supervisor::signal_descendants;
+use harness_base::supervisor::{descendant_ids, signal_descendants};
 
 /// The network between the brokers of a [`ProcessCluster`].
 #[async_trait]
@@ -407,6 +409,35 @@ impl<N: Network> Cluster for ProcessCluster<N> {
 
     async fn change(&self, change: ClusterChange) -> Result<(), ClusterError> {
         changes::change(self, change).await
+    }
+
+    async fn process_counters(
+        &self,
+        node: NodeId,
+        _port: u16,
+    ) -> Result<Option<ProcessCounters>, ClusterError> {
+        let running = self
+            .broker(node)?
+            .filter(|process| process.ended().is_none());
+        let Some(first) = running else {
+            return Err(refused("reading counters", node, "it is down"));
+        };
+        // A target file's command may be a script.
+        let mut pids = descendant_ids(first.pid());
+        pids.push(first.pid());
+        Ok(Some(ProcessCounters::of(pids)))
+    }
+
+    async fn running_release(&self, id: NodeId) -> Result<Option<String>, ClusterError> {
+        // Both releases have the same directories, so any names for them will do.
+        let process = self.layout.process(id);
+        let dirs = Dirs {
+            data: process.map_or(&[][..], |process| process.data.as_slice()),
+            config: CONTAINER_CONFIG,
+            in_container: ImageDefaults::of_this_image().is_some(),
+        };
+        let launch = self.layout.launch(&self.nodes, self.node(id)?, &dirs)?;
+        Ok(launch.map(|launch| changes::release_of(None, &launch)))
     }
 
     async fn state(&self, node: NodeId) -> Result<NodeState, ClusterError> {

@@ -164,6 +164,16 @@ impl Run<'_> {
         }
     }
 
+    /// A verdict claims only what was checked.
+    pub(super) fn note_unknown_release(&self, faults: &[ExecutedFault]) {
+        if faults.iter().any(ExecutedFault::is_release_unknown) {
+            let note = "The upgrade has restarted brokers, but nothing shows that their release \
+                        has changed. Give the driver a command `release` that prints it.";
+            notice!("{note}");
+            self.session.recorder.observe(NOTE, note);
+        }
+    }
+
     pub(super) async fn roll_back(&mut self, faults: &[ExecutedFault]) {
         let upgraded = upgraded(faults);
         self.upgrades.keep_only(&upgraded);

@@ -311,6 +311,7 @@ impl Run<'_> {
             self.upgrades.clear();
         }
         self.note_impossible_moves(&faults);
+        self.note_unknown_release(&faults);
         self.emit(Event::FaultsEnded(&faults));
         self.summary.executed = Some(faults);
         self.restart_exited().await;

@@ -58,10 +58,7 @@ impl ProcessRequest {
 /// What the reply to a [`ProcessRequest`] reports. A rule carries it, because [`AgentReply`] is a
 /// released type that cannot get a field.
 pub fn report_of<T: DeserializeOwned>(reply: &AgentReply) -> Result<T, String> {
-    let Some(carrier) = reply.rules.first() else {
-        return Err(reply.error.clone().unwrap_or_default());
-    };
-    serde_json::from_str(&carrier.what).map_err(|error| error.to_string())
+    reply.report()
 }
 
 pub(super) fn run() -> io::Result<()> {

@@ -1,5 +1,7 @@
 //! Resolves a fault's target from a role to a node, at the moment when the fault starts.
 
+use std::time::Duration;
+
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
@@ -12,6 +14,8 @@ pub(crate) struct Resolution<'a> {
     pub context: &'a Context,
     /// Identifies the rules that this fault installs.
     pub tag: &'a str,
+    /// How long the fault is scheduled to last.
+    pub duration: Duration,
     /// The node that has the target role, if the action has a target.
     pub target: Option<NodeId>,
     /// The nodes that the history lists as targets. Initially `target`.

@@ -32,6 +32,32 @@ async fn a_shutdown_that_leaves_the_port_open_has_no_effect() {
     assert!(why.contains("may only have launched the server"), "{why}");
 }
 
+/// Runs a fault that must be skipped before it has done anything, and returns the reason.
+async fn why_skipped_without_side_effects(action: Action) -> String {
+    let fixture = Fixture::new(Defect::ShowsNothing, Some(1));
+    let mut execution = fixture.run(&[action]).await;
+    let step = fixture.value(1, StepKind::Skipped);
+    assert_eq!(step.get("side-effects"), None);
+    execution.faults.remove(0).skipped.expect("it is skipped")
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_truncation_of_empty_files_kills_nothing() {
+    let why = why_skipped_without_side_effects(Action::Truncation { target: LEADER }).await;
+    assert!(why.ends_with("has written no file"), "{why}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_pressure_is_put_on_a_broker_that_cannot_be_observed() {
+    let action = Action::Pressure {
+        target: LEADER,
+        threads_per_cpu: 4,
+        mib: 0,
+    };
+    let why = why_skipped_without_side_effects(action).await;
+    assert!(why.contains("cannot be observed"), "{why}");
+}
+
 /// Its clients survive every signal.
 struct Survivors;
 

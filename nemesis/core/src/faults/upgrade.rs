@@ -2,13 +2,15 @@
 //! steps of a schedule go through all brokers, so its other faults meet a cluster of both releases.
 //!
 //! The fault is active when the process is gone and its release has been replaced. It is healed
-//! when the broker responds and is back in every ISR, or has had ample time for that.
+//! when the broker responds and is back in every ISR, or has had ample time for that. It does not
+//! count if the broker then runs the same release as before.
 //!
 //! Finishing the upgrade cannot be undone. The last step does it only if the run is not ending, and
 //! every broker has rejoined the cluster. A release may also convert the data when it first starts,
 //! so a broker does not get the second release once the run is ending.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 use async_trait::async_trait;
 use serde_json::{Value, json};
@@ -78,6 +80,9 @@ impl Behavior for Upgrade {
             back: self.back,
             finish: self.finish,
             stage: Mutex::new(Stage::Unchanged),
+            earlier_release: OnceLock::new(),
+            has_stopped: AtomicBool::new(false),
+            missed_because: OnceLock::new(),
         }))
     }
 }
@@ -86,12 +91,20 @@ impl Behavior for Upgrade {
 const FINISHED: &str = "finished";
 const NOT_FINISHED_BECAUSE: &str = "not-finished-because";
 const RELEASE_UNCHANGED: &str = "release-unchanged";
+const RELEASE_UNKNOWN: &str = "release-unknown";
 
 impl ExecutedFault {
     /// Returns the reason why the last step of an upgrade did not try to finish it, if it did not.
     #[must_use]
     pub fn why_upgrade_is_unfinished(&self) -> Option<&str> {
         self.measured["verified"][NOT_FINISHED_BECAUSE].as_str()
+    }
+
+    /// Whether a step of an upgrade has observed only a restart, because the cluster does not
+    /// report releases.
+    #[must_use]
+    pub fn is_release_unknown(&self) -> bool {
+        self.measured["verified"][RELEASE_UNKNOWN] == true
     }
 
     /// Whether a step of an upgrade has left its broker with the release that it had before.
@@ -114,17 +127,48 @@ enum Stage {
     Started,
 }
 
+/// What the cluster has said about a broker's release, or why it has failed to.
+type Release = Result<Option<String>, String>;
+
 struct UpgradeEffect {
     node: NodeId,
     stop: StopEffect,
     back: bool,
     finish: bool,
     stage: Mutex<Stage>,
+    /// The release that the broker ran before this step.
+    earlier_release: OnceLock<Release>,
+    has_stopped: AtomicBool,
+    missed_because: OnceLock<String>,
 }
 
 impl UpgradeEffect {
     fn stage(&self) -> MutexGuard<'_, Stage> {
         self.stage.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn read_release(&self, context: &Context) -> Release {
+        let release = context.cluster.running_release(self.node).await;
+        release.map_err(|error| error.to_string())
+    }
+
+    /// Compares the release of the restarted broker with its earlier one.
+    async fn compare_releases(&self, context: &Context, verified: &mut Value) {
+        let earlier = self.earlier_release.get().cloned().unwrap_or(Ok(None));
+        let why = match (earlier, self.read_release(context).await) {
+            (Err(why), _) | (_, Err(why)) => why,
+            (Ok(None), _) | (_, Ok(None)) => {
+                verified[RELEASE_UNKNOWN] = json!(true);
+                return;
+            }
+            (Ok(Some(earlier)), Ok(Some(now))) if earlier != now => return,
+            (Ok(Some(_)), Ok(Some(_))) => format!(
+                "{:#} runs the same release as before; check the second image or command, or the \
+                 driver's `upgrade`, `downgrade` and `release`",
+                self.node
+            ),
+        };
+        self.missed_because.get_or_init(|| why);
     }
 
     /// Waits until the upgrade may be finished. The error is the reason why it may not.
@@ -139,6 +183,9 @@ impl UpgradeEffect {
             }
             if !has_succeeded {
                 return Err("its last step failed".to_owned());
+            }
+            if let Some(why) = self.why_missed() {
+                return Err(why);
             }
             match missing {
                 Some(why) if Instant::now() >= deadline => return Err(why),
@@ -202,7 +249,24 @@ async fn missing_broker(context: &Context) -> Option<String> {
 
 #[async_trait]
 impl Effect for UpgradeEffect {
+    fn is_proven_when_healed(&self) -> bool {
+        true
+    }
+
+    fn why_missed(&self) -> Option<String> {
+        self.missed_because.get().cloned()
+    }
+
+    fn side_effect(&self) -> Option<FaultEffect> {
+        let has_stopped = self.has_stopped.load(Ordering::Relaxed);
+        has_stopped.then_some(FaultEffect::Shutdown)
+    }
+
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
+        let release = self.read_release(context).await;
+        self.earlier_release.get_or_init(|| release);
+        context.skip_if_halted()?;
+        self.has_stopped.store(true, Ordering::Relaxed);
         self.stop.apply(context).await?;
         let change = if self.back {
             ClusterChange::Downgrade(self.node)
@@ -241,8 +305,11 @@ impl Effect for UpgradeEffect {
     }
 
     async fn conclude(&self, context: &Context, verified: &mut Value) -> Result<(), Failure> {
-        if *self.stage() == Stage::Unchanged {
-            verified[RELEASE_UNCHANGED] = json!(true);
+        let stage = *self.stage();
+        match stage {
+            Stage::Unchanged => verified[RELEASE_UNCHANGED] = json!(true),
+            Stage::Started => self.compare_releases(context, verified).await,
+            Stage::Unverified | Stage::Replaced => {}
         }
         if !self.finish {
             return Ok(());

@@ -13,7 +13,6 @@ mod restarts;
 mod rewrite;
 mod selection;
 mod session;
-mod sidecar;
 mod storage;
 
 use std::collections::HashMap;
@@ -26,6 +25,7 @@ use async_trait::async_trait;
 use bollard::Docker;
 use harness_base::limits::Limits;
 use harness_security::Connector;
+use nemesis_core::agent::counters::ProcessCounters;
 use nemesis_core::agent::disk::{DiskUsage, PointReport, PointRequest, UsageRequest};
 use nemesis_core::agent::{AgentReply, AgentRequest};
 use nemesis_core::cluster::ProcessCommand;
@@ -42,8 +42,8 @@ use self::discovery::Member;
 use self::project::Project;
 use self::restarts::Restarts;
 use self::session::{Session, Template};
-use self::sidecar::{AgentImage, Launcher, Network};
 use super::engine::{self, Engine};
+use super::launcher::{AgentImage, Launcher, Network};
 use crate::artifacts::{Executable, Role};
 use crate::runtime::driver::file::NodeEntry;
 use crate::runtime::driver::{Driver, DriverRun, NodeNetwork};
@@ -543,6 +543,15 @@ impl Driver for ComposeDriver {
     async fn agent(&self, node: NodeId, request: &AgentRequest) -> Result<AgentReply, String> {
         let session = self.session().ok_or(NO_AGENT)?;
         session.agents.execute(node, request).await
+    }
+
+    async fn process_counters(
+        &self,
+        node: NodeId,
+        port: u16,
+    ) -> Result<Option<ProcessCounters>, String> {
+        let session = self.session().ok_or(NO_AGENT)?;
+        session.agents.counters(node, port).await.map(Some)
     }
 
     fn network(&self, node: NodeId) -> Option<NodeNetwork> {

@@ -20,6 +20,7 @@ mod endpoint;
 mod engine;
 mod heal;
 mod image;
+mod launcher;
 mod logs;
 mod network;
 mod private;
@@ -38,6 +39,7 @@ use async_trait::async_trait;
 use bollard::Docker;
 use bollard::models::ContainerStateStatusEnum;
 use futures_util::future::join_all;
+use nemesis_core::agent::counters::ProcessCounters;
 use nemesis_core::agent::disk::{DiskUsage, PointReport, PointRequest, UsageRequest};
 use nemesis_core::agent::{AgentCommand, AgentReply, AgentRequest};
 use nemesis_core::{
@@ -50,6 +52,7 @@ use tokio::time::{Instant, sleep, timeout};
 use self::clocks::Clocks;
 use self::engine::Engine;
 use self::image::{Images, PROGRAM};
+use self::launcher::{AgentImage, Launcher};
 use self::network::Access;
 use self::signals::PausedBy;
 use super::exits::LogStart;
@@ -452,6 +455,32 @@ impl Cluster for Containers {
 
     async fn change(&self, change: ClusterChange) -> Result<(), ClusterError> {
         changes::change(self, change).await
+    }
+
+    async fn process_counters(
+        &self,
+        node: NodeId,
+        port: u16,
+    ) -> Result<Option<ProcessCounters>, ClusterError> {
+        let launcher = Launcher {
+            docker: self.docker.clone(),
+            image: AgentImage::new(self.images.agent.clone(), &self.agent),
+            labels: self.labels.clone(),
+        };
+        let counters = launcher.counters(&self.broker(node), port).await;
+        let counters = counters.map_err(|why| refused("reading counters", node, why))?;
+        Ok(Some(counters))
+    }
+
+    async fn running_release(&self, node: NodeId) -> Result<Option<String>, ClusterError> {
+        let name = self.broker(node);
+        let inspect = || self.docker.inspect_container(&name, None);
+        let found = engine::retry_unparsable(inspect).await;
+        let image = found
+            .map_err(engine::on(node, "reading the release"))?
+            .image;
+        let launch = self.launch(node)?;
+        Ok(Some(changes::release_of(image.as_deref(), &launch)))
     }
 
     async fn state(&self, node: NodeId) -> Result<NodeState, ClusterError> {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures_util::future::join_all;
 use harness_base::limits::Limits;
+use nemesis_core::agent::counters::ProcessCounters;
 use nemesis_core::agent::disk::{DiskUsage, PointReport, PointRequest, UsageRequest};
 use nemesis_core::agent::{AgentCommand, AgentReply, AgentRequest};
 use nemesis_core::cluster::ProcessCommand;
@@ -237,6 +238,20 @@ impl Cluster for Driven {
         let node = broker.unwrap_or(&self.brokers[0]).node;
         let done = self.driver.change(change, entry, &logs).await;
         done.map_err(|why| refused(format!("`{}`", change.name()), node, why))
+    }
+
+    async fn process_counters(
+        &self,
+        node: NodeId,
+        port: u16,
+    ) -> Result<Option<ProcessCounters>, ClusterError> {
+        let counters = self.driver.process_counters(node, port).await;
+        counters.map_err(|why| refused("reading counters", node, why))
+    }
+
+    async fn running_release(&self, node: NodeId) -> Result<Option<String>, ClusterError> {
+        let release = self.driver.running_release(&self.broker(node)?.entry).await;
+        release.map_err(|why| refused("reading the release", node, why))
     }
 
     async fn state(&self, node: NodeId) -> Result<NodeState, ClusterError> {

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use async_trait::async_trait;
 use harness_security::secrets;
+use nemesis_core::agent::counters::{Listeners, ProcessCounters};
 use nemesis_core::agent::{AgentReply, AgentRequest};
 use nemesis_core::cluster::ProcessCommand;
 use nemesis_core::journal::Lease;
@@ -132,6 +133,18 @@ impl Driver for FileDriver {
         self.shell.act(command, &variables, &log).await
     }
 
+    async fn running_release(&self, node: &NodeEntry) -> Result<Option<String>, String> {
+        let Some(command) = self.file.release() else {
+            return Ok(None);
+        };
+        let printed = self.shell.query(command, &variables(node)).await;
+        let printed = printed.map_err(|why| format!("`release`: {why}"))?;
+        match String::from_utf8_lossy(&printed).trim() {
+            "" => Err("`release` printed nothing".to_owned()),
+            release => Ok(Some(release.to_owned())),
+        }
+    }
+
     async fn log(&self, node: &NodeEntry) -> Result<Option<Vec<u8>>, String> {
         match self.file.logs() {
             Some(command) => self.shell.query(command, &variables(node)).await.map(Some),
@@ -232,6 +245,16 @@ impl Driver for FileDriver {
 
     async fn agent(&self, node: NodeId, request: &AgentRequest) -> Result<AgentReply, String> {
         self.agents.send(node, request).await
+    }
+
+    async fn process_counters(
+        &self,
+        node: NodeId,
+        port: u16,
+    ) -> Result<Option<ProcessCounters>, String> {
+        let request = AgentRequest::ProcessCounters(Listeners::new(port));
+        let reply = self.agents.send(node, &request).await?;
+        ProcessCounters::of_reply(&reply).map(Some)
     }
 
     fn network(&self, node: NodeId) -> Option<NodeNetwork> {

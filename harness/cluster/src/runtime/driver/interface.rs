@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use harness_base::limits::Limits;
+use nemesis_core::agent::counters::ProcessCounters;
 use nemesis_core::agent::disk::{DiskUsage, PointReport, PointRequest, UsageRequest};
 use nemesis_core::agent::{AgentReply, AgentRequest};
 use nemesis_core::cluster::ProcessCommand;
@@ -154,6 +155,11 @@ pub trait Driver: Send + Sync {
         ))
     }
 
+    /// See [`Cluster::running_release`].
+    async fn running_release(&self, _node: &NodeEntry) -> Result<Option<String>, String> {
+        Ok(None)
+    }
+
     /// A broker's whole log; `None` if the driver has no access to it.
     async fn log(&self, node: &NodeEntry) -> Result<Option<Vec<u8>>, String>;
 
@@ -234,6 +240,15 @@ pub trait Driver: Send + Sync {
     /// health is probed from the harness, unless a fault has rules on its node.
     async fn agent(&self, _node: NodeId, _request: &AgentRequest) -> Result<AgentReply, String> {
         Err("there is no agent on the nodes of this cluster".to_owned())
+    }
+
+    /// See [`Cluster::process_counters`]. The processes are those that listen on the port.
+    async fn process_counters(
+        &self,
+        _node: NodeId,
+        _port: u16,
+    ) -> Result<Option<ProcessCounters>, String> {
+        Ok(None)
     }
 
     /// The current address and ports of a broker or a service; `None` if only a broker's

@@ -17,12 +17,13 @@ use std::time::Duration;
 use bollard::models::{ContainerInspectResponse, EndpointSettings};
 use futures_util::future::{join_all, try_join_all};
 use nemesis_core::NodeId;
+use nemesis_core::agent::counters::ProcessCounters;
 use nemesis_core::agent::{AgentCommand, AgentReply, AgentRequest};
 use nemesis_core::cluster::ProcessCommand;
 use tokio::sync::Mutex;
 
 use super::containers::{self, inspect};
-use super::sidecar::{Launcher, Network, Sidecar};
+use crate::runtime::docker::launcher::{Launcher, Network, Sidecar};
 use crate::runtime::docker::signals;
 use crate::runtime::driver::addresses::{AddressBook, remember};
 use crate::runtime::lock;
@@ -148,6 +149,12 @@ impl Agents {
             response.probes = book.results(node.address, &probe.to, response.probes);
         }
         Ok(response)
+    }
+
+    /// Reads the counters of the processes that listen on a port of a node.
+    pub async fn counters(&self, id: NodeId, port: u16) -> Result<ProcessCounters, String> {
+        let container = &self.node(id)?.container;
+        self.launcher.counters(container, port).await
     }
 
     /// Starts a node's container. It stays frozen until the rules in effect apply to it.

@@ -27,8 +27,8 @@ use super::discovery::{self, RETRY_BACKOFF};
 use super::project::Project;
 use super::rewrite::{self, Changes};
 use super::selection;
-use super::sidecar::Launcher;
 use super::storage::{self, DataDirs};
+use crate::runtime::docker::launcher::Launcher;
 use crate::runtime::docker::{endpoint, engine};
 
 const PROGRAMS: [&[&str]; 2] = [&["docker", "compose"], &["docker-compose"]];

@@ -12,7 +12,7 @@ use nemesis_core::{Capability, FaultKind, NodeId, Ports, Service};
 
 use super::containers::{self, Container};
 use super::discovery::Member;
-use super::sidecar::Launcher;
+use crate::runtime::docker::launcher::Launcher;
 use crate::runtime::driver::ports::{self, PortRoles, Surveyed};
 
 /// The containers of a project, and the brokers among them.

@@ -14,8 +14,8 @@ use nemesis_core::NodeId;
 
 use super::containers::inspect;
 use super::project::Project;
-use super::sidecar::Launcher;
 use crate::runtime::data;
+use crate::runtime::docker::launcher::Launcher;
 use crate::runtime::docker::{engine, heal};
 
 /// Apache Kafka has one in each log directory.

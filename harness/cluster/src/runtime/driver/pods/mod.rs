@@ -21,6 +21,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use harness_security::Connector;
+use nemesis_core::agent::counters::ProcessCounters;
 use nemesis_core::agent::{AgentReply, AgentRequest};
 use nemesis_core::cluster::ProcessCommand;
 use nemesis_core::journal::Lease;
@@ -320,6 +321,14 @@ impl Driver for PodDriver {
 
     async fn agent(&self, node: NodeId, request: &AgentRequest) -> Result<AgentReply, String> {
         self.attached()?.execute(node, request).await
+    }
+
+    async fn process_counters(
+        &self,
+        node: NodeId,
+        port: u16,
+    ) -> Result<Option<ProcessCounters>, String> {
+        self.attached()?.counters(node, port).await.map(Some)
     }
 
     fn network(&self, id: NodeId) -> Option<NodeNetwork> {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use futures_util::future::{join_all, try_join_all};
 use nemesis_core::NodeId;
+use nemesis_core::agent::counters::{Listeners, ProcessCounters};
 use nemesis_core::agent::{AgentCommand, AgentReply, AgentRequest};
 use tokio::time::{Instant, sleep};
 
@@ -214,6 +215,15 @@ impl Attached {
             reply.probes = book.results(member.node.address, &probe.to, reply.probes);
         }
         Ok(reply)
+    }
+
+    /// Reads the counters of the processes that listen on a port of a node.
+    pub async fn counters(&self, id: NodeId, port: u16) -> Result<ProcessCounters, String> {
+        let member = self.member(id)?;
+        let agent = member.current(AgentKind::Process, &lock(&member.state));
+        let agent = agent.ok_or("its container has no agent at present")?;
+        let request = AgentRequest::ProcessCounters(Listeners::new(port));
+        ProcessCounters::of_reply(&agent.session.send(&request).await?)
     }
 
     /// Executes a request on a node. A measurement waits until the nodes at both ends have pods.

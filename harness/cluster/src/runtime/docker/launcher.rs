@@ -1,4 +1,4 @@
-//! Containers of the agent: beside a container of the project, or in place of a stopped one.
+//! Containers of the agent: beside a running container, or in place of a stopped one.
 //!
 //! The harness stays attached to their standard input. When it dies, the agent removes its rules
 //! and exits, and the engine removes its container.
@@ -14,15 +14,16 @@ use bollard::models::{
 };
 use bollard::query_parameters::{AttachContainerOptionsBuilder, CreateContainerOptionsBuilder};
 use futures_util::StreamExt as _;
+use nemesis_core::agent::counters::{Listeners, ProcessCounters};
 use nemesis_core::agent::sidecar::{READY, Survey};
 use nemesis_core::agent::{AgentReply, AgentRequest};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
+use super::network::SIDECAR_SUFFIX;
+use super::{agent, engine, heal, image};
 use crate::artifacts::{Artifacts, Executable};
-use crate::runtime::docker::network::SIDECAR_SUFFIX;
-use crate::runtime::docker::{agent, engine, heal, image};
 
 const START_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -35,14 +36,18 @@ pub struct AgentImage {
 }
 
 impl AgentImage {
+    /// An image that has been built with this `agent`.
+    pub fn new(name: String, agent: &Executable) -> Self {
+        let words = agent.words(image::PROGRAM);
+        Self { name, words }
+    }
+
     /// Builds the image if it does not exist.
     pub async fn of(docker: &Docker, harness: &Executable) -> Result<Self, String> {
         let artifacts = Artifacts::of_agent_alone(harness);
         let images = image::of_agent(docker, &artifacts).await;
-        Ok(Self {
-            name: images.map_err(|error| error.to_string())?.agent,
-            words: artifacts.agent.words(image::PROGRAM),
-        })
+        let name = images.map_err(|error| error.to_string())?.agent;
+        Ok(Self::new(name, &artifacts.agent))
     }
 }
 
@@ -50,6 +55,8 @@ impl AgentImage {
 pub enum Network<'a> {
     /// The namespace of this running container.
     Of(&'a str),
+    /// The same, and it may also look at that container's processes.
+    WithProcessesOf(&'a str),
     /// Its own namespace, on these networks.
     Own(&'a BTreeMap<String, EndpointSettings>),
 }
@@ -71,14 +78,27 @@ impl Launcher {
     /// Lists a container's sockets. With `kafka`, each listener is sent ApiVersions.
     pub async fn survey(&self, container: &str, kafka: bool) -> Result<Survey, String> {
         let command = if kafka { "survey-kafka" } else { "survey" };
-        let (sidecar, line) = self.run(command, Network::Of(container)).await?;
+        let (sidecar, line) = self
+            .run(vec![command.to_owned()], Network::Of(container))
+            .await?;
         self.remove(sidecar).await?;
         serde_json::from_str(&line).map_err(|_| format!("the agent printed {line:?}"))
     }
 
+    /// Reads the counters of the processes that listen on a port in a running container. No agent
+    /// that stays can see them, because it would end with that container.
+    pub async fn counters(&self, container: &str, port: u16) -> Result<ProcessCounters, String> {
+        let request = AgentRequest::ProcessCounters(Listeners::new(port));
+        let network = Network::WithProcessesOf(container);
+        let (sidecar, line) = self.run(request.arguments(), network).await?;
+        self.remove(sidecar).await?;
+        let reply = serde_json::from_str::<AgentReply>(&line);
+        ProcessCounters::of_reply(&reply.map_err(|_| format!("the agent printed {line:?}"))?)
+    }
+
     /// Starts an agent that accepts commands. It removes any rules that an earlier one left.
     pub async fn attach(&self, network: Network<'_>) -> Result<Sidecar, String> {
-        let (sidecar, line) = self.run("sidecar", network).await?;
+        let (sidecar, line) = self.run(vec!["sidecar".to_owned()], network).await?;
         if line != READY {
             self.remove(sidecar).await?;
             return Err(format!("the agent printed {line:?}"));
@@ -93,7 +113,11 @@ impl Launcher {
     }
 
     /// Starts an agent, and waits for the first line that it prints.
-    async fn run(&self, command: &str, network: Network<'_>) -> Result<(Sidecar, String), String> {
+    async fn run(
+        &self,
+        command: Vec<String>,
+        network: Network<'_>,
+    ) -> Result<(Sidecar, String), String> {
         let name = format!("harness-{}{SIDECAR_SUFFIX}", uuid::Uuid::new_v4().simple());
         let why = match timeout(START_TIMEOUT, self.start(&name, command, network)).await {
             Ok(Ok((attached, line))) => {
@@ -111,27 +135,38 @@ impl Launcher {
     async fn start(
         &self,
         name: &str,
-        command: &str,
+        command: Vec<String>,
         network: Network<'_>,
     ) -> Result<(AttachContainerResults, String), Error> {
         let docker = &self.docker;
+        let joining = |container: &str| Some(format!("container:{container}"));
+        let (pid_mode, capabilities) = match network {
+            // Its processes may belong to any user.
+            Network::WithProcessesOf(container) => {
+                (joining(container), vec!["SYS_PTRACE", "DAC_OVERRIDE"])
+            }
+            Network::Of(_) | Network::Own(_) => (None, vec!["NET_ADMIN"]),
+        };
         let (mode, mut endpoints) = match network {
-            Network::Of(container) => (Some(format!("container:{container}")), Vec::new()),
+            Network::Of(container) | Network::WithProcessesOf(container) => {
+                (joining(container), Vec::new())
+            }
             Network::Own(all) => (all.keys().last().cloned(), Vec::from_iter(all.clone())),
         };
         let body = ContainerCreateBody {
             image: Some(self.image.name.clone()),
             entrypoint: Some(self.image.words.clone()),
-            cmd: Some(vec![command.to_owned()]),
+            cmd: Some(command),
             user: Some("0:0".to_owned()),
             labels: Some(self.labels.clone()),
             open_stdin: Some(true),
             stdin_once: Some(true),
             host_config: Some(HostConfig {
                 network_mode: mode,
+                pid_mode,
                 auto_remove: Some(true),
                 cap_drop: Some(vec!["ALL".to_owned()]),
-                cap_add: Some(vec!["NET_ADMIN".to_owned()]),
+                cap_add: Some(capabilities.into_iter().map(str::to_owned).collect()),
                 ..HostConfig::default()
             }),
             // Older engines accept only one network here.
