@@ -203,6 +203,13 @@ impl Cluster for Fake {
                     ..AgentReply::default()
                 });
             }
+            AgentCommand::Strain => {
+                return Ok(AgentReply {
+                    ok: true,
+                    strain: Some(crate::agent::Strain::default()),
+                    ..AgentReply::default()
+                });
+            }
             // Other commands are ignored, which the measurement detects.
             _ => {}
         }
