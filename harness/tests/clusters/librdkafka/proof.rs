@@ -144,27 +144,35 @@ fn what_is_called_back_from_a_connection_has_not_left() {
     assert!(waited >= REQUESTS.len() - IN_FLIGHT, "{waited}");
 }
 
-/// The outcome of a transaction of one message to `partition`, whose commit gets these errors.
-fn transaction(partition: i32, responses: &[RDKafkaRespErr]) -> (Kind, bool, Option<String>) {
+/// The outcome of a transaction of one message, whose commit gets these errors.
+fn transaction(responses: &[RDKafkaRespErr]) -> (Kind, bool, Option<String>) {
     let cluster = cluster(1, 1);
     let settings = settings(&cluster.bootstrap_servers(), WITHIN);
     let mut producer = BatchProducer::transactional(&settings, "id").expect("a producer");
     producer.begin().expect("a transaction");
     cluster.request_errors(RDKafkaApiKey::EndTxn, responses);
-    let batch = one_each(partition..partition + 1);
-    producer.send_batch(TOPIC, 7, &batch, &|| false);
+    producer.send_batch(TOPIC, 7, &one_each(0..1), &|| false);
     producer.commit()
 }
 
 #[test]
 fn a_transaction_without_one_of_its_messages_is_not_committed() {
-    let (kind, clean, why) = transaction(5, &[]);
+    let cluster = cluster(1, 1);
+    // Without a leader the message stays in its queue until it is purged. A message for an unknown
+    // partition would not do, because it may be refused before it is part of the transaction.
+    let leaderless = cluster.partition_leader(TOPIC, 0, None);
+    leaderless.expect("the partition is there");
+    let settings = settings(&cluster.bootstrap_servers(), WITHIN);
+    let mut producer = BatchProducer::transactional(&settings, "id").expect("a producer");
+    producer.begin().expect("a transaction");
+    producer.send_batch(TOPIC, 7, &one_each(0..1), &|| true);
+    let (kind, clean, why) = producer.commit();
     assert_eq!((kind, clean), (Kind::Fail, true), "{why:?}");
 }
 
 #[test]
 fn no_error_of_a_commit_proves_that_a_transaction_is_not_committed() {
-    for (kind, _, why) in run_all(&errors(), |error| transaction(0, &[*error])) {
+    for (kind, _, why) in run_all(&errors(), |error| transaction(&[*error])) {
         assert!(matches!(kind, Kind::Ok | Kind::Info), "{kind:?}: {why:?}");
     }
 }
