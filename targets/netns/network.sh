@@ -5,13 +5,17 @@
 set -eu
 case "${1-}" in
 up)
-  ip link add brokers type bridge
+  # The bridge has a namespace of its own, because Docker makes the host drop what it would forward.
+  ip netns add switch
+  ip -n switch link add name switch up type bridge
+  ip link add brokers type veth peer name host netns switch
+  ip -n switch link set host master switch up
   ip address add 10.77.0.254/24 dev brokers
   ip link set brokers up
   for id in 1 2 3; do
     ip netns add "n$id"
-    ip link add "broker$id" type veth peer name eth0 netns "n$id"
-    ip link set "broker$id" master brokers up
+    ip -n switch link add "broker$id" type veth peer name eth0 netns "n$id"
+    ip -n switch link set "broker$id" master switch up
     ip -n "n$id" address add "10.77.0.$id/24" dev eth0
     ip -n "n$id" link set eth0 up
     ip -n "n$id" link set lo up
@@ -19,10 +23,10 @@ up)
   ;;
 down)
   for id in 1 2 3; do
-    ip link delete "broker$id"
     ip netns delete "n$id"
   done
   ip link delete brokers
+  ip netns delete switch
   ;;
 *)
   echo "usage: $0 up|down" >&2
