@@ -204,7 +204,7 @@ fn effective(history: &History, faults: &[Fault]) -> Criterion {
             None => "every fault was skipped".to_owned(),
         };
     } else if skipped > 0 {
-        says += &format!(", not counting {skipped} that found nothing to act on");
+        says += &format!(", not counting {skipped} that found no target or missed it");
     }
     Criterion {
         name: "faults-effective".to_owned(),

@@ -103,7 +103,7 @@ pub fn faults(history: Option<&History>, verdict: Option<&Verdict>) -> Vec<Fault
             fault.skipped = recorded.skipped;
             fault.trouble = recorded.side_effect().map(|deed| {
                 let why = recorded.why_skipped(history);
-                format!("{}; it only {deed}", why.unwrap_or("it missed its target"))
+                format!("{}. It has {deed}", why.unwrap_or("it missed its target"))
             });
             for step in recorded.steps(history) {
                 fault.trouble = trouble(step).or(fault.trouble);

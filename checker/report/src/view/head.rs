@@ -178,7 +178,7 @@ fn tiles(facts: &Facts<'_>) -> Vec<Tile> {
             label: "faults that took effect",
             detail: match requested {
                 0 if skipped == 0 => "none were requested".to_owned(),
-                _ if skipped > 0 => format!("{}; {skipped} skipped", kinds(facts)),
+                _ if skipped > 0 => format!("{}; {skipped} did not count", kinds(facts)),
                 _ => kinds(facts),
             },
             alarm: effective < requested,
