@@ -45,7 +45,7 @@ enum Defect {
     ExitsWhenCutOff,
     /// The broker never calls the fsync that would fail.
     SyncsNothing,
-    /// The broker's files are empty, and its process is hidden from the agent.
+    /// The broker's files are empty, its process is hidden, and its release cannot be read.
     ShowsNothing,
 }
 
@@ -285,6 +285,17 @@ impl Cluster for Fake {
         _: u16,
     ) -> Result<Option<ProcessCounters>, ClusterError> {
         Ok((self.defect == Defect::ShowsNothing).then(ProcessCounters::default))
+    }
+
+    async fn running_release(&self, node: NodeId) -> Result<Option<String>, ClusterError> {
+        match self.defect {
+            Defect::ShowsNothing => Err(ClusterError::Refused {
+                what: "reading the release".to_owned(),
+                node,
+                why: "no such command".to_owned(),
+            }),
+            _ => Ok(None),
+        }
     }
 
     async fn set_clock(&self, _: NodeId, _: Skew) -> Result<(), ClusterError> {

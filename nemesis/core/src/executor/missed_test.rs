@@ -58,6 +58,17 @@ async fn no_pressure_is_put_on_a_broker_that_cannot_be_observed() {
     assert!(why.contains("cannot be observed"), "{why}");
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_broker_whose_release_cannot_be_read_is_not_upgraded() {
+    let action = Action::Upgrade {
+        target: LEADER,
+        back: false,
+        finish: true,
+    };
+    let why = why_skipped_without_side_effects(action).await;
+    assert!(why.ends_with("no such command"), "{why}");
+}
+
 /// Its clients survive every signal.
 struct Survivors;
 

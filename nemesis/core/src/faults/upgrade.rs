@@ -127,17 +127,14 @@ enum Stage {
     Started,
 }
 
-/// What the cluster has said about a broker's release, or why it has failed to.
-type Release = Result<Option<String>, String>;
-
 struct UpgradeEffect {
     node: NodeId,
     stop: StopEffect,
     back: bool,
     finish: bool,
     stage: Mutex<Stage>,
-    /// The release that the broker ran before this step.
-    earlier_release: OnceLock<Release>,
+    /// The release that the broker ran before this step, if the cluster reports releases.
+    earlier_release: OnceLock<Option<String>>,
     has_stopped: AtomicBool,
     missed_because: OnceLock<String>,
 }
@@ -147,22 +144,22 @@ impl UpgradeEffect {
         self.stage.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn read_release(&self, context: &Context) -> Release {
+    async fn read_release(&self, context: &Context) -> Result<Option<String>, String> {
         let release = context.cluster.running_release(self.node).await;
         release.map_err(|error| error.to_string())
     }
 
     /// Compares the release of the restarted broker with its earlier one.
     async fn compare_releases(&self, context: &Context, verified: &mut Value) {
-        let earlier = self.earlier_release.get().cloned().unwrap_or(Ok(None));
+        let earlier = self.earlier_release.get().cloned().flatten();
         let why = match (earlier, self.read_release(context).await) {
-            (Err(why), _) | (_, Err(why)) => why,
-            (Ok(None), _) | (_, Ok(None)) => {
+            (_, Err(why)) => why,
+            (None, _) | (_, Ok(None)) => {
                 verified[RELEASE_UNKNOWN] = json!(true);
                 return;
             }
-            (Ok(Some(earlier)), Ok(Some(now))) if earlier != now => return,
-            (Ok(Some(_)), Ok(Some(_))) => format!(
+            (Some(earlier), Ok(Some(now))) if earlier != now => return,
+            (Some(_), Ok(Some(_))) => format!(
                 "{:#} runs the same release as before; check the second image or command, or the \
                  driver's `upgrade`, `downgrade` and `release`",
                 self.node
@@ -264,6 +261,7 @@ impl Effect for UpgradeEffect {
 
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
         let release = self.read_release(context).await;
+        let release = release.map_err(Failure::NoTarget)?;
         self.earlier_release.get_or_init(|| release);
         context.skip_if_halted()?;
         self.has_stopped.store(true, Ordering::Relaxed);
