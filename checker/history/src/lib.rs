@@ -8,6 +8,7 @@
 
 pub mod application;
 pub mod arena;
+pub mod attempts;
 pub mod batch;
 pub mod build;
 pub mod client_library;

@@ -6,6 +6,7 @@
 
 use serde_json::Value as Json;
 
+use crate::attempts::{ACKNOWLEDGED_BY, RESET, RETRIED, SERVED_BY};
 use crate::deletion::DELETE_RECORDS;
 use crate::record_keys::{RECORD_KEYS, TOMBSTONES};
 use crate::transactions::{UNANSWERED, UNANSWERED_COUNTS};
@@ -57,6 +58,10 @@ pub(crate) struct Field {
 pub(crate) const FIELDS: &[Field] = &[
     Field::of_completion(UNANSWERED),
     Field::of_completion(UNANSWERED_COUNTS),
+    Field::of_completion(ACKNOWLEDGED_BY),
+    Field::of_completion(SERVED_BY),
+    Field::of_completion(RETRIED),
+    Field::of_completion(RESET),
     Field::of_messages(RECORD_KEYS),
     Field::of_messages(TOMBSTONES),
 ];

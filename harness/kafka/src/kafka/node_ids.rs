@@ -20,7 +20,11 @@ pub(super) struct NodeIds {
 
 impl NodeIds {
     pub fn node_of(&self, id: i32) -> i32 {
-        lock(&self.learnt).get(&id).copied().unwrap_or(id)
+        self.learnt_node(id).unwrap_or(id)
+    }
+
+    pub fn learnt_node(&self, id: i32) -> Option<i32> {
+        lock(&self.learnt).get(&id).copied()
     }
 
     pub fn id_of(&self, node: i32) -> i32 {

@@ -132,6 +132,16 @@ impl Brokers {
         self.ids.id_of(id)
     }
 
+    /// The node that has this id in Kafka's responses; `None` if it may have chosen the id since
+    /// the last Metadata response.
+    #[must_use]
+    pub fn known_node(&self, kafka_id: i32) -> Option<i32> {
+        match self.ids.addresses.is_empty() {
+            true => Some(kafka_id),
+            false => self.ids.learnt_node(kafka_id),
+        }
+    }
+
     /// The reverse of [`Brokers::kafka_id`].
     pub(super) fn node_of(&self, kafka_id: i32) -> i32 {
         self.ids.node_of(kafka_id)

@@ -377,6 +377,7 @@ impl<'a> Run<'a> {
             let mut clients =
                 Clients::new(recorder, settings, topic.name, topic.partitions, identity);
             clients.trusts_acked_offsets = !spec.flags.get(&IGNORE_ACKED_OFFSETS);
+            clients.brokers = Some(self.testbed.brokers.clone());
             self.topics.push(clients.sharing(topic.shared));
         }
         let mut clients = self.topics[0].clone();

@@ -9,6 +9,7 @@ use rdkafka::types::RDKafkaErrorCode;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
+use super::Responders;
 use super::native::Message;
 use super::outcome::{code_name, code_text};
 
@@ -72,6 +73,12 @@ pub struct Received {
     pub problems: Vec<ReadProblem>,
     /// Payload bytes.
     pub bytes: u64,
+    /// The brokers that returned the records.
+    #[serde(default)]
+    pub served_by: Responders,
+    /// The consumer has passed offsets without fetching them, since its previous poll.
+    #[serde(default)]
+    pub has_reset: bool,
 }
 
 impl Received {
@@ -79,6 +86,7 @@ impl Received {
     pub(super) fn take(&mut self, message: Message<'_>, expected: (u64, &Format)) {
         let position = (message.partition(), message.offset());
         self.add(&message.record(), position, expected);
+        self.served_by.note(message.partition(), message.broker());
     }
 
     /// The same for a record of any library.

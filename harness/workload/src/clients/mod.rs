@@ -26,6 +26,7 @@ mod proof;
 mod reader;
 mod reports;
 mod request_log;
+mod responders;
 mod settings;
 mod streaks;
 pub mod subprocess;
@@ -45,6 +46,7 @@ pub use outcome::{BatchOutcome, DeliveryOutcome, ErrorSummary, code_name, code_t
 pub use producer::BatchProducer;
 pub use proof::WriteKind;
 pub use reader::{LogReader, ReadError};
+pub use responders::Responders;
 pub(crate) use settings::TRANSACTION_SLACK;
 pub use settings::{Acks, ClientIdentity, ClientSettings, Library};
 pub use subprocess::{ClientSlot, ClientSlots};

@@ -20,10 +20,10 @@ use rdkafka::bindings::{
     rd_kafka_event_error_string, rd_kafka_event_log, rd_kafka_event_message_array,
     rd_kafka_event_message_count, rd_kafka_event_t, rd_kafka_event_topic_partition,
     rd_kafka_event_topic_partition_list, rd_kafka_event_type, rd_kafka_headers_t,
-    rd_kafka_message_status, rd_kafka_message_t, rd_kafka_msg_status_t, rd_kafka_queue_destroy,
-    rd_kafka_queue_get_consumer, rd_kafka_queue_get_main, rd_kafka_queue_new, rd_kafka_queue_poll,
-    rd_kafka_queue_t, rd_kafka_set_log_queue, rd_kafka_t, rd_kafka_timestamp_type_t,
-    rd_kafka_topic_partition_destroy, rd_kafka_topic_partition_list_t,
+    rd_kafka_message_broker_id, rd_kafka_message_status, rd_kafka_message_t, rd_kafka_msg_status_t,
+    rd_kafka_queue_destroy, rd_kafka_queue_get_consumer, rd_kafka_queue_get_main,
+    rd_kafka_queue_new, rd_kafka_queue_poll, rd_kafka_queue_t, rd_kafka_set_log_queue, rd_kafka_t,
+    rd_kafka_timestamp_type_t, rd_kafka_topic_partition_destroy, rd_kafka_topic_partition_list_t,
 };
 use rdkafka::client::{Client, ClientContext};
 use rdkafka::consumer::{BaseConsumer, Consumer as _, ConsumerContext};
@@ -320,6 +320,12 @@ impl<'a> Message<'a> {
     pub fn offset(self) -> i64 {
         // SAFETY: as above.
         unsafe { (*self.native).offset }
+    }
+
+    /// The id of the broker that returned or acknowledged it, or -1.
+    pub fn broker(self) -> i32 {
+        // SAFETY: as above.
+        unsafe { rd_kafka_message_broker_id(self.native) }
     }
 
     /// The opaque value that it was sent with.

@@ -5,7 +5,7 @@
 //! short of an acknowledgement is indeterminate, which is `info`, never `fail`.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::CStr;
 
 use rdkafka::bindings::{rd_kafka_err2name, rd_kafka_err2str};
@@ -13,6 +13,7 @@ use rdkafka::types::{RDKafkaErrorCode, RDKafkaRespErr};
 use serde_json::{Value as Json, json};
 use tokio::time::Instant;
 
+use super::Responders;
 use harness_base::history::Kind;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,6 +82,10 @@ pub struct BatchOutcome {
     pub errors: ErrorSummary,
     /// The producer bumped its epoch, so retried messages may be duplicated.
     pub epoch_bumped: bool,
+    /// The brokers that acknowledged its messages.
+    pub acknowledged_by: Responders,
+    /// The partitions for which a request may have been repeated, if the client can tell.
+    pub retried: Option<BTreeSet<i32>>,
 }
 
 /// The outcome of an operation: `ok` only if every message was acknowledged, `fail` only if every
@@ -112,6 +117,8 @@ pub fn conclude(outcomes: Vec<DeliveryOutcome>) -> BatchOutcome {
         heard: Vec::new(),
         errors,
         epoch_bumped: false,
+        acknowledged_by: Responders::default(),
+        retried: None,
     }
 }
 

@@ -67,6 +67,7 @@ pub struct BatchProducer {
     format: Format,
     /// The first ticket of the current batch, to recognize late reports of earlier batches.
     first_ticket: usize,
+    logs_failed_requests: bool,
 }
 
 impl BatchProducer {
@@ -76,7 +77,7 @@ impl BatchProducer {
     }
 
     fn of(mut config: ClientConfig, settings: &ClientSettings) -> KafkaResult<Self> {
-        Reports::listen(&mut config);
+        let logs_failed_requests = Reports::listen(&mut config);
         let inner: BaseProducer<Tickets> = config.create_with_context(Tickets)?;
         let reports = Arc::new(Reports::default());
         Ok(Self {
@@ -86,6 +87,7 @@ impl BatchProducer {
             delivery_timeout: settings.delivery_timeout,
             format: settings.record_format(),
             first_ticket: 0,
+            logs_failed_requests,
         })
     }
 
@@ -195,6 +197,7 @@ impl BatchProducer {
         let mut outcomes: Vec<Reported> = vec![None; batch.len()];
         // Caveats left over from an earlier batch must not apply to this one.
         self.reports.take_caveats();
+        self.reports.take_responders();
         let mut open = batch.len();
         for (i, message) in batch.iter().enumerate() {
             let identity = Identity {
@@ -228,10 +231,13 @@ impl BatchProducer {
             self.reports
                 .with_cause(caveats.apply(message.partition, delivery))
         });
+        let outcomes = outcomes.collect();
         let outcome = BatchOutcome {
             heard: acked_at,
             epoch_bumped: caveats.epoch_bumped,
-            ..conclude(outcomes.collect())
+            acknowledged_by: self.reports.take_responders(),
+            retried: self.logs_failed_requests.then_some(caveats.retried),
+            ..conclude(outcomes)
         };
         (outcome, result)
     }

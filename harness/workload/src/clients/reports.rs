@@ -26,7 +26,7 @@ use tokio::time::Instant;
 use super::native::{Event, Message, Queue};
 use super::throttle::{STATISTICS_INTERVAL_MS, Throttle};
 use super::transaction_log::TransactionLog;
-use super::{DeliveryOutcome, WriteKind, code_text};
+use super::{DeliveryOutcome, Responders, WriteKind, code_text};
 
 /// How often the listener checks whether to stop.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -50,6 +50,7 @@ struct Pending {
     reports: Vec<Report>,
     offsets: Offsets,
     caveats: Caveats,
+    acknowledged_by: Responders,
     transactions: TransactionLog,
 }
 
@@ -63,6 +64,8 @@ pub(super) struct Caveats {
     /// After an ambiguous error librdkafka bumps its epoch and renumbers the messages, so those
     /// that were already stored are stored again.
     pub epoch_bumped: bool,
+    /// Partitions where a request failed, and so may have been repeated.
+    pub retried: BTreeSet<i32>,
 }
 
 impl Caveats {
@@ -90,6 +93,7 @@ impl Caveats {
         if facility != "MSGSET" {
             return None;
         }
+        self.retried.insert(partition);
         if error == code_text(Code::DuplicateSequenceNumber) {
             self.offsets.insert(partition);
         }
@@ -129,13 +133,15 @@ impl Offsets {
 
 impl Reports {
     /// Makes librdkafka log the result of each batch, and a transactional producer's requests,
-    /// unless the configuration says what to log.
-    pub fn listen(config: &mut ClientConfig) {
+    /// unless the configuration says what to log. Returns whether failed requests are logged.
+    pub fn listen(config: &mut ClientConfig) -> bool {
+        let is_usual = config.get("debug").is_none();
         let contexts = config.get("debug").unwrap_or("msg,eos,protocol").to_owned();
         config
             .set("debug", contexts)
             .set("statistics.interval.ms", STATISTICS_INTERVAL_MS)
             .set_log_level(RDKafkaLogLevel::Debug);
+        is_usual
     }
 
     fn pending(&self) -> MutexGuard<'_, Pending> {
@@ -162,6 +168,10 @@ impl Reports {
 
     pub fn take_caveats(&self) -> Caveats {
         std::mem::take(&mut self.pending().caveats)
+    }
+
+    pub fn take_responders(&self) -> Responders {
+        std::mem::take(&mut self.pending().acknowledged_by)
     }
 
     /// The producer id and epoch, if they have been logged.
@@ -215,6 +225,7 @@ impl Pending {
         match message.error() {
             None => {
                 let (partition, offset) = (message.partition(), message.offset());
+                self.acknowledged_by.note(partition, message.broker());
                 DeliveryOutcome::Acknowledged(self.offsets.given(partition, offset))
             }
             Some(code) => outcome_of(message.status(), code),

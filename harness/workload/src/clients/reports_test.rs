@@ -44,6 +44,7 @@ fn a_refusal_in_the_log_is_about_a_partition() {
         stored: BTreeSet::from([1, 3, 6]),
         offsets: BTreeSet::new(),
         epoch_bumped: false,
+        retried: BTreeSet::from([1, 2, 3, 4, 6]),
     };
     assert_eq!(caveats, expected);
     let drain = "Beginning partition drain in state Assigned for PID{Id:3,Epoch:0} epoch bump for 1 \

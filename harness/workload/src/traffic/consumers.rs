@@ -10,12 +10,13 @@ use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use checker_history::attempts::{AUTO_OFFSET_RESET, RECORDS_RESETS, RESET, SERVED_BY};
 use nemesis_core::Client;
 use serde_json::{Value as Json, json};
 
 use super::throttling::Api;
 use super::{Clients, threads};
-use crate::clients::{OffsetReset, ReadProblem, Reader, Received, expect_ready};
+use crate::clients::{Library, OffsetReset, ReadProblem, Reader, Received, expect_ready};
 use harness_base::history::{Event, Kind, Process, Value};
 
 /// The poll timeout; a full poll returns sooner.
@@ -91,24 +92,37 @@ pub fn assign(clients: &Clients, process: Process, from: &[(i32, i64)]) -> Optio
         .map(|(key, (_, offset))| (key, *offset))
         .collect();
     let options = &clients.settings.manners;
-    let reset = match options.reset {
-        // A search by time passes deleted records without an error.
-        OffsetReset::Error if !options.seeks_by_time => Some("error"),
-        OffsetReset::Latest => Some("latest"),
-        _ => None,
-    };
+    // A search by time passes deleted records without an error.
+    let may_reset = options.reset != OffsetReset::Error || options.seeks_by_time;
     let event = |kind| {
         let mut event = Event::new(process, kind, "assign", Value::Json(json!(keys)));
         let beside = &mut event.beside;
         beside.insert("seek-to-beginning?".to_owned(), json!(true));
         if kind == Kind::Ok {
             beside.insert("from".to_owned(), json!(offsets));
-            beside.extend(reset.map(|policy| ("auto-offset-reset".to_owned(), json!(policy))));
+            if options.reset == OffsetReset::Latest {
+                beside.insert(AUTO_OFFSET_RESET.to_owned(), json!("latest"));
+            }
+            declare_resets(clients, may_reset, &mut event);
         }
         event
     };
     let start = || Reader::start(&clients.settings, &clients.topic, clients.run, from);
     record_start(clients, event, start)
+}
+
+/// Adds to the event that starts a consumer how the history shows that it has reset its position.
+pub(super) fn declare_resets(clients: &Clients, may_reset: bool, event: &mut Event) {
+    let settings = &clients.settings;
+    let mut tuning = settings.tuning.iter();
+    let is_users_choice = tuning.any(|(name, _)| name == "auto.offset.reset");
+    if may_reset && settings.library == Library::Own {
+        event.beside.insert(RECORDS_RESETS.to_owned(), true.into());
+    } else if !may_reset && !is_users_choice {
+        event
+            .beside
+            .insert(AUTO_OFFSET_RESET.to_owned(), json!("error"));
+    }
 }
 
 /// Starts a consumer, and records the invocation and its completion as `event`.
@@ -137,7 +151,23 @@ pub(crate) fn polled(clients: &Clients, process: Process, received: &Received) -
     let kind = if failed { Kind::Fail } else { Kind::Ok };
     let value = Value::Polled(clients.topic.clone(), records);
     let error = received.problem().map(ReadProblem::to_json);
-    Event::new(process, kind, "poll", value).with_error(error)
+    let mut event = Event::new(process, kind, "poll", value).with_error(error);
+    if let Some(nodes) = served_by(clients, received) {
+        event.beside.insert(SERVED_BY.to_owned(), nodes);
+    }
+    if received.has_reset {
+        event.beside.insert(RESET.to_owned(), true.into());
+    }
+    event
+}
+
+/// The nodes that served a poll, if its partitions lose records. Replicas remove records each by
+/// itself, so that decides what a poll may lack. It would only make other histories larger.
+fn served_by(clients: &Clients, received: &Received) -> Option<Json> {
+    let mut partitions = received.served_by.sole().map(|(partition, _)| partition);
+    let loses_records = partitions.any(|partition| clients.first_kept(partition) > 0)
+        || clients.settings.record_keys().is_some();
+    loses_records.then(|| clients.nodes_of(&received.served_by))?
 }
 
 /// One poll as one recorded operation.

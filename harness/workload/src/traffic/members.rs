@@ -166,7 +166,11 @@ pub(super) async fn resume(clients: &Clients, process: Process, reader: &mut Mem
 pub(super) fn subscribe(clients: &Clients, process: Process) -> Option<Member> {
     let keys: Vec<String> = (0..clients.partitions).map(|p| clients.key(p)).collect();
     let event = |kind| {
-        let event = Event::new(process, kind, "subscribe", Value::Json(json!(keys)));
+        let mut event = Event::new(process, kind, "subscribe", Value::Json(json!(keys)));
+        // A library under test may reset its position whatever it was told.
+        if kind == Kind::Ok && clients.library_client.is_none() {
+            super::consumers::declare_resets(clients, false, &mut event);
+        }
         in_group(clients, None, event)
     };
     let (topic, group) = (&clients.topic, clients.group_name());

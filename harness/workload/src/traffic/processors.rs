@@ -83,7 +83,7 @@ impl Processor {
         let batch = lock(&self.plan).next_batch();
         let mut transaction = session.invoke(true, batch).await;
         let (received, moved) = member.poll(POLL).await;
-        transaction.polled = Some(polled(&self.input, process, &received).value);
+        transaction.polled = Some(polled(&self.input, process, &received));
         let ends = received
             .records
             .iter()

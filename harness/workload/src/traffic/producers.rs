@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use checker_history::attempts::{ACKNOWLEDGED_BY, RETRIED};
 use checker_history::record_keys::{RECORD_KEYS, TOMBSTONES};
 use harness_base::payload::Identity;
 use harness_base::threads::lock;
@@ -270,9 +271,29 @@ pub(super) fn conclude(
     if outcome.epoch_bumped {
         event.beside.insert("epoch-bumped".to_owned(), true.into());
     }
+    add_attempts(clients, outcome, &mut event);
     clients
         .recorder
         .record(event.with_error(outcome.errors.to_json()));
+}
+
+/// Adds who acknowledged a send, and what was retried.
+fn add_attempts(clients: &Clients, outcome: &BatchOutcome, event: &mut Event) {
+    if !clients.records_attempts {
+        return;
+    }
+    if let Some(nodes) = clients.nodes_of(&outcome.acknowledged_by) {
+        event.beside.insert(ACKNOWLEDGED_BY.to_owned(), nodes);
+    }
+    // A client that gives up may not yet have learnt that a request failed.
+    if let Some(partitions) = outcome
+        .retried
+        .as_ref()
+        .filter(|_| outcome.kind == Kind::Ok)
+    {
+        let keys = partitions.iter().map(|partition| clients.key(*partition));
+        event.beside.insert(RETRIED.to_owned(), keys.collect());
+    }
 }
 
 /// When each message was acknowledged, in ns since the run began, or null. A batch completes with

@@ -12,10 +12,13 @@ use tokio::sync::Notify;
 use super::throttling::{Api, Throttling};
 use crate::clients::library_client::LibraryClient;
 use crate::clients::subprocess::SlotOccupant;
-use crate::clients::{ClientSettings, ClientSlots, ClientTask, Library, TaskSlots};
+use crate::clients::{
+    Acks, ClientSettings, ClientSlots, ClientTask, Library, Responders, TaskSlots,
+};
 use harness_base::history::{Event, Kind, Process, Recorder, Value};
 use harness_base::limits::Limits;
 use harness_base::threads::lock;
+use harness_kafka::kafka::Brokers;
 
 /// Counters for progress and for the end of the main phase; the verdict never rests on them.
 #[derive(Debug, Default)]
@@ -95,6 +98,11 @@ pub struct Clients {
     pub was_codec_refused: Arc<AtomicBool>,
     /// Whether the offsets of acknowledgements are recorded.
     pub trusts_acked_offsets: bool,
+    /// The run's producers are not idempotent, so that it matters who acknowledged a send and what
+    /// was retried. Elsewhere those fields would only make the history larger.
+    pub(super) records_attempts: bool,
+    /// Translates the ids of brokers. Without it, the history does not say which one responded.
+    pub brokers: Option<Arc<Brokers>>,
     control: Arc<Control>,
     /// The name of their group, unless it is the run's main one.
     other_group: Option<String>,
@@ -148,6 +156,7 @@ impl Clients {
         run: u64,
     ) -> Self {
         Self {
+            records_attempts: !settings.idempotence && settings.acks != Acks::Zero,
             recorder,
             settings,
             topic,
@@ -158,6 +167,7 @@ impl Clients {
             task_slots: None,
             library_client: None,
             trusts_acked_offsets: true,
+            brokers: None,
             throttling: Arc::default(),
             failed_sends: Arc::default(),
             uninitialised_ids: Arc::default(),
@@ -454,6 +464,14 @@ impl Clients {
     pub(crate) fn group_seen_to(&self) -> Vec<i64> {
         let each = self.group_seen_to.iter();
         each.map(|to| to.load(Ordering::Relaxed)).collect()
+    }
+
+    /// By key, the node that was the only one to respond; `None` if no such node is known.
+    pub(super) fn nodes_of(&self, responders: &Responders) -> Option<Json> {
+        let brokers = self.brokers.as_ref()?;
+        let named = |(partition, id)| Some((self.key(partition), brokers.known_node(id)?.into()));
+        let by_key = serde_json::Map::from_iter(responders.sole().filter_map(named));
+        (!by_key.is_empty()).then(|| by_key.into())
     }
 
     /// Notes that the records of `partition` below `before` may have been deleted.

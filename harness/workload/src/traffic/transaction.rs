@@ -89,9 +89,10 @@ impl Session {
                 }
             }
         }
+        let unfinished_poll = Event::new(self.process, Kind::Info, "poll", Value::Polling);
         Transaction {
             session: self,
-            polled: polls.then_some(Value::Polling),
+            polled: polls.then_some(unfinished_poll),
             batch,
             outcomes: Vec::new(),
             offsets: None,
@@ -126,8 +127,8 @@ impl Session {
 /// A transaction that was invoked. After an error, its steps do nothing but abort it.
 pub(super) struct Transaction<'s> {
     session: &'s mut Session,
-    /// The result of its poll, if it has one.
-    pub polled: Option<Value>,
+    /// Its poll, if it has one, as the event that would complete a poll of its own.
+    pub polled: Option<Event>,
     batch: Vec<Outgoing>,
     /// The outcomes of the first messages of the batch.
     outcomes: Vec<DeliveryOutcome>,
@@ -306,8 +307,9 @@ impl Transaction<'_> {
             &[]
         };
         let mut value = Value::Sent(clients.topic.clone(), offsets(&self.batch, outcomes));
-        if self.polled.is_some() || self.offsets.is_some() {
-            let micro_ops = [self.polled, Some(value), self.offsets];
+        let (polled, fields_of_poll) = self.polled.map(|poll| (poll.value, poll.beside)).unzip();
+        if polled.is_some() || self.offsets.is_some() {
+            let micro_ops = [polled, Some(value), self.offsets];
             value = Value::concat(&Vec::from_iter(micro_ops.into_iter().flatten()));
         }
         let (unanswered, is_gone) = match &mut session.producer {
@@ -326,6 +328,7 @@ impl Transaction<'_> {
             (None, error) => error,
         };
         let mut event = session.event(kind, value, self.identity).with_error(error);
+        event.beside.extend(fields_of_poll.into_iter().flatten());
         let mut counts = BTreeMap::<_, u64>::new();
         for api in unanswered {
             *counts.entry(api).or_default() += 1;

@@ -316,7 +316,7 @@ impl<'a> Occupant<'a> {
         let mut transaction = self.session.invoke(reader.is_some(), batch).await;
         if let Some(consumer) = &mut reader {
             let received = consumer.poll(POLL).await;
-            transaction.polled = Some(polled(clients, process, &received).value);
+            transaction.polled = Some(polled(clients, process, &received));
             reader.take_if(|_| received.problems.iter().any(|problem| problem.ends));
         }
         let completed = end(transaction, abort).await;

@@ -1,7 +1,7 @@
 //! An idempotent producer. It splits a batch into record batches, keeps as many in flight per
 //! partition as its options allow, and retries with the same sequence numbers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -24,7 +24,7 @@ use super::error_log::ErrorLog;
 use super::fetching::WITH_TOPIC_IDS;
 use super::metadata::{Checkout, ClusterMetadata, METADATA_TIMEOUT};
 use super::sending::{Chunk, Completed, Layer, RefusedSequence, Sending};
-use crate::clients::{Acks, BatchOutcome, ClientOptions, ClientSettings, Outgoing};
+use crate::clients::{Acks, BatchOutcome, ClientOptions, ClientSettings, Outgoing, Responders};
 use harness_base::limits::Limits;
 use harness_base::payload::Identity;
 use harness_base::seed::mix;
@@ -165,6 +165,8 @@ impl OwnProducer {
             refusals: BTreeMap::new(),
             is_transactional: self.transactional.is_some(),
             errors: self.error_log(),
+            acknowledged_by: Responders::default(),
+            retried: BTreeSet::new(),
         };
         if granted {
             self.split_into_chunks(run, batch, &mut sending);

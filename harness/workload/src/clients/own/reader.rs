@@ -92,6 +92,8 @@ pub struct OwnReader {
     not_before: Instant,
     /// How often in a row the end of a poll has cut off a lookup of metadata or offsets.
     interrupted_lookups: u32,
+    /// A lookup has moved a position forward since the last poll returned.
+    has_reset: bool,
     fetch_timeout: Duration,
     format: Format,
     oldest_version: i16,
@@ -128,6 +130,7 @@ impl OwnReader {
             busy: BTreeSet::new(),
             not_before: Instant::now(),
             interrupted_lookups: 0,
+            has_reset: false,
             fetch_timeout: REQUEST_TIMEOUT,
             format: settings.record_format(),
             // Unless it is fenced, a deposed leader may rightly call an offset out of range.
@@ -173,6 +176,7 @@ impl OwnReader {
         let mut received = Received::default();
         // In the next poll, interrupted fetches continue, but lookups begin again.
         let _ = timeout_at(deadline, self.receive(&mut received)).await;
+        received.has_reset = std::mem::take(&mut self.has_reset);
         received
     }
 
@@ -242,6 +246,7 @@ impl OwnReader {
                 if offset > position.next {
                     // Skipped offsets of a later epoch would look like a truncation.
                     position.epoch = -1;
+                    self.has_reset = true;
                 }
                 position.next = match lookup {
                     // A reset continues at whatever offset the broker returns.
@@ -398,7 +403,12 @@ impl OwnReader {
         position.last_success = (Instant::now(), None);
         let before = position.next;
         let seeks = self.options.seeks_by_time;
-        if !deliver(position, data, (run, &self.format, seeks), received) {
+        let delivered_before = received.records.len();
+        let is_decoded = deliver(position, data, (run, &self.format, seeks), received);
+        if received.records.len() > delivered_before {
+            received.served_by.note(partition, broker);
+        }
+        if !is_decoded {
             self.end(partition, Code::BadMessage, received);
             return;
         }

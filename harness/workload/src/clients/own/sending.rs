@@ -3,7 +3,7 @@
 //! Invariant: once an attempt may have stored a message, no later error makes it a definite
 //! failure.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use checker_history::fatal_errors::Api;
@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::classify::{self, Meaning, Next};
 use super::error_log::ErrorLog;
 use super::metadata::ClusterMetadata;
-use crate::clients::{BatchOutcome, DeliveryOutcome, conclude};
+use crate::clients::{BatchOutcome, DeliveryOutcome, Responders, conclude};
 use harness_kafka::kafka::{Conn, name_of};
 
 /// The messages of one partition that form one record batch.
@@ -47,6 +47,9 @@ pub(super) struct Sending {
     pub refusals: BTreeMap<i32, RefusedSequence>,
     pub is_transactional: bool,
     pub errors: ErrorLog,
+    pub acknowledged_by: Responders,
+    /// The partitions for which a broker may have got a request that did not succeed.
+    pub retried: BTreeSet<i32>,
 }
 
 /// The contents of one request: one record batch per partition.
@@ -128,6 +131,8 @@ impl Sending {
                 let done = match &results {
                     Err(meaning) => {
                         again = true;
+                        self.retried
+                            .extend(meaning.possibly_stored.then_some(partition));
                         self.failed(partition, *at, *meaning, Code::BrokerTransportFailure)
                     }
                     Ok(results) => {
@@ -153,9 +158,11 @@ impl Sending {
         base: i64,
     ) -> bool {
         if code == 0 {
+            self.acknowledged_by.note(partition, broker);
             self.stored(partition, at, base);
             return true;
         }
+        self.retried.insert(partition);
         self.errors.note_from(broker, Api::Produce, &name_of(code));
         let code = classify::code_of(code);
         let mut meaning = classify::produce_error(code);
@@ -250,6 +257,8 @@ impl Sending {
             outcomes.map(|delivery| delivery.map_or(never_sent, |(delivery, _)| delivery));
         BatchOutcome {
             heard: acked_at,
+            acknowledged_by: self.acknowledged_by,
+            retried: Some(self.retried),
             ..conclude(outcomes.collect())
         }
     }

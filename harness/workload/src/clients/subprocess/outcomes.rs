@@ -118,10 +118,11 @@ pub fn killed(batch: &[Outgoing]) -> BatchOutcome {
     errors.add_crash(batch.len());
     BatchOutcome {
         kind: Kind::Info,
-        fates: vec![DeliveryOutcome::Unknown(Code::BrokerDestroy); batch.len()],
-        heard: Vec::new(),
         errors,
-        epoch_bumped: false,
+        ..conclude(vec![
+            DeliveryOutcome::Unknown(Code::BrokerDestroy);
+            batch.len()
+        ])
     }
 }
 
