@@ -83,11 +83,12 @@ pub(crate) fn despite_compaction(witness: &Json) -> String {
 
 /// Describes a response whose high watermark is too low.
 pub(crate) fn low_watermark_response(witness: &Json) -> String {
-    let [asked, op, key, end] =
-        ["asked", "op", "key", "high-watermark"].map(|name| field(witness, name));
-    format!(
-        "ListOffsets on broker {asked} returned high watermark {end} for {key} (operation {op})"
-    )
+    let [asked, op, key] = ["asked", "op", "key"].map(|name| field(witness, name));
+    let end = match has(witness, "lso") {
+        true => format!("last stable offset {}", field(witness, "lso")),
+        false => format!("high watermark {}", field(witness, "high-watermark")),
+    };
+    format!("ListOffsets on broker {asked} returned {end} for {key} (operation {op})")
 }
 
 /// Describes a read or append: `it read 1, 2 of x`.

@@ -4,8 +4,8 @@
 //! offset was never returned by a poll of the group, the group skips that message. Only polls
 //! invoked before the commit or offset fetch completed count. Transactional logs contain control
 //! records, which polls skip silently, so there a message must be known to lie in the gap. Deleted
-//! records do not count as skipped. Groups with no recorded poll of the key are not checked, nor
-//! are commits that follow an indeterminate poll.
+//! records do not count as skipped. Groups with no recorded poll of the key are not checked. An
+//! indeterminate poll may have returned one consecutive range of the key's records.
 //!
 //! A group may start anywhere (at the log end, or where it was before the history began). From its
 //! first known offset on, it must resume where it stopped, across membership changes. A message
@@ -24,9 +24,10 @@ use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::full_reads::read_is_proof;
-use crate::evidence::group_offsets::{Delivery, Entry, GroupOffsets, Source};
+use crate::evidence::group_offsets::{Delivery, Entry, GroupOffsets, Source, Unknowns};
 use crate::excuses::Excuses;
 use crate::excuses::late_end_txn::blaming;
+use crate::excuses::removal::Reading;
 use crate::facts::Facts;
 use crate::facts::compaction::END;
 use crate::findings::{About, Details, Finding, Findings};
@@ -104,6 +105,8 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
             latest: None,
             checked_below: 0,
             now: END,
+            unknown_polls: offsets.unknown_polls(group),
+            unknown_delivery: None,
         };
         let mut known_commits = KnownCommits::default();
         for (at, entry) in entries.iter().enumerate() {
@@ -111,7 +114,7 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
                 known_commits.add(&entries[before]);
             }
             let conclusive = entry.proven || entry.source == Source::Resumed;
-            if !conclusive || entry.completed >= offsets.unknown_polls(group) || entry.offset < 0 {
+            if !conclusive || entry.offset < 0 {
                 continue;
             }
             let ahead = progress.check(entry);
@@ -134,6 +137,9 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
             }
             let skipped = ahead.flatten().or(above.map(|(_, first)| first));
             let delivered = progress.delivered_below(skipped.unwrap_or(entry.offset));
+            if failed_commit.is_none() && progress.assume_unknown_delivery(entry, delivered + 1) {
+                continue;
+            }
             let about = About::from(key).missed(facts.history.op(entry.op).completed.seq);
             let about = match &failed_commit {
                 Some(commit) => blaming(facts, about, &commit.maybe_ended_late),
@@ -178,13 +184,21 @@ struct Progress<'a, 'h> {
     checked_below: i64,
     /// The completion of the entry that is being checked. Later compaction explains nothing.
     now: Moment,
+    /// The indeterminate polls that have not explained anything yet.
+    unknown_polls: Unknowns<'a>,
+    /// The offset up to which the last one that was used is taken to have returned records.
+    unknown_delivery: Option<i64>,
 }
 
 impl Progress<'_, '_> {
     /// The offset below which records may have been deleted when an entry's operation completed.
     fn deleted_below(&self, entry: &Entry) -> i64 {
-        let completed = self.facts.history.op(entry.op).completed;
-        self.excuses.removal(self.key, completed).bound()
+        let op = self.facts.history.op(entry.op);
+        let reading = match entry.source {
+            Source::Resumed => self.excuses.reading_of_poll(op, entry.invoked),
+            _ => Reading::any(op.completed),
+        };
+        self.excuses.removal_during(self.key, reading).bound()
     }
 
     /// Returns `None` if the offset is not ahead; otherwise the first skipped message, if known.
@@ -239,6 +253,18 @@ impl Progress<'_, '_> {
             self.latest = self.latest.max(Some(entry.offset));
         }
         (skipped.is_some() || ahead).then_some(skipped)
+    }
+
+    /// Takes the records from the offset `from` up to an entry's as returned by an indeterminate
+    /// poll, if one is left. The last such poll may also have returned more than was assumed.
+    fn assume_unknown_delivery(&mut self, entry: &Entry, from: i64) -> bool {
+        let continues_last = self.unknown_delivery.is_some_and(|end| from <= end);
+        if !continues_last && !self.unknown_polls.use_one_before(entry.completed) {
+            return false;
+        }
+        self.record_delivery(from.min(entry.offset), entry.offset);
+        self.unknown_delivery = self.unknown_delivery.max(Some(entry.offset));
+        true
     }
 
     fn record_delivery(&mut self, mut first: i64, mut next: i64) {
@@ -558,6 +584,29 @@ mod tests {
         let unknown = r#"{"process":1,"type":"info","f":"poll","group":"g","value":[["poll"]]}"#;
         let findings = script(&format!("{sends}\n{unknown}"), 5);
         assert_eq!(findings.total(Kind::CommittedOffsetOverrun), 0);
+    }
+
+    #[test]
+    fn an_indeterminate_poll_explains_only_one_gap() {
+        let sends = Vec::from_iter((0..9).map(|offset| format!("x={offset}@{offset}"))).join(" ");
+        let unknown = r#"{"process":9,"type":"info","f":"poll","group":"g","value":[["poll"]]}"#;
+        let count = |last_poll: std::ops::Range<i64>| {
+            let events = [
+                format!("0 ok send {sends}"),
+                "5 ok poll x:0@0,1@1,2@2,3@3,4@4,5@5,6@6,7@7,8@8".to_owned(),
+                polled(1, 0..2),
+                group("ok", "commit-offsets", 1, 2),
+                unknown.to_owned(),
+                group("ok", "fetch-offsets", 4, 3),
+                group("ok", "fetch-offsets", 4, 4),
+                polled(2, 4..6),
+                group("ok", "commit-offsets", 2, 6),
+                polled(3, last_poll),
+                group("ok", "commit-offsets", 3, 9),
+            ];
+            crate::testing::own(&events.join("\n")).total(Kind::CommittedOffsetOverrun)
+        };
+        assert_eq!((count(6..9), count(7..9)), (0, 1));
     }
 
     fn group(kind: &str, f: &str, process: u32, offset: i64) -> String {

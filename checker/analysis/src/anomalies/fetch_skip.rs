@@ -1,13 +1,20 @@
 //! `fetch-skip`: a fetch passed a committed message at or after the requested offset.
 //!
 //! A consumer goes on after the last whole batch of a response. Every message up to there must be
-//! in it, unless retention, DeleteRecords or compaction may have removed it. An empty response
-//! passes nothing.
+//! in it, unless compaction may have removed it. At read_uncommitted, that includes the messages of
+//! aborted transactions. An empty response passes nothing. No deletion explains a skip, because a
+//! fetch below the log start offset gets OFFSET_OUT_OF_RANGE (`UnifiedLog.read`).
 
+use std::cell::LazyCell;
+use std::collections::BTreeMap;
+
+use checker_history::{Acks, KeyId};
 use serde_json::Value as Json;
 
 use super::shared::read_witnesses::{EXCEPTIONS, request};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
+use crate::evidence::compaction::acknowledged_offsets;
+use crate::facts::Facts;
 use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::reads::{raw_read, was_stored};
@@ -41,22 +48,42 @@ const IN_LOGS: InLogs = InLogs {
 };
 
 fn find(context: &Context, findings: &mut Findings) {
-    for fetch in context
-        .facts
-        .random_reads()
-        .fetches
-        .iter()
-        .filter(|it| it.is_ok)
-    {
-        let mut returned = Vec::from_iter(fetch.value.records.iter().map(|it| it.0));
+    let uncommitted = LazyCell::new(|| uncommitted_messages(context.facts));
+    let fetches = context.facts.random_reads().fetches.iter();
+    for fetch in fetches.filter(|fetch| fetch.is_ok) {
+        let mut returned = Vec::from_iter(fetch.value.records.iter().map(|record| record.0));
         returned.sort_unstable();
-        let mut due = context.retained(fetch, fetch.value.at..fetch.value.offset.unwrap_or(0));
-        if let Some((offset, _)) = due.find(|it| returned.binary_search(&it.0).is_err()) {
+        let is_missing = |offset: i64| returned.binary_search(&offset).is_err();
+        let passed = fetch.value.at..fetch.value.offset.unwrap_or(0);
+        let mut due = context.uncompacted(fetch, passed.clone());
+        let mut skipped = due.find(|(offset, _)| is_missing(*offset));
+        if skipped.is_none() && !fetch.value.read_committed && !passed.is_empty() {
+            let removal = context.removal_for(fetch);
+            let messages = &context.facts.key(fetch.key).messages;
+            let mut due = uncommitted.range((fetch.key, passed.start)..(fetch.key, passed.end));
+            skipped = due.find_map(|(&(_, offset), &number)| {
+                let is_skipped = is_missing(offset) && removal.of_compacted(number).is_none();
+                is_skipped.then(|| (offset, &messages[number as usize]))
+            });
+        }
+        if let Some((offset, message)) = skipped {
             findings.add(Kind::FetchSkip, context.about_read(fetch, offset), || {
-                context.read_details(fetch, offset).finish()
+                let details = context.read_details(fetch, offset);
+                details.value(message.value).finish()
             });
         }
     }
+}
+
+/// By key and offset, the messages that were acknowledged with acks=all, in a transaction that is
+/// not known to have committed.
+fn uncommitted_messages(facts: &Facts) -> BTreeMap<(KeyId, i64), u32> {
+    let is_replicated = facts.acks == Acks::All;
+    let all = acknowledged_offsets(facts)
+        .into_iter()
+        .filter(|_| is_replicated);
+    all.map(|((key, number), offset)| ((key, offset), number))
+        .collect()
 }
 
 fn recheck(raw: &Lookup, finding: &Finding) -> Claim {

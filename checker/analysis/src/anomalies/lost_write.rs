@@ -193,8 +193,18 @@ fn first_skips(context: &Context, findings: &Findings) -> FxHashMap<(KeyId, u32)
             continue;
         }
         let key = facts.key(skip.key);
-        let skipped = skip.indices.map(|index| key.log.order[index as usize]);
-        for number in skipped.filter(|&number| !key.messages[number as usize].read()) {
+        let was_missed = |&number: &u32| {
+            let message = &key.messages[number as usize];
+            let sent = message
+                .writer()
+                .map(|writer| facts.history.op(writer).invoked.seq);
+            !message.read() && sent < Some(skip.reading.until.seq)
+        };
+        let skipped = skip
+            .indices
+            .clone()
+            .flat_map(|index| key.log.messages_at(index));
+        for number in skipped.filter(was_missed) {
             let first = skips.entry((skip.key, number)).or_insert(skip.reading);
             *first = std::cmp::min_by_key(*first, skip.reading, |reading| reading.until.seq);
         }

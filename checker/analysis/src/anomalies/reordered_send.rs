@@ -1,32 +1,38 @@
 //! `reordered-send`: a send was stored before one that had already been acknowledged.
 //!
-//! One producer's message was acknowledged, another producer then began a send to the same
+//! One message was acknowledged, a producer then began a send to the same
 //! partition, and that send has the lower offset. A leader appends a message before it acknowledges
 //! it, so only a truncation of the log can free a lower offset. Neither a retry nor a declared
-//! visibility delay explains it. Two sends of one producer are left to `nonmonotonic-send`, and two
-//! messages at one offset to `inconsistent-offsets`.
+//! visibility delay explains it. Two sends of one producer count only if the types that compare
+//! its consecutive messages would miss or excuse them. Two messages at one offset are left to
+//! `inconsistent-offsets`.
+//!
+//! The same holds for a send that began after a leader had reported a high watermark above its
+//! offset.
 
-use checker_history::{Op, OpId, Process, RunKind};
+use checker_history::{Op, OpId, Process, RunKind, Sample};
 use serde_json::Value as Json;
 
 use super::nonmonotonic_send::allowing_for_a_loss;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
+use crate::evidence::watermarks::{KeyResponses, ListOffsetsResponse};
 use crate::excuses::About;
-use crate::facts::{Facts, KeyFacts, idempotent};
+use crate::facts::{KeyFacts, idempotent};
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
-use crate::lookup::logs::{among, seen_at};
-use crate::lookup::{Claim, Lookup, claim, integers};
+use crate::lookup::logs::{among, samples, seen_at};
+use crate::lookup::{Claim, Lookup, claim, integer, integers};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
-use crate::wording::{field, operations_of, pair};
+use crate::wording::{field, has, operations_of, pair, value};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "reordered-send",
     title: "Sends out of real-time order",
-    meaning: "A send began after another producer's message was acknowledged, and got a lower \
-              offset.",
-    cause: "Brokers reserve ranges of offsets, or the log was truncated.",
+    meaning: "A send got a lower offset than one that had been acknowledged, or reported as \
+              committed, before it began.",
+    cause: "Brokers reserve ranges of offsets, the log was truncated, or a high watermark was too \
+            high.",
     sketch: "acknowledged at 4  ·  later send at 3",
     rank: 315,
     describe: Some(describe),
@@ -77,6 +83,42 @@ struct Stored<'h> {
     send: &'h Op,
 }
 
+/// The ListOffsets responses of one partition, for sends in the order of their invocations.
+struct Reports<'w> {
+    later: &'w [ListOffsetsResponse],
+    /// Of the earlier ones that have no finding yet, the one that reports most as committed.
+    highest: Option<&'w ListOffsetsResponse>,
+}
+
+/// The offset below which a response reports every record as committed.
+fn committed_by(response: &ListOffsetsResponse) -> Option<i64> {
+    response
+        .sample
+        .high_watermark
+        .max(response.sample.last_stable)
+}
+
+impl<'w> Reports<'w> {
+    fn of(responses: &'w KeyResponses) -> Self {
+        Self {
+            later: &responses.answers,
+            highest: None,
+        }
+    }
+
+    /// Takes a response that covered an offset before the event `sent`.
+    fn take_above(&mut self, offset: i64, sent: u32) -> Option<&'w ListOffsetsResponse> {
+        while let Some(response) = self.later.first().filter(|next| next.completed < sent) {
+            self.later = &self.later[1..];
+            if committed_by(response) >= self.highest.and_then(committed_by) {
+                self.highest = Some(response);
+            }
+        }
+        self.highest
+            .take_if(|response| response.completed < sent && committed_by(response) > Some(offset))
+    }
+}
+
 /// Scans each log in the order of its offsets, and remembers the send that began last.
 fn find(context: &Context, findings: &mut Findings) {
     if !context.excuses.sends_are_awaited() {
@@ -85,6 +127,7 @@ fn find(context: &Context, findings: &mut Findings) {
     let facts = context.facts;
     for key in &facts.keys {
         let mut latest: Option<Stored> = None;
+        let mut reports = Reports::of(context.watermarks.of(key.key));
         for (index, &number) in (0..).zip(&key.log.order) {
             let message = &key.messages[number as usize];
             let Some(writer) = message.writer().filter(|_| message.sends == 1) else {
@@ -97,29 +140,34 @@ fn find(context: &Context, findings: &mut Findings) {
                 send,
             };
             match latest {
-                Some(later) if is_overtaken(facts, key, stored, later) => {
+                Some(later) if is_overtaken(context, key, stored, later) => {
                     report(context, key, [stored, later], findings);
                     // One misplaced send is one finding, however many it has overtaken.
                     latest = Some(stored);
                 }
                 Some(later) if later.send.invoked.seq >= send.invoked.seq => {}
-                _ => latest = Some(stored),
+                _ => {
+                    latest = Some(stored);
+                    let offset = key.log.offsets.at(index);
+                    if let Some(response) = reports.take_above(offset, send.invoked.seq)
+                        && !key.log.has_conflict(index)
+                    {
+                        report_watermark(context, key, response, stored, findings);
+                    }
+                }
             }
         }
     }
 }
 
-/// Whether `earlier` was acknowledged at its offset, or above, before another producer sent
-/// `later`.
+/// Whether `earlier` was acknowledged at its offset, or above, before `later` was sent.
 #[inline]
-fn is_overtaken(facts: &Facts, key: &KeyFacts, earlier: Stored, later: Stored) -> bool {
+fn is_overtaken(context: &Context, key: &KeyFacts, earlier: Stored, later: Stored) -> bool {
     if !earlier.send.precedes(later.send) {
         return false;
     }
+    let facts = context.facts;
     let history = facts.history;
-    let process = earlier.send.process;
-    let is_one_producer =
-        process == later.send.process && history.process(process) != Process::Unknown;
     let message = key.at_index(earlier.index);
     // An attempt that its producer gave up may be stored at any time.
     let is_acknowledged_copy = || {
@@ -130,7 +178,26 @@ fn is_overtaken(facts: &Facts, key: &KeyFacts, earlier: Stored, later: Stored) -
         records.any(|record| record.value == message.value && record.offset >= offset)
     };
     let is_only_copy = || key.first(message) == earlier.index && idempotent(history, facts.acks);
-    !is_one_producer && message.acknowledged() && (is_only_copy() || is_acknowledged_copy())
+    message.acknowledged()
+        && (is_only_copy() || is_acknowledged_copy())
+        && !is_nonmonotonic_send(context, key, earlier, later)
+}
+
+/// Whether one producer sent both, and a step back between its consecutive messages shows their
+/// order. Without idempotence, a retry may excuse such a step within one send.
+fn is_nonmonotonic_send(context: &Context, key: &KeyFacts, earlier: Stored, later: Stored) -> bool {
+    let history = context.facts.history;
+    let process = earlier.send.process;
+    if process != later.send.process || history.process(process) == Process::Unknown {
+        return false;
+    }
+    let steps = &context.jumps().across_sends;
+    let after_earlier = &steps[steps.partition_point(|step| step.to_op <= earlier.writer)..];
+    let mut between = after_earlier
+        .iter()
+        .take_while(|step| step.to_op <= later.writer);
+    idempotent(history, context.facts.acks)
+        || between.any(|step| step.key == key.key && history.op(step.to_op).process == process)
 }
 
 fn report(context: &Context, key: &KeyFacts, both: [Stored; 2], findings: &mut Findings) {
@@ -156,14 +223,70 @@ fn report(context: &Context, key: &KeyFacts, both: [Stored; 2], findings: &mut F
     });
 }
 
+fn report_watermark(
+    context: &Context,
+    key: &KeyFacts,
+    response: &ListOffsetsResponse,
+    stored: Stored,
+    findings: &mut Findings,
+) {
+    let offset = key.log.offsets.at(stored.index);
+    let mut about = About::from(key.key)
+        .between(response.invoked, u32::MAX)
+        .at(offset);
+    about.loss.committed_in = response.term;
+    let message = key.at_index(stored.index);
+    if message.acknowledged() && key.first(message) == key.last(message) {
+        about.missed = stored.send.completed.seq;
+        let acknowledgement = context.excuses.acknowledgement(key.key, message);
+        about.loss.missed_in = acknowledgement.map(|known| known.epochs.highest);
+    }
+    findings.add(Kind::ReorderedSend, about, || {
+        Details::new(context.facts.history)
+            .key(key.key)
+            .value(message.value)
+            .json("offset", offset)
+            .json("high-watermark", committed_by(response))
+            .json("asked", response.sample.asked)
+            .ops("ops", &[response.sample.op, stored.writer])
+            .finish()
+    });
+}
+
 fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     let [earlier, later] = raw.ops(finding, "ops")[..] else {
-        return Err("it names two sends");
+        return Err("it names two operations");
     };
     claim(
         earlier.precedes(later),
         "the first completed before the second was invoked",
     )?;
+    match integer(finding, "offset") {
+        Some(offset) => recheck_watermark(raw, finding, [earlier, later], offset),
+        None => recheck_sends(raw, finding, [earlier, later]),
+    }
+}
+
+fn recheck_watermark(
+    raw: &Lookup,
+    finding: &Finding,
+    [request, send]: [&Op; 2],
+    offset: i64,
+) -> Claim {
+    let covers = |sample: &Sample| sample.high_watermark.max(sample.last_stable) > Some(offset);
+    claim(
+        samples(raw, request, finding).any(covers),
+        "the response covers that offset",
+    )?;
+    let seen = raw.message(finding)?;
+    claim(
+        among(raw, Some(send), &seen.sends),
+        "the second sent the message",
+    )?;
+    claim(seen_at(seen, offset), "it was seen at that offset")
+}
+
+fn recheck_sends(raw: &Lookup, finding: &Finding, [earlier, later]: [&Op; 2]) -> Claim {
     let offsets = finding.details.get("offsets").into_iter();
     let [higher, lower] = Vec::from_iter(offsets.flat_map(integers))[..] else {
         return Err("it has two offsets");
@@ -184,6 +307,17 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
 }
 
 fn describe(witness: &Json) -> String {
+    if has(witness, "offset") {
+        return format!(
+            "On {}, message {} got the offset {}, although it was sent after ListOffsets had \
+             returned the high watermark {} ({}).",
+            field(witness, "key"),
+            value(witness),
+            field(witness, "offset"),
+            field(witness, "high-watermark"),
+            operations_of(witness)
+        );
+    }
     format!(
         "On {}, messages {} got the offsets {}, although the second was sent after the first had \
          been acknowledged ({}).",
@@ -228,6 +362,23 @@ mod tests {
             ))
         };
         assert_eq!((acknowledged_at(0), acknowledged_at(2)), (0, 1));
+    }
+
+    #[test]
+    fn a_send_gets_no_offset_below_an_earlier_high_watermark() {
+        let reported = |end: i64| format!("sample x hw={end} epoch=0 asked=1");
+        let after = |end: i64| count(&format!("{}\n0 ok send x=1@3 x=2@4", reported(end)));
+        assert_eq!((after(3), after(4), after(5)), (0, 1, 1));
+        let during = format!("0> send x=1\n{}\n0< ok send x=1@3", reported(4));
+        assert_eq!(count(&during), 0);
+    }
+
+    #[test]
+    fn a_retry_does_not_excuse_the_order_of_one_producers_sends() {
+        let config =
+            r#"{"process":"sampler","type":"ok","f":"config","value":{"idempotence":false}}"#;
+        let sends = "0 ok send x=1@3 x=2@1\n0 ok send x=3@2 x=4@4";
+        assert_eq!(count(&format!("{config}\n{sends}")), 1);
     }
 
     #[test]

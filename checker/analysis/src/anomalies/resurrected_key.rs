@@ -18,7 +18,7 @@ use serde_json::Value as Json;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
 use crate::evidence::full_reads::read_is_proof;
 use crate::facts::compaction::CompactedLog;
-use crate::facts::{Facts, KeyFacts, NONE};
+use crate::facts::{Facts, KeyFacts, Message, NONE};
 use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Claim, Lookup, claim, integer};
@@ -92,6 +92,48 @@ impl Pass {
         self.reached.get(at).map(|(_, op)| *op)
     }
 
+    /// Whether nothing beyond this pass had been committed by a moment. Whatever had replaced a
+    /// record by then is in the pass too, unless it has expired.
+    fn has_reached_end(&self, context: &Context, at: Moment) -> bool {
+        let responses = context.watermarks.of(self.key);
+        let answers = &responses.answers;
+        let first = answers.partition_point(|response| response.completed < at.seq);
+        let next = (first..answers.len()).find(|&position| {
+            answers[position].invoked > at.seq && responses.is_from_leader(position, self.end())
+        });
+        let end = next.and_then(|position| answers[position].sample.high_watermark);
+        end.is_some_and(|end| end <= self.end()) && !context.ends.lag(self.key)
+    }
+
+    /// Whether the log start offset explains why the operation `op` has gone past a tombstone. A
+    /// disk may keep a value below that offset, which the cleaner then ignores.
+    fn may_miss_by_deletion(
+        &self,
+        context: &Context,
+        op: OpId,
+        [value, tombstone]: [i64; 2],
+    ) -> bool {
+        let excuses = context.excuses;
+        let op = context.facts.history.op(op);
+        match op.function {
+            Function::Poll => {
+                let reading = excuses.reading_of_poll(op, self.began.seq);
+                excuses.removal_during(self.key, reading).bound() > tombstone
+            }
+            _ => excuses.removal(self.key, op.completed).bound() > value,
+        }
+    }
+
+    /// A tombstone that comes out of order has still been polled.
+    fn add_late_tombstone(&mut self, log: &CompactedLog, number: u32, offset: i64, op: OpId) {
+        let record_key = log.record_key.get(number as usize);
+        let latest = record_key.and_then(|record_key| self.latest.get(record_key));
+        if latest.is_some_and(|&(_, known, _)| known < offset) && log.is_tombstone[number as usize]
+        {
+            self.add(log, number, offset, op);
+        }
+    }
+
     fn add(&mut self, log: &CompactedLog, number: u32, offset: i64, op: OpId) {
         let record_key = log.record_key.get(number as usize);
         if let Some(&record_key) = record_key.filter(|it| **it != NONE) {
@@ -145,6 +187,8 @@ fn of_consumers(facts: &Facts) -> Vec<Pass> {
                         if record.offset >= end {
                             pass.add(log, number, record.offset, id);
                             end = record.offset.saturating_add(1);
+                        } else {
+                            pass.add_late_tombstone(log, number, record.offset, id);
                         }
                     }
                     pass.reached.push((end, id));
@@ -194,11 +238,16 @@ fn of_replica(facts: &Facts, audit: &Audit) -> Option<Pass> {
 /// The offset of a message that is certainly committed there.
 fn committed_at(facts: &Facts, key: &KeyFacts, number: u32) -> Option<i64> {
     let message = &key.messages[number as usize];
-    let is_read = message.read_ok() && read_is_proof(facts, key.key, number);
+    let index = key.last(message);
+    if index == NONE {
+        return None;
+    }
+    let is_read = message.read_ok()
+        && read_is_proof(facts, key.key, number)
+        && facts.polled_at(key.key, index) == Some(number);
     let is_safe = facts.acks == checker_history::Acks::All && !facts.is_excused(message.writer()?);
-    let index = key.first(message);
-    let is_sole = index != NONE && index == key.last(message) && !key.log.has_conflict(index);
-    (is_sole && (is_read || is_safe && message.acknowledged())).then(|| key.log.offsets.at(index))
+    let is_sole = index == key.first(message) && !key.log.has_conflict(index);
+    (is_read || is_sole && is_safe && message.acknowledged()).then(|| key.log.offsets.at(index))
 }
 
 /// How long after its last response a deposed leader may still serve a consumer.
@@ -238,6 +287,17 @@ fn leader(history: &History, key: KeyId, at: Moment) -> Option<i64> {
     let samples = history.samples.iter();
     let known = samples.filter(|it| it.key == key && history.op(it.op).completed.seq < at.seq);
     known.max_by_key(|it| it.epoch)?.leader
+}
+
+/// The time in ns for which a tombstone certainly stayed, until a moment.
+fn time_of_stay(context: &Context, tombstone: &Message, until: Moment) -> i64 {
+    let history = context.facts.history;
+    let sent = tombstone
+        .writer()
+        .map_or(0, |writer| history.op(writer).invoked.seq);
+    let mut wrong_clocks = context.excuses.timeline().faults.of_clocks(sent, until.seq);
+    let stay = context.facts.compaction().tombstones_stay;
+    stay.filter(|_| wrong_clocks.next().is_none()).unwrap_or(0)
 }
 
 fn find(context: &Context, findings: &mut Findings) {
@@ -280,17 +340,22 @@ fn find(context: &Context, findings: &mut Findings) {
                     && (other.latest.get(&record_key)).is_some_and(|it| it.1 < deleted_at)
                     && is_steady(other.began)
             };
-            let is_quick = pass.began.time >= 0 && took < compaction.retention(passed.seq);
-            let deleted = context.excuses.removal(pass.key, passed).bound();
+            let is_quick = pass.began.time >= 0
+                && took < time_of_stay(context, &key.messages[tombstone as usize], passed);
             if reported.contains(&(pass.key, tombstone))
-                || log.may_be_replaced(tombstone, passed)
-                || deleted > offset
+                || log.may_be_replaced(tombstone, passed) && !pass.has_reached_end(context, passed)
+                || pass.may_miss_by_deletion(context, op, [offset, deleted_at])
             {
                 continue;
             }
+            let has_one_replica = || {
+                let polls = [history.op(reader), history.op(op)];
+                let broker = (context.excuses).only_broker_between(pass.key, polls, pass.began.seq);
+                broker.is_some() || is_steady(pass.began)
+            };
             let is_proven = match pass.broker {
                 Some(_) => is_quick || took == 0,
-                None => is_quick && is_steady(pass.began) || passes[..at].iter().any(found_it_gone),
+                None => is_quick && has_one_replica() || passes[..at].iter().any(found_it_gone),
             };
             if !is_proven {
                 continue;

@@ -6,11 +6,14 @@
 //! stale high watermark or acknowledged too early. A response that may come from a deposed leader
 //! is excused ([`crate::excuses`]). No time threshold is involved, unless the user has declared
 //! a delay after which records become visible.
+//!
+//! Without transactions the last stable offset is the high watermark (KIP-98), so the same holds
+//! for it.
 
-use checker_history::{Acks, RunKind};
+use checker_history::{Acks, History, RunKind};
 use serde_json::Value as Json;
 
-use super::shared::uncovered::{End, uncovered};
+use super::shared::uncovered::{End, Uncovered, uncovered};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::reach::Reached;
 use crate::evidence::visibility_delay::VisibilityDelay;
@@ -86,6 +89,38 @@ fn find(context: &Context, reached: &Reached, findings: &mut Findings) {
     for response in uncovered(context.watermarks, &reached.acknowledged, end, delay) {
         findings.add(Kind::StaleWatermark, response.about(context, end), || {
             response.finding(context.facts.history, "writer")
+        });
+    }
+    if has_no_transactions(context.facts.history) {
+        find_in_last_stable_offsets(context, reached, delay, findings);
+    }
+}
+
+/// Others may write transactions to a shared topic, and so may an application.
+fn has_no_transactions(history: &History) -> bool {
+    let settings = &history.config;
+    settings.get("transactions") == Some(&Json::Bool(false))
+        && !settings.contains_key("topic")
+        && settings.get("exec").is_none_or(Json::is_null)
+        && !history.ops().iter().any(|op| op.transactional)
+}
+
+fn find_in_last_stable_offsets(
+    context: &Context,
+    reached: &Reached,
+    delay: VisibilityDelay,
+    findings: &mut Findings,
+) {
+    let end: End = |sample| sample.last_stable.filter(|offset| *offset >= 0);
+    let responses = uncovered(context.watermarks, &reached.acknowledged, end, delay);
+    let has_right_high_watermark =
+        |response: &Uncovered| response.sample.high_watermark > Some(response.offset);
+    for response in responses.filter(has_right_high_watermark) {
+        findings.add(Kind::StaleWatermark, response.about(context, end), || {
+            let details = response.details(context.facts.history, "writer");
+            let details = details.json("high-watermark", response.sample.high_watermark);
+            let details = details.json("lso", response.sample.last_stable);
+            details.json("field", "lso").finish()
         });
     }
 }

@@ -58,7 +58,7 @@ const IN_LOGS: InLogs = InLogs {
     ],
     guarantee: Some(Guarantee::TransactionsAndGroups),
     tags: &[Tag::Compaction],
-    needs: &[Need::Transactions, Need::FullRead],
+    needs: &[Need::Transactions, Need::FullRead, Need::ReadCommitted],
     counted: Counted::Each(
         "transaction was only partly visible",
         "transactions were only partly visible",

@@ -79,15 +79,24 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
         return;
     }
     for (group, key, entries) in offsets.iter() {
-        let known_until = offsets.unknown_polls(group);
-        let Some((from, highest)) = consumed_range(context, key, entries, known_until) else {
+        let Some((from, highest)) = consumed_range(context, key, entries) else {
             continue;
         };
         if offsets.unknown_between(0, highest.completed) || offsets.auto_commit_enabled() {
             continue;
         }
-        let unprocessed = only_aborted(context, key, offsets.delivered(group, key));
+        let polls = offsets.delivered(group, key);
+        let unprocessed = only_aborted(context, key, polls);
+        let committed_polls = starts_of_committed_polls(context, polls);
+        let mut unknown_transactions = offsets.unknown_transactions(group);
+        let mut explained_gap = None;
         for (&offset, (value, ops)) in unprocessed.range(from..highest.offset.max(from)) {
+            // A transaction with an unknown poll may have processed one gap between known ones.
+            let gap = Some(committed_polls.partition_point(|&start| start <= offset));
+            if gap == explained_gap || unknown_transactions.use_one_before(highest.completed) {
+                explained_gap = gap;
+                continue;
+            }
             // A late TxnOffsetCommit may have added their offsets to a later transaction.
             let is_late = |it: &Entry| {
                 let is_certain = history.op(it.op).outcome == Outcome::Fail;
@@ -121,7 +130,6 @@ fn consumed_range<'e>(
     context: &Context,
     key: KeyId,
     entries: &'e [Entry],
-    known_until: u32,
 ) -> Option<(i64, &'e Entry)> {
     let history = context.facts.history;
     let has_consumed = |entry: &Entry| {
@@ -131,7 +139,7 @@ fn consumed_range<'e>(
     };
     entries.iter().find(|it| has_consumed(it))?;
     let proofs = entries.iter();
-    let proofs = proofs.filter(|it| it.proven && it.offset >= 0 && it.completed < known_until);
+    let proofs = proofs.filter(|entry| entry.proven && entry.offset >= 0);
     let lowest = proofs.clone().map(|it| it.offset).min();
     let highest = proofs.rev().max_by_key(|it| it.offset)?;
     let others = entries.iter();
@@ -145,6 +153,16 @@ fn consumed_range<'e>(
         .max(lowest)?
         .max(deleted.bound());
     Some((from, highest))
+}
+
+/// The first offset of each poll whose operation completed ok, ascending.
+fn starts_of_committed_polls(context: &Context, polls: &[Delivery]) -> Vec<i64> {
+    let history = context.facts.history;
+    let is_committed =
+        |poll: &&Delivery| !poll.is_rebalance() && history.op(poll.op).outcome == Outcome::Ok;
+    let mut starts = Vec::from_iter(polls.iter().filter(is_committed).map(|poll| poll.first));
+    starts.sort_unstable();
+    starts
 }
 
 /// By offset, each message that only aborted transactions polled, with those transactions.

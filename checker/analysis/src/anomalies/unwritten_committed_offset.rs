@@ -55,14 +55,17 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
             continue;
         };
         let origins = origins(entries);
+        let mut unknown_transactions = offsets.unknown_transactions(group);
         for fetched in entries {
             let origin = origins.get(&fetched.offset);
             let is_new = fetched.source == Source::Fetched
                 && fetched.offset >= 0
                 && known.completed < fetched.invoked
                 && origin == Some(&fetched.completed);
-            let is_all_recorded = fetched.completed < offsets.unknown_polls(group).min(first_open);
-            if !is_new || !is_all_recorded || offsets.unknown_between(0, fetched.completed) {
+            let is_all_recorded =
+                fetched.completed < first_open && !offsets.unknown_between(0, fetched.completed);
+            if !is_new || !is_all_recorded || unknown_transactions.use_one_before(fetched.completed)
+            {
                 continue;
             }
             findings.add(Kind::UnwrittenCommittedOffset, About::from(key), || {

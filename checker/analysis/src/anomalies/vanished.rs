@@ -177,6 +177,7 @@ fn removal_until<'h>(context: &Context<'h>, full_read: &FullRead, until: Moment)
         since: full_read.invoked,
         until,
         reader: Reader::FinalRead,
+        broker: None,
     };
     (context.excuses).removal_during(full_read.drain.key, reading)
 }

@@ -5,7 +5,7 @@
 //! * it does not follow the record before it in the response;
 //! * its send failed, or it was aborted and the fetch was read_committed;
 //! * another message was polled, acknowledged with acks=all, or fetched at its offset;
-//! * it is known at another offset, and its producer was idempotent;
+//! * it is known at another offset, and nothing excuses a duplicate;
 //! * an earlier fetch returned it with another timestamp;
 //! * or a later final read passed its offset, and no consumer ever polled it.
 //!
@@ -19,7 +19,7 @@ use super::vanished::removal_for;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::evidence::full_reads::FullReads;
 use crate::facts::random_reads::Read;
-use crate::facts::{Message, NONE, idempotent};
+use crate::facts::{Message, NONE};
 use crate::findings::losses::ProvenLosses;
 use crate::findings::{About, Finding, Findings};
 use crate::kind::Kind;
@@ -244,7 +244,7 @@ impl Fetched<'_, '_> {
         let index =
             Some(key.first(message)).filter(|it| *it != NONE && *it == key.last(message))?;
         let known = key.log.offsets.at(index);
-        if known == self.offset || message.sends != 1 || !idempotent(facts.history, facts.acks) {
+        if known == self.offset || message.sends != 1 {
             return None;
         }
         let offsets = [known.min(self.offset), known.max(self.offset)];

@@ -16,7 +16,8 @@ use crate::facts::compaction::record_keys;
 use crate::facts::{Compaction, Facts, KeyFacts, Message, NONE};
 use clocks::Clocks;
 use stability::Stability;
-use successors::{acknowledged_offsets, replacements};
+pub(crate) use successors::acknowledged_offsets;
+use successors::replacements;
 
 impl Facts<'_> {
     /// What compaction may have removed.
@@ -48,7 +49,8 @@ fn derive(facts: &Facts) -> Compaction {
         };
         log.expires = (key.messages.iter().zip(&log.is_tombstone).map(expires)).collect();
         let log_start = watermarks.of(key.key).log_start;
-        log.replaced = replacements(facts, key, log, &offsets, &stability, log_start);
+        (log.replaced, log.last_copies) =
+            replacements(facts, key, log, &offsets, &stability, log_start);
         if let Some(lag) = clocks.lag {
             let kept_until = |message: &Message| match message.writer() {
                 Some(writer) => clocks.after(history.op(writer).invoked, lag),
@@ -60,7 +62,6 @@ fn derive(facts: &Facts) -> Compaction {
     Compaction {
         logs,
         tombstones_stay: clocks.tombstones_stay(),
-        first_clock_fault: clocks.first_fault(),
     }
 }
 

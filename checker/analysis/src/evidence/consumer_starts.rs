@@ -3,6 +3,7 @@
 //! A consumer may fetch a record long before a poll returns it. But it fetches nothing before the
 //! first operation of its process, and drops what it has fetched when it seeks to the beginning.
 
+use checker_history::attempts::{AUTO_OFFSET_RESET, RECORDS_RESETS, RESET};
 use checker_history::{Function, History, KeyId, Op, OpId, Outcome, Process, ProcessId, RunKind};
 use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
@@ -14,8 +15,9 @@ use crate::facts::Facts;
 pub(crate) struct Start {
     pub op: OpId,
     pub invoked: u32,
-    /// The consumer has `auto.offset.reset=error`, so it does not go on after a deleted position.
-    pub stops_out_of_range: bool,
+    /// The consumer never goes on after a deleted position without a record of that: it has
+    /// `auto.offset.reset=error`, or its polls say when it has reset.
+    has_no_silent_resets: bool,
 }
 
 /// The first poll of a key after a seek to the beginning, if the log has records before its first.
@@ -34,6 +36,8 @@ pub(crate) struct FirstPoll {
 pub(crate) struct ConsumerStarts {
     /// By process, in the order of their invocations.
     by_process: Vec<Vec<Start>>,
+    /// By process, the completions of the polls that report a reset, ascending.
+    resets: FxHashMap<ProcessId, Vec<u32>>,
     /// In a final read only those with a `from`, because it may seek again to where it had stopped.
     pub first_polls: Vec<FirstPoll>,
 }
@@ -57,13 +61,26 @@ impl ConsumerStarts {
             let seeks = op.function == Function::Assign
                 && op.outcome == Outcome::Ok
                 && (history.detail(op)).is_some_and(|detail| detail.seek_to_beginning);
+            if field(history, op, RESET).is_some_and(|has_reset| has_reset != false) {
+                all.resets
+                    .entry(op.process)
+                    .or_default()
+                    .push(op.completed.seq);
+            }
+            // A later subscription keeps what was fetched, but not what an earlier one promised.
+            if !seeks && matches!(op.function, Function::Assign | Function::Subscribe) {
+                let is_same = has_no_silent_resets(history, op);
+                if let Some(last) = starts.last_mut() {
+                    last.has_no_silent_resets &= is_same;
+                }
+            }
             let is_start = starts.is_empty() || seeks || op.function == Function::Drain;
             if is_start && history.process(op.process) != Process::Unknown {
-                let reset = field(history, op, "auto-offset-reset");
+                let reset = field(history, op, AUTO_OFFSET_RESET);
                 let start = Start {
                     op: id,
                     invoked: op.invoked.seq,
-                    stops_out_of_range: reset.is_some_and(|policy| policy == "error"),
+                    has_no_silent_resets: has_no_silent_resets(history, op),
                 };
                 let position = starts.partition_point(|other| other.invoked <= start.invoked);
                 starts.insert(position, start);
@@ -96,6 +113,25 @@ impl ConsumerStarts {
         let earlier = starts.partition_point(|start| start.invoked < poll.completed.seq);
         starts[..earlier].last().copied()
     }
+
+    /// Whether a poll's consumer may have reset its position between the event `since` and the end
+    /// of that poll.
+    pub fn may_have_reset(&self, poll: &Op, since: u32) -> bool {
+        let resets = self
+            .resets
+            .get(&poll.process)
+            .map_or(&[][..], Vec::as_slice);
+        let next = resets.get(resets.partition_point(|&reset| reset < since));
+        next.is_some_and(|&reset| reset <= poll.completed.seq)
+            || self
+                .before(poll)
+                .is_none_or(|start| !start.has_no_silent_resets)
+    }
+}
+
+fn has_no_silent_resets(history: &History, start: &Op) -> bool {
+    field(history, start, AUTO_OFFSET_RESET).is_some_and(|policy| policy == "error")
+        || field(history, start, RECORDS_RESETS).is_some_and(|records| records == true)
 }
 
 impl Waiting {

@@ -64,6 +64,21 @@ impl Election {
         self.new.map_or(u32::MAX, |new| new.first.completed)
     }
 
+    /// Whether this broker is the old leader, and still claimed its term after an event. It then
+    /// served nothing in a later term before that event.
+    pub fn follows_claim(&self, broker: i64, event: u32) -> bool {
+        (self.old).is_some_and(|old| old.broker == Some(broker) && old.last.invoked > event)
+    }
+
+    /// How many leaders it may hide; `None` if there is no limit.
+    fn hidden_leaders(&self) -> Option<i64> {
+        if !self.may_hide_leaders {
+            return Some(0);
+        }
+        let (old, new) = (self.old?.first.sample.epoch?, self.new?.first.sample.epoch?);
+        Some(new.saturating_sub(old).saturating_sub(1))
+    }
+
     /// The offset below which the new leader has every record, if it was in the ISR.
     pub fn committed(&self) -> i64 {
         self.old.map_or(0, |it| it.committed)
@@ -111,10 +126,76 @@ impl Elections {
     }
 
     /// Whether a leader that the election deposed can have served a request between two events.
-    pub fn old_leader_may_serve(&self, election: &Election, from: u32, to: u32) -> bool {
+    /// `responder` is the broker that served it, if that is known.
+    pub fn old_leader_may_serve(
+        &self,
+        election: &Election,
+        responder: Option<i64>,
+        (from, to): (u32, u32),
+    ) -> bool {
         election.predecessors.iter().any(|predecessor| {
             let is_absent = |broker| self.absences.cover(broker, from, to);
-            from <= predecessor.ended && !predecessor.broker.is_some_and(is_absent)
+            may_be_same(predecessor.broker, responder)
+                && from <= predecessor.ended
+                && !predecessor.broker.is_some_and(is_absent)
+        })
+    }
+
+    /// The elections that may have mattered between two events, up to a term that a broker still
+    /// claimed afterwards.
+    fn until_claim(
+        &self,
+        broker: i64,
+        key: KeyId,
+        (from, to): (u32, u32),
+    ) -> impl Iterator<Item = &Election> {
+        let elections = self.of_key(key).iter();
+        let earlier = elections.take_while(move |election| {
+            election.earliest <= to && !election.follows_claim(broker, to)
+        });
+        earlier.filter(move |election| election.overlaps(from, to))
+    }
+
+    /// Whether another broker may have led a partition before this one, between two events.
+    pub fn may_follow_another(&self, broker: i64, key: KeyId, span: (u32, u32)) -> bool {
+        let mut elections = self.until_claim(broker, key, span);
+        self.of_key(key).is_empty() || elections.any(|election| !election.keeps_broker)
+    }
+
+    /// Whether a broker may have led a partition, then followed another, and then led it again
+    /// between two events.
+    pub fn may_lead_twice(&self, broker: i64, key: KeyId, (from, to): (u32, u32)) -> bool {
+        /// Whether the broker leads in each of those three steps.
+        const LEADS: [bool; 3] = [true, false, true];
+        let mut steps = 0;
+        for election in self.until_claim(broker, key, (from, to)) {
+            if election.first_seen() < from {
+                let is_deposed = election.new.is_some_and(|new| new.broker != Some(broker))
+                    && !self.has_led_since(broker, key, election, from)
+                    && self.old_leader_may_serve(election, Some(broker), (from, to));
+                steps = steps.max(if is_deposed { 2 } else { 0 });
+                continue;
+            }
+            let hidden = election
+                .hidden_leaders()
+                .map_or(3, |count| count.clamp(0, 3));
+            let [old, new] = [election.old, election.new].map(|leader| Some(leader?.broker));
+            let unseen = std::iter::repeat_n(None, hidden as usize);
+            for leader in old.into_iter().chain(unseen).chain(new) {
+                let fits = |leads: &bool| leader.is_none_or(|id| (id == broker) == *leads);
+                steps += usize::from(LEADS.get(steps).is_some_and(fits));
+            }
+        }
+        steps == LEADS.len()
+    }
+
+    /// Whether a broker was seen to lead after an election, and before an event.
+    fn has_led_since(&self, broker: i64, key: KeyId, election: &Election, event: u32) -> bool {
+        let mut leaders = self.of_key(key).iter().filter_map(|later| later.new);
+        leaders.any(|leader| {
+            leader.broker == Some(broker)
+                && (election.first_seen()..event).contains(&leader.first.completed)
+                && Some(leader.term) > election.new.map(|new| new.term)
         })
     }
 
@@ -127,13 +208,18 @@ impl Elections {
     fn may_have_led(&self, broker: Option<i64>, key: KeyId, from: u32, to: u32) -> bool {
         let mut began = 0;
         self.of_key(key).iter().any(|election| {
-            let is_it = |leader: Leader| leader.broker.zip(broker).is_none_or(|(a, b)| a == b);
+            let is_it = |leader: Leader| may_be_same(leader.broker, broker);
             let ended = election.new.map_or(u32::MAX, |_| election.latest);
             let led = election.old.is_some_and(is_it) && began <= to && from <= ended;
             began = election.earliest;
             led || election.may_hide_leaders && election.overlaps(from, to)
         })
     }
+}
+
+/// Whether two brokers may be the same one. `None` is a broker that the history does not name.
+pub(crate) fn may_be_same(one: Option<i64>, other: Option<i64>) -> bool {
+    one.zip(other).is_none_or(|(one, other)| one == other)
 }
 
 struct Builder<'a> {

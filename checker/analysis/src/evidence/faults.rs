@@ -5,7 +5,7 @@ mod outage;
 
 use checker_history::fault_effects::FaultEffect;
 use checker_history::observation::{BROKER_EXIT, BROKER_RETURNED, EXPECTED_EXIT, Observation};
-use checker_history::{FaultStage, History, KeyId, Moment, NemesisStep};
+use checker_history::{FaultStage, History, KeyId, Moment, NemesisStep, Op};
 use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
@@ -66,6 +66,8 @@ pub(crate) struct Fault {
     /// `None` if it is not recorded.
     pub clock_error: Option<ClockError>,
     pub is_of_clients: bool,
+    /// It may repeat single requests or falsify responses, without the client's knowledge.
+    pub is_of_requests: bool,
     /// `None` if its brokers may have run at any time during it.
     pub outage: Option<Outage>,
 }
@@ -98,9 +100,17 @@ impl Fault {
     /// Whether the nemesis had stopped all its brokers before an event. A broker that exits by
     /// itself may do so again and again until it has returned.
     pub fn has_struck_before(&self, event: u32) -> bool {
-        let outage = self.outage.as_ref();
-        matches!(self.event, Event::Fault(_))
-            && outage.is_some_and(|outage| outage.from.seq < event)
+        self.stopped_at().is_some_and(|stopped| stopped < event)
+    }
+
+    /// The event after which it ended no process.
+    pub fn struck_by(&self) -> u32 {
+        self.stopped_at().unwrap_or(self.last_step)
+    }
+
+    fn stopped_at(&self) -> Option<u32> {
+        let outage = self.outage.as_ref()?;
+        matches!(self.event, Event::Fault(_)).then_some(outage.from.seq)
     }
 
     /// Whether it may have moved a replica of the partition with that name.
@@ -145,6 +155,7 @@ impl Fault {
         Some(Fault {
             clock_error: ClockError::of(&first.value["skew"], duration),
             is_of_clients: effects.has_any(&[FaultEffect::Clients, FaultEffect::Application]),
+            is_of_requests: effects.has_any(&[FaultEffect::Requests, FaultEffect::Unknown]),
             event: Event::Fault(steps[0] as u32),
             effect,
             began: first.at,
@@ -242,6 +253,7 @@ fn planned_restarts(history: &History) -> impl Iterator<Item = Fault> {
             is_planned: true,
             clock_error: None,
             is_of_clients: false,
+            is_of_requests: false,
             outage: None,
         })
     })
@@ -292,6 +304,7 @@ fn fault_of_exit(history: &History, exit: &Observation, noticed_within: i64) -> 
         is_planned: false,
         clock_error: None,
         is_of_clients: false,
+        is_of_requests: false,
         outage: broker.map(|broker| Outage {
             brokers: vec![broker],
             from: exit.op.completed,
@@ -336,6 +349,13 @@ impl Faults {
     ) -> impl DoubleEndedIterator<Item = &Fault> {
         self.iter()
             .filter(move |it| it.restarts_between(from, to) && it.may_hit(broker))
+    }
+
+    /// The faults that may have repeated a request of an operation, or falsified a response.
+    pub fn of_requests_during(&self, op: &Op) -> impl Iterator<Item = &Fault> {
+        let (invoked, completed) = (op.invoked.seq, op.completed.seq);
+        self.iter()
+            .filter(move |fault| fault.is_of_requests && fault.overlaps(invoked, completed))
     }
 
     /// The faults that changed some broker's clock between two events.

@@ -124,6 +124,23 @@ impl Delivery {
     }
 }
 
+/// The invocations of operations with an unknown result, ascending. Each can explain one
+/// consecutive range of offsets in each partition.
+pub(crate) struct Unknowns<'o>(&'o [u32]);
+
+impl Unknowns<'_> {
+    fn has_one_before(&self, event: u32) -> bool {
+        self.0.first().is_some_and(|&invoked| invoked < event)
+    }
+
+    /// Uses up one that began before an event, and returns whether there was any.
+    pub fn use_one_before(&mut self, event: u32) -> bool {
+        let has_one = self.has_one_before(event);
+        self.0 = &self.0[usize::from(has_one)..];
+        has_one
+    }
+}
+
 /// The entries of each group and key, in the order of completion.
 #[derive(Default)]
 pub(crate) struct GroupOffsets<'h> {
@@ -132,6 +149,8 @@ pub(crate) struct GroupOffsets<'h> {
     delivered: FxHashMap<(&'h str, KeyId), Vec<Delivery>>,
     /// By group, the invocations of polls with an unknown result, ascending.
     unknown_polls: FxHashMap<&'h str, Vec<u32>>,
+    /// The same for transactions alone, which may also have committed unknown offsets.
+    unknown_transactions: FxHashMap<&'h str, Vec<u32>>,
     /// Commit attempts whose offsets are not recorded, as (invocation, completion).
     unknown: Vec<(u32, u32)>,
     /// The run's configuration disables auto-commit.
@@ -192,9 +211,13 @@ impl<'h> GroupOffsets<'h> {
         all.delivered
             .values_mut()
             .for_each(|polls| polls.sort_unstable());
-        all.unknown_polls
-            .values_mut()
-            .for_each(|polls| polls.sort_unstable());
+        let unknown = [&mut all.unknown_polls, &mut all.unknown_transactions];
+        for invocations in unknown
+            .into_iter()
+            .flat_map(|by_group| by_group.values_mut())
+        {
+            invocations.sort_unstable();
+        }
         all.groups = groups;
         for process in several(history, &all.groups) {
             all.groups[process.at()] = None;
@@ -287,6 +310,10 @@ impl<'h> GroupOffsets<'h> {
                 .entry(group)
                 .or_default()
                 .push(op.invoked.seq);
+            if op.function == Function::Txn {
+                let transactions = self.unknown_transactions.entry(group).or_default();
+                transactions.push(op.invoked.seq);
+            }
         }
         let moved = history.detail(op).map(|detail| &detail.rebalanced);
         for &key in moved.into_iter().flatten() {
@@ -317,12 +344,18 @@ impl<'h> GroupOffsets<'h> {
         self.delivered.get(&(group, key)).map_or(&[], Vec::as_slice)
     }
 
-    /// The first event from which the deliveries to a group are unknown.
-    pub fn unknown_polls(&self, group: &str) -> u32 {
-        let polls = self.unknown_polls.get(group);
-        polls
-            .and_then(|polls| polls.first().copied())
-            .unwrap_or(u32::MAX)
+    /// The polls of a group whose records are not known.
+    pub fn unknown_polls(&self, group: &str) -> Unknowns<'_> {
+        Unknowns(self.unknown_polls.get(group).map_or(&[], Vec::as_slice))
+    }
+
+    /// Those of them that are part of a transaction, whose offsets are not known either.
+    pub fn unknown_transactions(&self, group: &str) -> Unknowns<'_> {
+        Unknowns(
+            self.unknown_transactions
+                .get(group)
+                .map_or(&[], Vec::as_slice),
+        )
     }
 
     /// Whether a consumer may have auto-committed an offset (`enable.auto.commit`) between two
@@ -403,7 +436,7 @@ impl<'h> GroupOffsets<'h> {
         let deletes_offset = |entry: &Entry| entry.source == Source::Attempt && entry.offset < 0;
         let is_unknown = recorded.clone().any(deletes_offset)
             || self.unknown_between(0, polled)
-            || !self.manual_commit && self.unknown_polls(group) < polled;
+            || !self.manual_commit && self.unknown_polls(group).has_one_before(polled);
         let mut current = recorded.clone().filter(|entry| entry.completed > settled);
         let may_be_out_of_range =
             log_start > 0 && (!self.manual_commit || current.any(|entry| entry.offset < log_start));

@@ -2,7 +2,7 @@
 //! excuse or a finding.
 
 mod absences;
-mod compaction;
+pub(crate) mod compaction;
 pub mod consumer_starts;
 pub mod elections;
 pub mod event;

@@ -120,7 +120,8 @@ impl<'h> Probes<'h> {
         denials.find(|op| op.invoked.seq > from)
     }
 
-    /// A broker that is starting may not yet know what it leads, so its responses do not count.
+    /// A broker that is starting may not yet know what it leads, and a fault may inject the error.
+    /// Those responses do not count.
     fn denials(
         &self,
         broker: i64,
@@ -128,13 +129,14 @@ impl<'h> Probes<'h> {
         from: u32,
         to: u32,
     ) -> impl DoubleEndedIterator<Item = &'h Op> {
-        let is_starting = move |op: &Op| {
+        let is_unreliable = move |op: &Op| {
             let mut restarts =
                 (self.faults).restarts(Some(broker), op.invoked.seq, op.completed.seq);
-            restarts.next().is_some()
+            let mut injections = self.faults.of_requests_during(op);
+            restarts.next().is_some() || injections.any(|fault| fault.may_hit(Some(broker)))
         };
         let requests = self.between(broker, from, to);
-        let denials = requests.filter(move |&(id, op)| self.denies(id, key) && !is_starting(op));
+        let denials = requests.filter(move |&(id, op)| self.denies(id, key) && !is_unreliable(op));
         denials.map(|(_, op)| op)
     }
 

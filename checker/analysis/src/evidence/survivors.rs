@@ -5,12 +5,27 @@
 
 use std::cell::OnceCell;
 
-use checker_history::{Acks, Op};
+use checker_history::{Acks, History, KeyId, Op};
 
 use super::elections::Election;
 use super::full_reads::FullRead;
-use super::watermarks::KeyResponses;
+use super::watermarks::{Epochs, KeyResponses};
 use crate::facts::{Facts, KeyFacts, Message, NONE};
+
+/// The broker that acknowledged a send, and the leader epochs in which it can have done so.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Acknowledgement {
+    pub broker: i64,
+    pub epochs: Epochs,
+}
+
+impl Acknowledgement {
+    pub fn of(history: &History, responses: &KeyResponses, key: KeyId, send: &Op) -> Option<Self> {
+        let broker = history.acknowledged_by(send, key)?;
+        let epochs = responses.epochs_of(broker, (send.invoked.seq, send.completed.seq));
+        Some(Self { broker, epochs })
+    }
+}
 
 /// The nearest message that has stayed in the log at or above the offset of a lost one.
 #[derive(Clone, Copy, Debug)]
@@ -19,6 +34,7 @@ pub(crate) struct Survivor {
     pub sent: u32,
     /// The completion of its send.
     pub stored: u32,
+    pub acknowledgement: Option<Acknowledgement>,
 }
 
 /// The events that limit which election or crash can have lost a message.
@@ -147,6 +163,12 @@ impl<'e> Survivors<'e> {
         let survivor = Survivor {
             sent: send.invoked.seq,
             stored: send.completed.seq,
+            acknowledgement: Acknowledgement::of(
+                self.facts.history,
+                self.responses,
+                self.key.key,
+                send,
+            ),
         };
         Some((index, survivor))
     }

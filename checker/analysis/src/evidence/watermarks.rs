@@ -7,6 +7,7 @@
 use std::cell::LazyCell;
 
 use checker_history::{History, KeyId, OpId, Outcome, Sample};
+use rustc_hash::FxHashMap;
 
 use super::terms::{self, LeadershipLosses};
 
@@ -32,6 +33,20 @@ impl ListOffsetsResponse {
         let both = self.sample.asked.zip(self.sample.leader);
         both.is_some_and(|(asked, leader)| asked != leader)
     }
+}
+
+/// A range of leader epochs, with both its ends.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Epochs {
+    pub lowest: i64,
+    pub highest: i64,
+}
+
+impl Epochs {
+    pub const ANY: Self = Self {
+        lowest: i64::MIN,
+        highest: i64::MAX,
+    };
 }
 
 /// The ListOffsets responses for one key, in order of arrival.
@@ -196,14 +211,15 @@ impl KeyResponses {
     pub(crate) fn log_starts_taken_back(
         &self,
     ) -> impl Iterator<Item = (&ListOffsetsResponse, &ListOffsetsResponse)> {
-        let with_start = self
-            .answers
-            .iter()
-            .filter(|it| it.sample.log_start.is_some());
-        let pairs = with_start.clone().zip(with_start.skip(1));
+        let mut last_of_broker = FxHashMap::default();
+        let responses = self.answers.iter();
+        let with_start = responses.filter(|response| response.sample.log_start.is_some());
+        let pairs = with_start.filter_map(move |later| {
+            Some((last_of_broker.insert(later.sample.asked, later)?, later))
+        });
         pairs.filter(|(earlier, later)| {
             earlier.term.is_some()
-                && (earlier.term, earlier.sample.asked) == (later.term, later.sample.asked)
+                && earlier.term == later.term
                 && earlier.completed < later.invoked
                 && later.sample.log_start < earlier.sample.log_start
         })
@@ -220,6 +236,32 @@ impl KeyResponses {
             .iter()
             .filter(|it| it.term == Some(term) && !it.is_of_follower());
         of_leader.find(|response| response.invoked > moment && response.sample.log_start.is_some())
+    }
+
+    /// The leader epochs in which a broker can have served a request between two events, by its
+    /// own responses before and after.
+    pub(crate) fn epochs_of(&self, broker: i64, (from, to): (u32, u32)) -> Epochs {
+        let epoch = |response: &ListOffsetsResponse| {
+            let is_own = response.sample.asked == Some(broker) && !response.is_of_follower();
+            response.sample.epoch.filter(|_| is_own)
+        };
+        let arrived = |event: u32| {
+            self.answers
+                .partition_point(|response| response.completed < event)
+        };
+        let later = self.answers[arrived(to)..].iter();
+        let lowest = self.answers[..arrived(from)].iter().rev().find_map(epoch);
+        let highest = later
+            .filter(|response| response.invoked > to)
+            .find_map(epoch);
+        // After a restart, a broker may report an epoch that it had already left.
+        match (lowest.unwrap_or(i64::MIN), highest.unwrap_or(i64::MAX)) {
+            (lowest, highest) if lowest <= highest => Epochs { lowest, highest },
+            (lowest, _) => Epochs {
+                lowest,
+                ..Epochs::ANY
+            },
+        }
     }
 
     /// Whether the response at `position` claims to be the leader's, and none with a higher term

@@ -3,7 +3,7 @@
 use checker_history::{KeyId, OpId, Value};
 
 use super::{Reason, Ruling};
-use crate::evidence::survivors::LossEvidence;
+use crate::evidence::survivors::{Acknowledgement, LossEvidence};
 use crate::facts::late_end_txn::Victim;
 
 /// The properties of a finding on which its ruling depends.
@@ -37,6 +37,8 @@ pub struct About {
     pub(crate) value: Option<Value>,
     /// The operation that sent that message.
     pub(crate) writer: Option<OpId>,
+    /// Who acknowledged that message at that offset.
+    pub(crate) acknowledgement: Option<Acknowledgement>,
     /// What the rest of the log shows about the loss of that message.
     pub(crate) loss: LossEvidence,
     /// The ruling, if it is no anomaly under any profile, or cannot be judged under any.
@@ -132,6 +134,7 @@ impl From<KeyId> for About {
             offset: None,
             value: None,
             writer: None,
+            acknowledgement: None,
             loss: LossEvidence::default(),
             dismissal: None,
             candidate: None,

@@ -4,7 +4,7 @@ use checker_history::{KeyId, OpId, Sample};
 
 use super::{About, Excuse, Excuses, Lack, Ruling};
 use crate::evidence::elections::Election;
-use crate::evidence::faults::Effect;
+use crate::evidence::faults::{Effect, Fault};
 use crate::evidence::presence::{known_since, proven_at};
 use crate::evidence::reported_watermarks::ReportedWatermarks;
 use crate::evidence::watermarks::ListOffsetsResponse;
@@ -191,7 +191,18 @@ impl Excuses<'_> {
     ) -> About {
         let timeline = self.timeline();
         let about = About::from(key).between(from, to);
-        let restarts = || timeline.faults.restarts(broker, from, to);
+        // A crash before the broker's own report is over, and one after it would end its epoch.
+        let next = self.election_after(key, term).filter(|_| had_it);
+        let is_steady = next.is_some_and(|election| {
+            let is_of_term = election.old.is_some_and(|old| old.first.invoked <= from);
+            is_of_term
+                && self
+                    .steady_span(key, election)
+                    .is_some_and(|span| to < span.end)
+        });
+        let is_over = |restart: &Fault| is_steady || had_it && restart.has_struck_before(from);
+        let restarts =
+            || (timeline.faults.restarts(broker, from, to)).filter(|fault| !is_over(fault));
         let crashes = Effect::Kill..Effect::Unknown;
         if let Some(crash) = restarts().find(|it| crashes.contains(&it.effect)) {
             return about.because(Excuse::LogStartInCrash.because([Some(crash.event)]));

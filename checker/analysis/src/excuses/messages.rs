@@ -9,6 +9,7 @@ use super::removal::Removal;
 use super::{About, Excuse, Excuses, Lack, Ruling};
 use crate::evidence::full_reads::FullReads;
 use crate::evidence::presence::proven_at;
+use crate::evidence::survivors::Acknowledgement;
 use crate::evidence::watermarks::ListOffsetsResponse;
 use crate::facts::compaction::END;
 use crate::facts::{Message, NONE};
@@ -34,8 +35,20 @@ impl<'h> Excuses<'h> {
             offset,
             value: Some(message.value),
             writer: message.writer(),
+            acknowledgement: self.acknowledgement(key, message),
             ..About::message(key, message.read_ok() || was_fetched)
         }
+    }
+
+    /// Who acknowledged the only known copy of a message.
+    pub fn acknowledgement(&self, key: KeyId, message: &Message) -> Option<Acknowledgement> {
+        let history = self.facts.history;
+        let log = self.facts.key(key);
+        let has_one_copy = message.sends == 1 && log.first(message) == log.last(message);
+        let send = message
+            .writer()
+            .filter(|_| has_one_copy && message.acknowledged())?;
+        Acknowledgement::of(history, self.watermarks.of(key), key, history.op(send))
     }
 
     /// About a message that a read has missed at `offset`, by the time of `removal`.

@@ -1,6 +1,6 @@
 //! What Kafka allows an idempotent or transactional producer to meet.
 
-use checker_history::{KeyId, OpId};
+use checker_history::{KeyId, OpId, Outcome};
 
 use super::{About, Event, Excuse, Excuses, Reason, Ruling};
 use crate::evidence::faults::{ClockError, Effect, Fault};
@@ -60,10 +60,13 @@ impl Excuses<'_> {
         let from = all.partition_point(|it| it.completed < began);
         let to = all.partition_point(|it| it.completed < ended);
         let responses = &all[from.saturating_sub(1)..all.len().min(to + 1)];
+        // An acknowledged retry was stored before its send completed.
+        let may_be_deleted =
+            send.outcome != Outcome::Ok || offset < self.removal(key, send.completed).bound();
         responses.windows(2).filter_map(move |pair| {
             let (old, new) = pair[0].sample.leader.zip(pair[1].sample.leader)?;
             let deletion = pair.iter().find(|it| it.sample.log_start > Some(offset));
-            let deletion = deletion.filter(|_| old != new)?;
+            let deletion = deletion.filter(|_| old != new && may_be_deleted)?;
             let absence = self.absence(key, new, began, ended.min(pair[1].completed));
             let is_possible = absence.is_some() || self.may_have_lagged(offset, deletion);
             let [deletion, takeover] = [deletion, &pair[1]].map(|it| Some(it.sample.op.into()));

@@ -19,7 +19,8 @@ use checker_history::{Function, KeyId, Moment, OpId};
 
 use super::{Event, Excuse, Excuses, Lack, Ruling};
 use crate::evidence::consumer_starts::ConsumerStarts;
-use crate::evidence::elections::Election;
+use crate::evidence::elections::{Election, may_be_same};
+use crate::evidence::faults::Fault;
 use crate::evidence::retention::{Period, Retention};
 use crate::evidence::settings::{acknowledges_one_copy, changes, elects_uncleanly, setting};
 use crate::evidence::visibility_delay::VisibilityDelay;
@@ -182,7 +183,7 @@ impl<'h> Excuses<'h> {
             reading,
             ..self.unbounded_removal(key, reading.until)
         };
-        if reading.reader == Reader::StoppingConsumer {
+        if reading.reader == Reader::SteadyConsumer {
             removal.due.clear();
             removal.requested = None;
             removal.reported = i64::MIN;
@@ -192,13 +193,13 @@ impl<'h> Excuses<'h> {
         if removal.due.is_empty() && requested.is_none() {
             return removal;
         }
-        let since = reading.since;
         let until = VisibilityDelay::between_brokers(self.facts.history).after(reading.until);
+        let span = (reading.since, until);
         // The last leader is taken to have deleted by retention what others had.
         let of_last_leader = self.watermarks.of(key).log_start_of_last_leader(until);
         let of_last_leader = of_last_leader.unwrap_or(i64::MAX);
         if !removal.due.is_empty() {
-            removal.possible = self.highest_log_start(key, since, until, of_last_leader);
+            removal.possible = self.highest_log_start(key, reading.broker, span, of_last_leader);
         }
         if let Some(requested) = requested {
             // A request may time out because its leader fails, and then never reach the next one.
@@ -206,7 +207,7 @@ impl<'h> Excuses<'h> {
                 Reader::FinalRead => requested.min(of_last_leader),
                 _ => requested,
             };
-            removal.limit_requests(|| self.highest_log_start(key, since, until, limit));
+            removal.limit_requests(|| self.highest_log_start(key, reading.broker, span, limit));
         }
         removal
     }
@@ -235,7 +236,7 @@ impl<'h> Excuses<'h> {
         let mut removal = self.unbounded_removal(key, at);
         if !removal.due.is_empty() {
             let until = VisibilityDelay::between_brokers(self.facts.history).after(at);
-            removal.possible = self.highest_log_start(key, 0, until, i64::MAX);
+            removal.possible = self.highest_log_start(key, None, (0, until), i64::MAX);
         }
         removal.bound()
     }
@@ -343,11 +344,20 @@ impl<'h> Excuses<'h> {
     }
 
     /// The highest log start offset that a leader can have had between two events, up to `limit`.
-    /// Each leader's next response bounds its own.
-    fn highest_log_start(&self, key: KeyId, since: u32, until: u32, limit: i64) -> i64 {
+    /// Each leader's next response bounds its own. If `broker` is known, only its terms count.
+    fn highest_log_start(
+        &self,
+        key: KeyId,
+        broker: Option<i64>,
+        (since, until): (u32, u32),
+        limit: i64,
+    ) -> i64 {
         let responses = self.watermarks.of(key);
         let timeline = self.timeline();
         let mut highest = responses.log_start_before(until).unwrap_or(0);
+        if let Some(start) = broker.and_then(|id| self.next_log_start(key, id, (since, until))) {
+            return limit.min(highest.max(start));
+        }
         let elections = timeline.elections.of_key(key);
         let due_by_elections = self.deletions().due_by_elections[key.at()].get_or_init(|| {
             let due = |it: &Election| self.due_by(key, it.latest);
@@ -370,10 +380,13 @@ impl<'h> Excuses<'h> {
                 };
                 due.min(self.end_of_earlier_leaders(election))
             };
-            if election.may_hide_leaders && began < until && since <= election.latest {
+            let has_led_on = broker.is_some_and(|broker| election.follows_claim(broker, until));
+            if election.may_hide_leaders && !has_led_on && began < until && since <= election.latest
+            {
                 highest = highest.max(due());
             }
-            if leader.last.invoked > until {
+            let may_have_served = may_be_same(leader.broker, broker);
+            if may_have_served && leader.last.invoked > until {
                 let next = responses.next_with_log_start(leader.term, until);
                 // A crash may undo a deletion.
                 let undone = |it: &&ListOffsetsResponse| {
@@ -382,17 +395,20 @@ impl<'h> Excuses<'h> {
                         let span = self.steady_span(key, election);
                         span.is_some_and(|span| span.start <= until && it.completed < span.end)
                     };
-                    restarts.any(|restart| restart.last_step >= until) && !is_steady()
+                    let may_follow_read = |restart: &Fault| {
+                        restart.last_step >= until && !restart.has_struck_before(since)
+                    };
+                    restarts.any(may_follow_read) && !is_steady()
                 };
                 let start = next
                     .filter(|it| !undone(it))
                     .and_then(|it| it.sample.log_start);
                 highest = highest.max(start.unwrap_or(i64::MAX));
-            } else if since <= election.latest {
+            } else if may_have_served && since <= election.latest {
                 // It may have deleted more after its last response.
                 highest = highest.max(due());
             }
-            if began >= until {
+            if began >= until || has_led_on {
                 break;
             }
         }
@@ -516,6 +532,19 @@ impl Removal<'_> {
             false => self.of_cleaner(number)?,
         };
         (!self.is_served_later(number)).then_some(ruling)
+    }
+
+    /// The same for the copy at one offset. The last copy of a duplicate needs a successor like any
+    /// other record.
+    pub fn of_compacted_copy(&self, number: u32, offset: i64) -> Option<Ruling> {
+        let ruling = self.of_compacted(number)?;
+        let facts = self.excuses.facts;
+        let log = facts
+            .compaction()
+            .log(self.key)
+            .filter(|_| !self.is_compaction_unknown);
+        let is_kept = log.is_some_and(|log| log.keeps_last_copy(number, offset, self.at));
+        (!is_kept).then_some(ruling)
     }
 
     /// Rules on a message by what the run's first settings let the cleaner remove.

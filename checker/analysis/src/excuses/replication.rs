@@ -6,9 +6,9 @@ use super::{About, Event, Excuse, Excuses, Lack, Ruling};
 use crate::evidence::elections::{Election, Elections};
 use crate::evidence::faults::{Effect, Fault, Faults};
 use crate::evidence::settings::{elects_coordinators_uncleanly, syncs_all_topics, syncs_records};
-use crate::evidence::survivors::Survivors;
+use crate::evidence::survivors::{Acknowledgement, Survivors};
 use crate::evidence::unclean_elections::UncleanElections;
-use crate::evidence::watermarks::Watermarks;
+use crate::evidence::watermarks::{Epochs, Watermarks};
 
 /// A run's faults and elections, and the settings that say what they can cost.
 #[derive(Clone, Debug)]
@@ -32,6 +32,22 @@ impl Election {
         let old = self.old.map(|it| it.last.sample.op.into());
         [old, self.new.map(|it| it.first.sample.op.into())]
     }
+}
+
+/// Whether an election falls between the leader epochs in which a lost message and its survivor
+/// were acknowledged. A survivor of an earlier epoch may return in any later election (KIP-279).
+fn is_between_acknowledgements(about: &About, election: &Election) -> bool {
+    let epochs = |known: Option<Acknowledgement>| known.map_or(Epochs::ANY, |known| known.epochs);
+    let lost = epochs(about.acknowledgement);
+    let survivor = epochs(
+        about
+            .loss
+            .survivor
+            .and_then(|survivor| survivor.acknowledgement),
+    );
+    let may_be_older = survivor.lowest < lost.highest;
+    election.new.is_none_or(|new| new.term > lost.lowest)
+        && (may_be_older || election.old.is_none_or(|old| old.term < survivor.highest))
 }
 
 impl Excuses<'_> {
@@ -168,7 +184,9 @@ impl Timeline {
             } else {
                 about.stored
             };
-            was_stored |= (self.elections).old_leader_may_serve(election, about.sent, stored);
+            let broker = about.acknowledgement.map(|known| known.broker);
+            let send = (about.sent, stored);
+            was_stored |= (self.elections).old_leader_may_serve(election, broker, send);
             let is_seen = election
                 .new
                 .is_some_and(|it| it.first.sample.epoch.is_some())
@@ -183,8 +201,10 @@ impl Timeline {
                 .old
                 .is_none_or(|it| it.first.sample.epoch.is_some());
             let last_present = about.sent.max(about.loss.last_returned);
-            let fits =
-                was_stored && about.loss.admits(election) && election.overlaps(last_present, until);
+            let fits = was_stored
+                && about.loss.admits(election)
+                && election.overlaps(last_present, until)
+                && is_between_acknowledgements(about, election);
             if !fits && has_epochs {
                 continue;
             }
@@ -209,7 +229,9 @@ impl Timeline {
         let elections = self.elections.of_key(about.key).iter();
         let mut earlier = elections.take_while(|election| election.earliest <= about.stored);
         let may_be_older = earlier.any(|election| {
-            (self.elections).old_leader_may_serve(election, survivor.sent, survivor.stored)
+            let send = (survivor.sent, survivor.stored);
+            let broker = survivor.acknowledgement.map(|known| known.broker);
+            (self.elections).old_leader_may_serve(election, broker, send)
         });
         if may_be_older {
             return about.missed;

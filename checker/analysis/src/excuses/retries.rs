@@ -1,8 +1,8 @@
 //! Why a producer that is not idempotent may have its messages duplicated or reordered.
 //!
-//! Clients retry within one operation, and do not say so. An attempt that they gave up may be
-//! stored at any later time. But the acknowledged attempt is stored before its send completes, so
-//! no retry puts a later send before it.
+//! Clients retry within one operation, and not all of them say so. An attempt that they gave up may
+//! be stored at any later time. But the acknowledged attempt is stored before its send completes,
+//! so no retry puts a later send before it.
 
 use checker_history::{Acks, History, KeyId, Op, OpId, Outcome, Value};
 
@@ -33,7 +33,20 @@ fn too_quick_for_a_retry(history: &History) -> i64 {
 impl Excuses<'_> {
     /// About two messages of one operation that were stored in reverse order.
     pub fn of_reordered_batch(&self, jump: &Jump) -> About {
-        self.by_retry(self.of_jump(jump), jump.to_op, || false)
+        let about = self.by_retry(self.of_jump(jump), jump.to_op, || false);
+        let history = self.facts.history;
+        let send = history.op(jump.to_op);
+        // With acks=1, a later batch needs no retry to get a lower offset from the next leader.
+        let may_have_two_leaders =
+            self.facts.acks == Acks::Leader && history.acknowledged_by(send, jump.key).is_none();
+        match self.election_during(jump.key, send) {
+            Some(election) if about.is_beyond_retry && may_have_two_leaders => {
+                let reason =
+                    Excuse::NotIdempotent.because([Some(jump.to_op.into()), Some(election)]);
+                self.of_jump(jump).because(reason)
+            }
+            _ => about,
+        }
     }
 
     /// About a producer's message that was stored before the one of its previous send.
@@ -71,6 +84,7 @@ impl Excuses<'_> {
         let about = About {
             value: Some(value),
             writer: message.writer(),
+            acknowledgement: self.acknowledgement(order.key, message),
             ..order.between(send.invoked.seq, order.missed)
         };
         Some(about.stored(send.completed.seq).at(offset))
@@ -89,12 +103,21 @@ impl Excuses<'_> {
             return about;
         }
         let op = history.op(send);
-        let disturbance = self.disturbance(about.key, op);
+        let was_retried = history.was_retried(op, about.key);
+        let disturbance = match was_retried {
+            Some(false) => {
+                let mut faults = self.timeline().faults.of_requests_during(op);
+                faults.next().map(|fault| fault.event)
+            }
+            _ => self.disturbance(about.key, op),
+        };
         // Some clients retry at once on a broken connection, which an unrecorded fault may cause.
-        let is_possible = disturbance.is_some()
-            || !self.succeeded_at_once(op)
-            || !self.timeline().faults.are_recorded && !was_stored_late()
-            || !history.has_nanosecond_times();
+        let may_have_retried = || {
+            !self.succeeded_at_once(op)
+                || !self.timeline().faults.are_recorded && !was_stored_late()
+                || !history.has_nanosecond_times()
+        };
+        let is_possible = disturbance.is_some() || was_retried.unwrap_or_else(may_have_retried);
         match is_possible {
             true => about.because(Excuse::NotIdempotent.because([Some(send.into()), disturbance])),
             false => about.without_retry(),
@@ -121,15 +144,19 @@ impl Excuses<'_> {
     /// A fault or an election during a send. A fault may duplicate a request, and a client that is
     /// told the new leader retries without a backoff (KIP-951).
     fn disturbance(&self, key: KeyId, send: &Op) -> Option<Event> {
-        let timeline = self.timeline();
         let (began, ended) = (send.invoked.seq, send.completed.seq);
-        let mut faults = timeline.faults.iter();
+        let mut faults = self.timeline().faults.iter();
         let fault =
             faults.find(|fault| fault.effect != Effect::Clock && fault.overlaps(began, ended));
-        fault.map(|fault| fault.event).or_else(|| {
-            let elections = timeline.elections.of_key(key).iter();
-            let mut during = elections.filter(|election| election.overlaps(began, ended));
-            during.find_map(|election| Some(election.new?.first.sample.op.into()))
-        })
+        fault
+            .map(|fault| fault.event)
+            .or_else(|| self.election_during(key, send))
+    }
+
+    fn election_during(&self, key: KeyId, send: &Op) -> Option<Event> {
+        let elections = self.timeline().elections.of_key(key).iter();
+        let mut during =
+            elections.filter(|election| election.overlaps(send.invoked.seq, send.completed.seq));
+        during.find_map(|election| Some(election.new?.first.sample.op.into()))
     }
 }

@@ -4,8 +4,8 @@ use std::ops::Range;
 
 use checker_history::KeyId;
 
-use super::removal::{Reader, Reading};
-use super::{About, Excuses, Reason};
+use super::removal::{Reader, Reading, Removal};
+use super::{About, Excuses, Reason, Ruling};
 use crate::evidence::consumer_starts::FirstPoll;
 use crate::evidence::jumps::Jump;
 use crate::facts::Dialect;
@@ -54,11 +54,20 @@ impl<'h> Excuses<'h> {
         // No consumer passes a record before it is sent.
         let sent = [jump.from.1, indices.start].map(|index| self.sent_at(jump.key, index));
         let since = sent.into_iter().flatten().max().unwrap_or(0);
+        let polls = [jump.from_op, jump.to_op].map(|poll| self.facts.history.op(poll));
+        let [earlier, later] = polls;
+        let [first_sent, _] = sent;
+        let first_fetched = self.reading_of_poll(earlier, first_sent.unwrap_or(0)).since;
+        let reading = self.reading_of_poll(later, since);
+        let broker = self.only_broker_until(jump.key, later, reading.since);
         Skip {
             key: jump.key,
             indices,
             position: key.log.offsets.at(jump.from.1) + 1,
-            reading: self.reading_of_poll(self.facts.history.op(jump.to_op), since),
+            reading: Reading {
+                broker: broker.or_else(|| self.only_broker_between(jump.key, polls, first_fetched)),
+                ..reading
+            },
         }
     }
 
@@ -75,6 +84,7 @@ impl<'h> Excuses<'h> {
         }
         let since = self.sent_at(first.key, indices.start).unwrap_or(0);
         let mut reading = self.reading_of_poll(history.op(first.poll), since);
+        reading.broker = self.only_broker_until(first.key, history.op(first.poll), reading.since);
         if first.from.is_none() {
             // It may have asked for the log start offset at any time before its first record.
             reading.reader = Reader::Consumer;
@@ -99,10 +109,22 @@ impl<'h> Excuses<'h> {
 
     /// The skipped messages that compaction does not explain, by number and in order.
     pub fn uncompacted(&self, skip: &Skip) -> impl Iterator<Item = u32> {
-        let order = &self.facts.key(skip.key).log.order;
+        let log = &self.facts.key(skip.key).log;
         let removal = self.removal_during(skip.key, skip.reading);
-        let numbers = skip.indices.clone().map(|index| order[index as usize]);
-        numbers.filter(move |&number| removal.of_compacted(number).is_none())
+        let indices = skip.indices.clone();
+        let indices =
+            indices.filter(move |&index| self.compacted(&removal, skip.key, index).is_none());
+        indices.map(|index| log.order[index as usize])
+    }
+
+    /// Rules on the record at an index, which compaction may have removed.
+    fn compacted(&self, removal: &Removal, key: KeyId, index: u32) -> Option<Ruling> {
+        let facts = self.facts;
+        let log = &facts.key(key).log;
+        let number = facts
+            .polled_at(key, index)
+            .unwrap_or(log.order[index as usize]);
+        removal.of_compacted_copy(number, log.offsets.at(index))
     }
 
     /// Whether a jump's skip only passes messages that were never delivered, and that control
@@ -122,7 +144,7 @@ impl<'h> Excuses<'h> {
         let key = self.facts.key(skip.key);
         let log = &key.log;
         let removal = self.removal_during(skip.key, skip.reading);
-        let compacted = |index: u32| removal.of_compacted(log.order[index as usize]);
+        let compacted = |index: u32| self.compacted(&removal, skip.key, index);
         let uncompacted = || (skip.indices.clone().rev()).filter(|&at| compacted(at).is_none());
         let Some(last) = uncompacted().next() else {
             return Some(about.dismissed(compacted(skip.indices.start)));

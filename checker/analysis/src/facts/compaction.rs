@@ -23,8 +23,6 @@ pub struct Compaction {
     pub(crate) logs: Vec<CompactedLog>,
     /// The time in ns for which a tombstone stays while no clock is wrong, if that is known.
     pub(crate) tombstones_stay: Option<i64>,
-    /// The event at which the first clock fault began.
-    pub(crate) first_clock_fault: Option<u32>,
 }
 
 /// The record keys of one log.
@@ -40,6 +38,9 @@ pub(crate) struct CompactedLog {
     pub messages: Vec<Vec<u32>>,
     /// By message.
     pub replaced: Vec<Replacement>,
+    /// By duplicated message, the offset of its last copy, and when that copy may first have been
+    /// replaced.
+    pub last_copies: FxHashMap<u32, (i64, Replacement)>,
     /// By message, the time from which it may have expired.
     pub expires: Vec<i64>,
     /// By message, the time until which `min.compaction.lag.ms` keeps it; empty without that.
@@ -56,12 +57,6 @@ pub(crate) struct Replacement {
 }
 
 impl Compaction {
-    /// The time in ns for which a tombstone certainly stayed, until the event `until`.
-    pub(crate) fn retention(&self, until: u32) -> i64 {
-        let is_steady = self.first_clock_fault.is_none_or(|began| began > until);
-        self.tombstones_stay.filter(|_| is_steady).unwrap_or(0)
-    }
-
     /// Whether the history has a compacted topic and its record keys.
     #[must_use]
     pub fn is_judged(&self) -> bool {
@@ -97,6 +92,13 @@ impl Compaction {
 }
 
 impl CompactedLog {
+    /// Whether this is the last copy of a duplicated value, and nothing can have replaced it.
+    pub fn keeps_last_copy(&self, number: u32, offset: i64, at: Moment) -> bool {
+        let last_copy = self.last_copies.get(&number);
+        last_copy.is_some_and(|(last, replaced)| *last == offset && replaced.after >= at.seq)
+            && !self.is_tombstone[number as usize]
+    }
+
     pub fn may_be_replaced(&self, number: u32, at: Moment) -> bool {
         let kept_until = self.kept_until.get(number as usize);
         let is_kept = kept_until.is_some_and(|&until| (0..until).contains(&{ at.time }));

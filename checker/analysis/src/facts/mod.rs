@@ -12,6 +12,7 @@ pub(crate) mod late_requests;
 mod log;
 mod numbering;
 mod offsets;
+mod polled;
 pub(crate) mod random_reads;
 mod shards;
 
@@ -214,6 +215,8 @@ pub struct Facts<'h> {
     /// See [`Facts::compaction`].
     pub(crate) compaction: OnceLock<Compaction>,
     random_reads: OnceLock<RandomReads>,
+    /// See [`Facts::polled_at`].
+    polled: OnceLock<polled::PolledMessages>,
 }
 
 impl<'h> Facts<'h> {
@@ -251,6 +254,7 @@ impl<'h> Facts<'h> {
             has_record_keys: dialect == Dialect::Own && history.has_record_keys(),
             compaction: OnceLock::new(),
             random_reads: OnceLock::new(),
+            polled: OnceLock::new(),
         };
         facts.committed = facts.judge_all(shards);
         facts.build_logs(shards, &offsets);

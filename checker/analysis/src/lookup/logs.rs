@@ -84,8 +84,9 @@ pub fn uncovered_holds(raw: &Lookup, finding: &Finding, by: &str, run: RunKind) 
         integer(finding, "offset"),
         integer(finding, "high-watermark"),
     );
+    let stable = integer(finding, "lso");
     claim(
-        watermark <= offset && offset.is_some(),
+        stable.or(watermark) <= offset && offset.is_some(),
         "the watermark does not cover it",
     )?;
     let runs = raw
@@ -99,7 +100,9 @@ pub fn uncovered_holds(raw: &Lookup, finding: &Finding, by: &str, run: RunKind) 
         was_read || records.any(|record| record.offset() == offset),
         "the operation has that offset",
     )?;
-    let reports = samples(raw, queried, finding).any(|sample| sample.high_watermark == watermark);
+    let reports = samples(raw, queried, finding).any(|sample| {
+        sample.high_watermark == watermark && (stable.is_none() || sample.last_stable == stable)
+    });
     claim(reports, "the response says so")
 }
 

@@ -356,7 +356,8 @@ fn offsets(kind: Kind, details: &Json, of_message: Option<i64>) -> Option<(i64, 
     let field = |name: &str| details[name].as_i64();
     match kind {
         Kind::StaleWatermark | Kind::VisibleAboveWatermark => {
-            field("high-watermark").zip(field("offset"))
+            let end = field("lso").or(field("high-watermark"));
+            end.zip(field("offset"))
         }
         Kind::ReadPastLso | Kind::SearchPastLso => field("lso").zip(field("offset")),
         Kind::LogStartRegression => None,

@@ -163,7 +163,8 @@ pub(super) fn what(
             Some(format!("the {} of {name} decreased", watermark_name(lead)))
         }
         (Kind::StaleWatermark, Some(name), _) => Some(format!(
-            "the high watermark of {name} excluded acknowledged messages"
+            "the {} of {name} excluded acknowledged messages",
+            watermark_name(lead)
         )),
         (Kind::VisibleAboveWatermark, Some(name), _) => Some(format!(
             "a consumer read above the high watermark of {name}"
@@ -246,7 +247,7 @@ fn watermark_says(member: &Member) -> Option<String> {
         }
         Kind::StaleWatermark => format!(
             "{reported} {}, although offset {} had been acknowledged.",
-            field("high-watermark")?,
+            field("lso").or(field("high-watermark"))?,
             field("offset")?
         ),
         Kind::VisibleAboveWatermark => format!(

@@ -1,8 +1,8 @@
 //! Shared code for the anomalies of reads at any offset: which messages a read must find.
 //!
-//! A witness was polled, or acknowledged with acks=all, and so committed. It has one offset, which
-//! no other message ever had, so every replica whose high watermark covers that offset holds it,
-//! even a deposed leader.
+//! A witness is committed at its offset: it is the only message that was polled there, or it was
+//! acknowledged with acks=all, and has only that offset, which no other message ever had. So every
+//! replica whose high watermark covers that offset holds it, even a deposed leader.
 
 use std::ops::Range;
 
@@ -12,7 +12,7 @@ use serde_json::Value as Json;
 
 use crate::definition::Context;
 use crate::evidence::watermarks::ListOffsetsResponse;
-use crate::excuses::removal::{Reader, Reading, Removal};
+use crate::excuses::removal::{Reading, Removal};
 use crate::facts::Message;
 use crate::facts::random_reads::Read;
 use crate::findings::{About, Details};
@@ -29,21 +29,19 @@ pub const EXCEPTIONS: &[(ProfileId, Rule)] = &[rule(
 impl<'h> Context<'h> {
     /// The witness at an offset, with its number.
     pub(crate) fn committed_at(&self, key: KeyId, offset: i64) -> Option<(u32, &'h Message)> {
-        let history = self.facts.history;
         let acks = self.facts.acks;
         let key = self.facts.key(key);
         let index = key.log.index_of(offset)?;
-        let message = key.at_index(index);
+        let polled = self.facts.polled_at(key.key, index);
+        let number = polled.unwrap_or(key.log.order[index as usize]);
+        let message = &key.messages[number as usize];
         let is_settled = !key.log.has_conflict(index) && key.first(message) == key.last(message);
         // A late EndTxn request may undo a transaction's acknowledgement.
-        let is_replicated = |writer| {
-            acks == Acks::All && message.acknowledged() && !history.op(writer).transactional
-        };
-        let is_committed = !message.failed()
-            && message
-                .writer()
-                .is_some_and(|it| message.read() || is_replicated(it));
-        (is_settled && is_committed).then(|| (key.log.order[index as usize], message))
+        let is_replicated =
+            |writer| acks == Acks::All && message.acknowledged() && !self.facts.is_excused(writer);
+        let is_committed = |writer| polled.is_some() || is_settled && is_replicated(writer);
+        (!message.failed() && message.writer().is_some_and(is_committed))
+            .then_some((number, message))
     }
 
     /// The term in which a read's broker led the partition: by the leader epoch that fenced the
@@ -77,18 +75,17 @@ impl<'h> Context<'h> {
     /// What may have been removed when a read was served.
     pub(crate) fn removal_for(&self, read: &Read) -> Removal<'h> {
         let op = self.facts.history.op(read.op);
-        let reading = Reading {
-            since: op.invoked.seq,
-            until: op.completed,
-            reader: Reader::Request(read.value.asked),
-        };
+        let reading = Reading::of_request(op, read.value.asked);
         self.excuses.removal_during(read.key, reading)
     }
 
     /// The witness at an offset, unless it may have been compacted.
     fn uncompacted_at(&self, key: KeyId, removal: &Removal, offset: i64) -> Option<&'h Message> {
         let (number, message) = self.committed_at(key, offset)?;
-        removal.of_compacted(number).is_none().then_some(message)
+        removal
+            .of_compacted_copy(number, offset)
+            .is_none()
+            .then_some(message)
     }
 
     /// The witnesses within some offsets that a read must find.
@@ -97,16 +94,28 @@ impl<'h> Context<'h> {
         read: &Read,
         within: Range<i64>,
     ) -> impl Iterator<Item = (i64, &'h Message)> {
+        // Only the beginning of a log is deleted, so nothing after a returned record was.
+        let returned = read.value.records.iter().map(|record| record.0).min();
+        let start = self
+            .removal_for(read)
+            .bound()
+            .min(returned.unwrap_or(i64::MAX));
+        self.uncompacted(read, within.start.max(start)..within.end)
+    }
+
+    /// The witnesses within some offsets that compaction cannot have removed before a read.
+    pub(crate) fn uncompacted(
+        &self,
+        read: &Read,
+        within: Range<i64>,
+    ) -> impl Iterator<Item = (i64, &'h Message)> {
         let key = read.key;
         let removal = self.removal_for(read);
         let offsets = &self.facts.key(key).log.offsets;
-        // Only the beginning of a log is deleted, so nothing after a returned record was.
-        let returned = read.value.records.iter().map(|it| it.0).min();
-        let start = removal.bound().min(returned.unwrap_or(i64::MAX));
-        let first = offsets.after(within.start.max(start).saturating_sub(1));
-        std::iter::successors(first, |it| offsets.after(*it))
-            .take_while(move |it| *it < within.end)
-            .filter_map(move |it| Some((it, self.uncompacted_at(key, &removal, it)?)))
+        let first = offsets.after(within.start.saturating_sub(1));
+        std::iter::successors(first, |offset| offsets.after(*offset))
+            .take_while(move |offset| *offset < within.end)
+            .filter_map(move |offset| Some((offset, self.uncompacted_at(key, &removal, offset)?)))
     }
 
     /// Whether the record with this offset and value is such a witness.

@@ -50,11 +50,6 @@ impl Clocks {
         Some((self.retention? / self.fastest) as i64)
     }
 
-    /// The event at which the first clock fault began.
-    pub fn first_fault(&self) -> Option<u32> {
-        self.faults.first().map(|fault| fault.began.seq)
-    }
-
     /// The time from which a tombstone may have expired.
     pub fn expiry(&self, sent: Moment) -> i64 {
         self.retention.map_or(i64::MIN, |it| self.after(sent, it))

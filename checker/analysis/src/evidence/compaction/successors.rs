@@ -10,6 +10,7 @@ use checker_history::{Acks, History, KeyId, Op, Outcome, RunKind};
 use rustc_hash::FxHashMap;
 
 use super::stability::Stability;
+use crate::evidence::faults::Faults;
 use crate::facts::compaction::{CompactedLog, NEVER, Replacement};
 use crate::facts::{Facts, KeyFacts, NONE, idempotent};
 
@@ -37,7 +38,7 @@ struct Write {
 }
 
 /// The offsets of the messages of transactions with an unknown outcome, which the log lacks.
-pub(super) fn acknowledged_offsets(facts: &Facts) -> FxHashMap<(KeyId, u32), i64> {
+pub(crate) fn acknowledged_offsets(facts: &Facts) -> FxHashMap<(KeyId, u32), i64> {
     let mut offsets = FxHashMap::default();
     for (id, op) in facts.data_ops() {
         if op.transactional && !facts.must_have_committed(id) {
@@ -60,6 +61,7 @@ fn last_complete_read(history: &History, key: KeyId) -> Option<&Op> {
     reads.max_by_key(|op| op.invoked.seq)
 }
 
+/// The values of [`CompactedLog::replaced`] and [`CompactedLog::last_copies`].
 pub(super) fn replacements(
     facts: &Facts,
     key: &KeyFacts,
@@ -67,7 +69,7 @@ pub(super) fn replacements(
     offsets: &FxHashMap<(KeyId, u32), i64>,
     stability: &Stability,
     highest_log_start: Option<i64>,
-) -> Vec<Replacement> {
+) -> (Vec<Replacement>, FxHashMap<u32, (i64, Replacement)>) {
     let history = facts.history;
     let final_read = last_complete_read(history, key.key);
     let may_expire = |number: u32| {
@@ -77,6 +79,7 @@ pub(super) fn replacements(
     };
     let is_idempotent = idempotent(history, facts.acks);
     let has_late_invocations = history.has_late_invocations();
+    let faults = LazyCell::new(|| Faults::of(history));
     let write = |&number: &u32| {
         let message = &key.messages[number as usize];
         let (id, op) = message.writer().map(|id| (id, history.op(id)))?;
@@ -88,7 +91,12 @@ pub(super) fn replacements(
         let offset = is_placed.then(|| key.log.offsets.at(key.last(message)));
         let offset = offset.or_else(|| offsets.get(&(key.key, number)).copied());
         // Without idempotence, a retry that was given up may be appended at any later time.
-        let is_once = is_idempotent && !history.renewed(op) && message.sends == 1;
+        let is_sent_once = || {
+            history.was_retried(op, key.key) == Some(false)
+                && faults.of_requests_during(op).next().is_none()
+        };
+        let is_once =
+            (is_idempotent && !history.renewed(op) || is_sent_once()) && message.sends == 1;
         let is_stored = message.acknowledged() && facts.acks != Acks::Nobody;
         let is_written =
             message.acknowledged() || op.transactional && facts.must_have_committed(id);
@@ -123,6 +131,7 @@ pub(super) fn replacements(
     };
     let vacancies = LazyCell::new(|| next_vacancies(key));
     let mut replaced = vec![Replacement::default(); key.messages.len()];
+    let mut last_copies = FxHashMap::default();
     for messages in &log.messages {
         let mut writes = Vec::from_iter(messages.iter().filter_map(write));
         writes.sort_by_key(|it| std::cmp::Reverse(it.offset));
@@ -131,14 +140,21 @@ pub(super) fn replacements(
             let message = &key.messages[write.number as usize];
             let is_uncommitted =
                 |id| history.op(id).transactional && !facts.must_have_committed(id);
-            // Compaction may have removed an earlier copy of a duplicated message.
-            let is_duplicate = key.first(message) != key.last(message);
-            if !message.writer().is_some_and(is_uncommitted) && !is_duplicate {
-                let vacancy_stable = || match key.last(message) {
-                    NONE => 0,
-                    index => stability.stable_after(vacancies[index as usize], write.invoked),
-                };
-                replaced[write.number as usize] = successors.first(at, write, vacancy_stable);
+            if message.writer().is_some_and(is_uncommitted) {
+                continue;
+            }
+            let vacancy_stable = || match key.last(message) {
+                NONE => 0,
+                index => stability.stable_after(vacancies[index as usize], write.invoked),
+            };
+            let replacement = successors.first(at, write, vacancy_stable);
+            match write
+                .offset
+                .filter(|_| key.first(message) != key.last(message))
+            {
+                // Compaction may remove an earlier copy as soon as it is stable.
+                Some(last) => _ = last_copies.insert(write.number, (last, replacement)),
+                None => replaced[write.number as usize] = replacement,
             }
         }
     }
@@ -153,7 +169,7 @@ pub(super) fn replacements(
             replacement.after = unstable.map_or(0, |moment| moment.seq);
         }
     }
-    replaced
+    (replaced, last_copies)
 }
 
 /// By index, the next offset that may hold a write which is not known to be there.

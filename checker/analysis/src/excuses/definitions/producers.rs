@@ -7,13 +7,15 @@ pub(super) const NOT_IDEMPOTENT: Definition = Definition {
     is_harmful: true,
     what: "A message is duplicated or reordered.",
     only_if: "The producer is not idempotent, and may have retried the send or left its request \
-              in transit. Clients retry without saying so, so the history need not show a fault.",
+              in transit. Not all clients say when they retry, so the history need not show a \
+              fault.",
     refuted_if: "No retry puts a send before a message that was acknowledged before that send \
-                 began. A send was not retried if it succeeded within 50 ms, during no fault and \
-                 no [election](#elections) of its partition. If the history says nothing about \
-                 faults, such a send may still have been retried at once, but no copy can follow \
-                 the message of a later send. A send that may have been retried explains any \
-                 number of copies.",
+                 began. A send [says that it was not retried](history-format.md#further-fields), \
+                 and no fault of requests was in effect. A send that does not say was not retried \
+                 if it succeeded within 50 ms, during no fault and no [election](#elections) of \
+                 its partition. If the history says nothing about faults, such a send may still \
+                 have been retried at once, but no copy can follow the message of a later send. A \
+                 send that may have been retried explains any number of copies.",
     source: "KIP-98",
     because: "its producer was not idempotent",
     events: &["{} was that send", "{} may have caused a retry"],

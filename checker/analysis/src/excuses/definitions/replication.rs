@@ -11,8 +11,9 @@ pub(super) const UNREPLICATED: Definition = Definition {
               was found missing. The old leader's high watermark had not covered the message, \
               no client read it, and its loss left no hole in the log.",
     refuted_if: "The old leader was [down or paused](#outages) throughout the send, or had \
-                 stepped down before it. Or [the rest of the log](#truncations) shows that this \
-                 election did not remove the message. One election explains the loss of one \
+                 stepped down before it. Or the broker that acknowledged the message was not one \
+                 that this election deposed. Or [the rest of the log](#truncations) shows that \
+                 this election did not remove the message. One election explains the loss of one \
                  suffix of the old leader's log.",
     source: "Producer config `acks`",
     because: "only its leader had it, and another broker took over",

@@ -273,7 +273,7 @@ impl Excuses<'_> {
 
     /// The events between which the leader before an election neither restarted nor got a new log,
     /// because either would have ended its epoch. A broker whose epoch never changes shows nothing.
-    pub(super) fn steady_span(&self, key: KeyId, election: &Election) -> Option<Range<u32>> {
+    pub(crate) fn steady_span(&self, key: KeyId, election: &Election) -> Option<Range<u32>> {
         let leader = election.old?;
         let all = self.timeline().elections.of_key(key);
         let has_changes = all.iter().any(|any| any.old.is_some() && any.new.is_some());

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use checker_history::{KeyId, OpId, RunKind};
 
-use super::reading::{Reader, Reading};
+use super::reading::Reading;
 use crate::evidence::faults::Effect;
 use crate::evidence::settings::elects_uncleanly;
 use crate::excuses::Excuses;
@@ -73,16 +73,15 @@ impl LaterReads {
             let poll = history.op(poll);
             let records = facts.messages_of(&history.runs(poll)[run as usize]);
             let records = records.map(|(record, number)| (record.offset, number));
-            reads.add(excuses.reading_of_poll(poll, 0), records);
+            let reading = Reading {
+                broker: history.served_by(poll, key),
+                ..excuses.reading_of_poll(poll, 0)
+            };
+            reads.add(reading, records);
         }
         let fetches = facts.random_reads().fetches.iter();
         for fetch in fetches.filter(|fetch| fetch.key == key && fetch.is_ok) {
-            let op = history.op(fetch.op);
-            let reading = Reading {
-                since: op.invoked.seq,
-                until: op.completed,
-                reader: Reader::Request(fetch.value.asked),
-            };
+            let reading = Reading::of_request(history.op(fetch.op), fetch.value.asked);
             let records = fetch.value.records.iter();
             let records = records.filter_map(|(offset, value, ..)| {
                 Some((*offset, facts.key(key).find(history.values().find(value)?)?))
@@ -176,7 +175,7 @@ impl Replicas {
     /// The only replica that can have served a read, and the offset from which on that holds.
     fn serving(&self, reading: Reading) -> Option<(Replica, i64)> {
         let Reading { since, until, .. } = reading;
-        let (broker, from_offset) = if let Reader::Request(Some(broker)) = reading.reader {
+        let (broker, from_offset) = if let Some(broker) = reading.broker {
             (Some(broker), i64::MIN)
         } else {
             let is_over = |leadership: &Leadership| leadership.alone_until <= until.seq;
@@ -226,7 +225,7 @@ fn restorations(excuses: &Excuses, key: KeyId, broker: Option<i64>) -> Vec<(u32,
     let timeline = excuses.timeline();
     let restarts = timeline.faults.restarts(broker, 0, u32::MAX);
     let crashes = restarts.filter(|fault| fault.effect >= Effect::Kill);
-    let mut spans = Vec::from_iter(crashes.map(|crash| (crash.began.seq, crash.last_step)));
+    let mut spans = Vec::from_iter(crashes.map(|crash| (crash.began.seq, crash.struck_by())));
     for moved in timeline.faults.moves(history, key) {
         let ended = moved.ended.map_or(u32::MAX, |moment| moment.seq);
         spans.push((moved.began.seq, ended));

@@ -11,7 +11,42 @@ impl Excuses<'_> {
     pub fn may_have_crashed_after(&self, report: &ListOffsetsResponse, until: u32) -> bool {
         let faults = &self.timeline().faults;
         let mut restarts = faults.restarts(report.sample.asked, report.invoked, until);
-        restarts.any(|restart| restart.effect >= Effect::Kill)
+        restarts.any(|restart| {
+            restart.effect >= Effect::Kill && !restart.has_struck_before(report.invoked)
+        })
+    }
+
+    /// The next log start offset that a broker reported after it had served a read between two
+    /// events, if that cannot be lower than the one that it had then.
+    pub(super) fn next_log_start(
+        &self,
+        key: KeyId,
+        broker: i64,
+        (since, until): (u32, u32),
+    ) -> Option<i64> {
+        let answers = &self.watermarks.of(key).answers;
+        let (earlier, later) =
+            answers.split_at(answers.partition_point(|response| response.completed <= until));
+        let is_own = |response: &&ListOffsetsResponse| {
+            response.sample.asked == Some(broker) && !response.is_of_follower()
+        };
+        let next = (later.iter().filter(is_own))
+            .find(|response| response.invoked > until && response.sample.log_start.is_some())?;
+        let timeline = self.timeline();
+        let mut restarts = timeline
+            .faults
+            .restarts(Some(broker), since, next.completed);
+        let mut earlier_reports = earlier.iter().rev().filter(is_own);
+        let previous = earlier_reports.find(|response| response.completed < since);
+        let has_one_term =
+            next.term.is_some() && previous.is_some_and(|report| report.term == next.term);
+        let keeps_log = has_one_term
+            || self.deletions().has_safe_elections
+                && timeline.move_of(key, since, next.completed).is_none();
+        let is_kept = timeline.faults.are_recorded
+            && keeps_log
+            && restarts.all(|restart| restart.has_struck_before(since));
+        next.sample.log_start.filter(|_| is_kept)
     }
 
     /// Whether only a crash can have lowered the log start offset of `report`'s broker by the event

@@ -1,6 +1,6 @@
 //! A read that has missed a record: who read, and between which events a broker served it.
 
-use checker_history::{Moment, Op};
+use checker_history::{KeyId, Moment, Op};
 
 use crate::excuses::Excuses;
 
@@ -12,6 +12,8 @@ pub(crate) struct Reading {
     /// When it ended.
     pub until: Moment,
     pub reader: Reader,
+    /// The only broker that can have served it, if the client has named one.
+    pub broker: Option<i64>,
 }
 
 /// Who read.
@@ -21,12 +23,12 @@ pub(crate) enum Reader {
     Unknown,
     /// A consumer that may go on at the log start offset when its position is deleted.
     Consumer,
-    /// A consumer that stops instead.
-    StoppingConsumer,
+    /// A consumer that has fetched every offset that it passed.
+    SteadyConsumer,
     /// A final read, which follows the recovery of the cluster.
     FinalRead,
-    /// One request, and the broker to which it was sent.
-    Request(Option<i64>),
+    /// One request.
+    Request,
 }
 
 impl Reading {
@@ -36,6 +38,17 @@ impl Reading {
             since: 0,
             until,
             reader: Reader::Unknown,
+            broker: None,
+        }
+    }
+
+    /// One request to a broker.
+    pub fn of_request(request: &Op, broker: Option<i64>) -> Self {
+        Self {
+            since: request.invoked.seq,
+            until: request.completed,
+            reader: Reader::Request,
+            broker,
         }
     }
 }
@@ -43,14 +56,46 @@ impl Reading {
 impl Excuses<'_> {
     /// The fetches whose records a poll returned, if none was served before the event `since`.
     pub(crate) fn reading_of_poll(&self, poll: &Op, since: u32) -> Reading {
-        let start = self.consumer_starts().before(poll);
+        let starts = self.consumer_starts();
+        let since = starts
+            .before(poll)
+            .map_or(since, |start| start.invoked.max(since));
         Reading {
-            since: start.map_or(since, |start| start.invoked.max(since)),
+            since,
             until: poll.completed,
-            reader: match start.is_some_and(|start| start.stops_out_of_range) {
-                true => Reader::StoppingConsumer,
-                false => Reader::Consumer,
+            reader: match starts.may_have_reset(poll, since) {
+                true => Reader::Consumer,
+                false => Reader::SteadyConsumer,
             },
+            broker: None,
         }
+    }
+
+    /// The only broker that can have served a consumer from the event `since` until a poll.
+    pub(crate) fn only_broker_until(&self, key: KeyId, poll: &Op, since: u32) -> Option<i64> {
+        let broker = self.facts.history.served_by(poll, key)?;
+        let span = (since, poll.completed.seq);
+        (!self
+            .timeline()
+            .elections
+            .may_follow_another(broker, key, span))
+        .then_some(broker)
+    }
+
+    /// The only broker that can have served a consumer between the records of two polls, none of
+    /// which was fetched before the event `since`. Another leader could have moved the consumer's
+    /// position without returning a record.
+    pub(crate) fn only_broker_between(
+        &self,
+        key: KeyId,
+        [earlier, later]: [&Op; 2],
+        since: u32,
+    ) -> Option<i64> {
+        let history = self.facts.history;
+        let broker = history.served_by(earlier, key)?;
+        let span = (since, later.completed.seq);
+        let is_alone = history.served_by(later, key) == Some(broker)
+            && !self.timeline().elections.may_lead_twice(broker, key, span);
+        is_alone.then_some(broker)
     }
 }

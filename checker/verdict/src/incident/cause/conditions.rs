@@ -387,6 +387,9 @@ pub const POLLED_FIRST: Condition = Condition("a consumer had polled that offset
     it.completed(it.polls.returned.first())
         .is_some_and(|at| at < it.lead.to.seq)
 });
+pub const ONLY_LSO: Condition = Condition("the high watermark covered that offset", |it| {
+    it.lead.details["field"] == "lso"
+});
 pub const LAGS_LONG: Condition = Condition(
     "it stayed at that offset for over a second, with no fault in effect",
     |it| {

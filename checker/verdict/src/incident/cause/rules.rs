@@ -345,6 +345,12 @@ const RECORDS: &[Rule] = &[
 /// Wrong high watermarks, positions and responses.
 const RESPONSES: &[Rule] = &[
     cause(
+        &[StaleWatermark],
+        &[ONLY_LSO],
+        "The broker stores the last stable offset apart from the high watermark, and updates it \
+         late.",
+    ),
+    cause(
         WATERMARK,
         &[OTHER_LEADER, KEPT, CAUGHT_UP_SOON],
         "Broker {new} responded to ListOffsets before its high watermark had caught up (KIP-207).",

@@ -17,6 +17,7 @@ pub(super) struct StoredInputs<'f> {
     partition: &'f KeyFacts,
     losses: &'f ProvenLosses,
     complete_read: OnceCell<Option<u32>>,
+    may_have_lost: OnceCell<bool>,
     last_acknowledged: OnceCell<Option<u32>>,
     /// By message, how many offsets a duplicated one has.
     copies: OnceCell<FxHashMap<u32, u32>>,
@@ -29,6 +30,7 @@ impl<'f> StoredInputs<'f> {
             partition,
             losses,
             complete_read: OnceCell::new(),
+            may_have_lost: OnceCell::new(),
             last_acknowledged: OnceCell::new(),
             copies: OnceCell::new(),
         }
@@ -50,7 +52,7 @@ impl<'f> StoredInputs<'f> {
             && read_is_proof(self.facts, self.partition.key, number)
             && index != NONE
             && Some(index) < self.last_acknowledged()
-            && self.is_settled(message)
+            && self.is_read_completely_after(message)
     }
 
     /// How often the partition can have had that input, if there is a limit.
@@ -87,8 +89,16 @@ impl<'f> StoredInputs<'f> {
         })
     }
 
-    /// Whether a read of the whole log began after the input's send had ended.
+    /// Whether reads have shown every copy of an input that the application can have read.
     fn is_settled(&self, message: &Message) -> bool {
+        self.is_read_completely_after(message)
+            && !self
+                .may_have_lost
+                .get_or_init(|| self.may_have_lost_records())
+    }
+
+    /// Whether a read of the whole log began after the input's send had ended.
+    fn is_read_completely_after(&self, message: &Message) -> bool {
         let Some(send) = message.writer().map(|id| self.facts.history.op(id)) else {
             return false;
         };
@@ -96,7 +106,7 @@ impl<'f> StoredInputs<'f> {
         send.outcome != Outcome::Open && Some(send.completed.seq) < read
     }
 
-    /// The invocation of the last full read that returned all that the log has ever served.
+    /// The invocation of the last full read that reached the end of a log which nothing has shortened.
     fn last_complete_read(&self) -> Option<u32> {
         let history = self.facts.history;
         let key = self.partition.key;
@@ -105,7 +115,7 @@ impl<'f> StoredInputs<'f> {
             || history.deletions().any(|deletion| deletion.key == key)
             || history.deletions_without_offset(Some(key)).next().is_some()
             || history.compacts();
-        if was_shortened || history.untold > 0 || self.may_have_lost_records() {
+        if was_shortened || history.untold > 0 {
             return None;
         }
         let reported_end = samples.filter_map(|sample| sample.high_watermark).max();
