@@ -14,7 +14,7 @@ const BESIDE_ELECTION: Time = 1_000_000_000;
 pub enum BlindSpot {
     EarlyRemoval,
     UnknownStart,
-    LossBesideElection,
+    WeakSettings,
     UnseenRetry,
     LateRequest,
     UnwitnessedOffset,
@@ -25,7 +25,7 @@ impl BlindSpot {
     pub const ALL: &[Self] = &[
         Self::EarlyRemoval,
         Self::UnknownStart,
-        Self::LossBesideElection,
+        Self::WeakSettings,
         Self::UnseenRetry,
         Self::LateRequest,
         Self::UnwitnessedOffset,
@@ -36,7 +36,7 @@ impl BlindSpot {
         match self {
             Self::EarlyRemoval => "Removal a little early",
             Self::UnknownStart => "Where a consumer starts",
-            Self::LossBesideElection => "A loss beside an election",
+            Self::WeakSettings => "What weak settings allow",
             Self::UnseenRetry => "What a retry could have done",
             Self::LateRequest => "What a late request could have done",
             Self::UnwitnessedOffset => "An offset that nothing contradicts",
@@ -66,22 +66,27 @@ pub fn may_be_deleted(
 /// Whether a later record with the same record key had been sent when a read missed a message, or
 /// whether it is a tombstone that may have expired by a fast clock.
 pub fn may_be_compacted(history: &History, read: &Read, message: &Message) -> bool {
-    let retention = history.setting("topic-config")["delete.retention.ms"].as_str();
-    let retention_ms = retention.and_then(|text| text.parse::<i64>().ok());
-    let age_ms = (read.op.span.end() - message.op.span.start()) / 1_000_000;
-    if message.is_tombstone && retention_ms.is_some_and(|limit| age_ms * 4 >= limit * 3) {
+    let age = read.op.span.end() - message.op.span.start();
+    let has_wrong_clock = || history.has_fault_during("clock", &message.op.until(&read.op));
+    if message.is_tombstone && (has_outlived_tombstone(history, age) || has_wrong_clock()) {
         return true;
     }
     history.messages_of(&message.key).any(|later| {
-        let is_successor = later.record_key == message.record_key && later.offset > message.offset;
-        is_successor && later.record_key.is_some() && later.op.invocation < read.op.completion
+        let is_of_record_key = later.record_key.is_some() && later.record_key == message.record_key;
+        let may_follow = || {
+            later.offset > message.offset
+                || later.offset.is_none() && later.outcome != Outcome::Fail
+                || may_have_retried(history, &later.op, &later.key)
+        };
+        is_of_record_key && later.op.invocation < read.op.completion && may_follow()
     })
 }
 
-/// Whether clients can tell that the replica which served `read` served `later` afterwards. A poll
-/// does not name its broker, so beside an election it may have been the old or the new leader.
-pub fn is_refuted_by(run: &Run, read: &Read, later: &Read) -> bool {
-    let span = read.op.span.start() - BESIDE_ELECTION..=later.op.span.end() + BESIDE_ELECTION;
+/// Whether clients can tell that the replica which served `read` served `later` afterwards. Beside
+/// an election, the old or the new leader may have moved the consumer past the record.
+/// `since` is the poll after which the consumer passed the record.
+pub fn is_refuted_by(run: &Run, since: &Read, read: &Read, later: &Read) -> bool {
+    let span = since.op.span.start() - BESIDE_ELECTION..=later.op.span.end() + BESIDE_ELECTION;
     run.history.is_fetched_after(later, &read.op) && !run.truth.has_election(&read.key, &span)
 }
 
@@ -102,9 +107,72 @@ pub fn has_weak_settings(history: &History) -> bool {
     history.setting("acks") != "all" || history.setting("profile") == "one-copy"
 }
 
-/// Whether a producer may have repeated a request of this send in a way that no broker recognises.
-pub fn may_have_retried(history: &History, send: &Op) -> bool {
-    history.setting("idempotence") == false || history.completion_of(send)["epoch-bumped"] == true
+/// Whether a record that a consumer had read may have been on one disk alone, and lost with it.
+pub fn may_lose_only_copy(history: &History) -> bool {
+    let has_one_copy = history.setting("acks") != "all"
+        || history.setting("min-isr") == 1
+        || history
+            .events
+            .iter()
+            .any(|event| event["value"]["settings"]["min.insync.replicas"] == "1");
+    let loses_writes = |event: &serde_json::Value| {
+        let mut effects = event["value"]["effects"].as_array().into_iter().flatten();
+        effects
+            .any(|effect| effect == "power-loss" || effect == "disk-failure" || effect == "damage")
+    };
+    has_one_copy && history.events.iter().any(loses_writes)
+}
+
+/// Whether weak settings and an election could explain the loss of a message between its send and
+/// a read. Clients only sample the leaders, and cannot tell when between two samples one was
+/// elected.
+pub fn is_beside_election(run: &Run, send: &Op, read: &Read) -> bool {
+    let samples = || run.history.samples_of(&read.key);
+    let before = samples().filter(|sample| sample.op.precedes(send)).last();
+    let after = samples().find(|sample| read.op.precedes(&sample.op));
+    let from = before.map_or(0, |sample| *sample.op.span.start());
+    let to = after.map_or(Time::MAX, |sample| *sample.op.span.end());
+    has_weak_settings(&run.history) && run.truth.has_election(&read.key, &(from..=to))
+}
+
+/// Whether the run promises nothing about when, or whether, a message is stored.
+pub fn has_no_acknowledgements(history: &History) -> bool {
+    history.setting("acks") == "0"
+}
+
+/// Whether the cleaner may have removed a value and then its tombstone while a consumer went from
+/// one to the other. `send` wrote the value.
+pub fn may_outlast_tombstone(history: &History, send: &Op, poll: &Read) -> bool {
+    let process = &history.completion_of(&poll.op)["process"];
+    let mut earlier = history.events[..poll.op.invocation].iter().rev();
+    let assignment = earlier.find(|event| event["process"] == *process && event["f"] == "assign");
+    let began = assignment
+        .and_then(|event| event["time"].as_i64())
+        .unwrap_or(0);
+    has_outlived_tombstone(history, poll.op.span.end() - began)
+        || history.has_fault_during("clock", &send.until(&poll.op))
+}
+
+/// Whether a tombstone may have expired in so many ns, by a fast clock.
+fn has_outlived_tombstone(history: &History, time: Time) -> bool {
+    let retention = history.setting("topic-config")["delete.retention.ms"].as_str();
+    let retention_ms = retention.and_then(|text| text.parse::<i64>().ok());
+    let rates = history
+        .setting("clock-rates")
+        .as_array()
+        .into_iter()
+        .flatten();
+    let fastest = rates.filter_map(|rate| rate.as_f64()).fold(1.0, f64::max);
+    retention_ms.is_some_and(|limit| time as f64 * fastest >= limit as f64 * 1e6 * 0.75)
+}
+
+/// Whether a request of this send may have been repeated in a way that no broker recognises.
+pub fn may_have_retried(history: &History, send: &Op, key: &str) -> bool {
+    let completion = history.completion_of(send);
+    let retried = completion["retried"].as_array();
+    let may_be_repeated = retried.is_none_or(|keys| keys.iter().any(|retried| retried == key))
+        || history.has_fault_during("requests", send);
+    completion["epoch-bumped"] == true || history.setting("idempotence") == false && may_be_repeated
 }
 
 /// Whether an earlier EndTxn request may have ended this transaction (KAFKA-17754).
@@ -152,7 +220,9 @@ pub fn explain_fetched_offset(
     }
     let is_in_transit = |commit: &&GroupOffset| {
         let unanswered = history.completion_of(&commit.op)["unanswered"].as_array();
-        commit.outcome == Outcome::Info || unanswered.is_some_and(|requests| !requests.is_empty())
+        commit.outcome == Outcome::Info
+            || history.has_fault_during("requests", &commit.op)
+            || unanswered.is_some_and(|requests| !requests.is_empty())
     };
     BlindSpot::LateRequest.when(candidates.iter().any(is_in_transit))
 }

@@ -20,6 +20,15 @@ impl Op {
     pub fn precedes(&self, other: &Op) -> bool {
         self.completion < other.invocation
     }
+
+    /// The time from the invocation of this operation until the completion of a later one.
+    pub fn until(&self, later: &Op) -> Op {
+        Op {
+            invocation: self.invocation,
+            completion: later.completion,
+            span: *self.span.start()..=*later.span.end(),
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -300,8 +309,30 @@ impl History {
         &self.events[0]["value"][name]
     }
 
+    pub fn start_of_main_phase(&self) -> Time {
+        let mut phases = self.events.iter().filter(|event| event["f"] == "phase");
+        let main = phases.find(|phase| phase["value"] == "main");
+        main.and_then(|phase| phase["time"].as_i64()).unwrap_or(0)
+    }
+
     pub fn completion_of(&self, op: &Op) -> &Json {
         &self.events[op.completion]
+    }
+
+    /// Whether a fault with this effect was in force at some time during an operation.
+    pub fn has_fault_during(&self, effect: &str, op: &Op) -> bool {
+        let steps = || {
+            self.events
+                .iter()
+                .enumerate()
+                .filter(|(_, event)| event["process"] == "nemesis")
+        };
+        let has_effect = |step: &Json| items(&step["value"]["effects"]).any(|name| name == effect);
+        let mut begun = steps().filter(|(line, step)| *line < op.completion && has_effect(step));
+        begun.any(|(_, first)| {
+            let mut later = steps().filter(|(line, _)| *line > op.invocation);
+            later.any(|(_, step)| step["value"]["id"] == first["value"]["id"])
+        })
     }
 
     pub fn messages_of<'h>(&'h self, key: &'h str) -> impl Iterator<Item = &'h Message> {

@@ -55,10 +55,11 @@ impl Plans {
             Some(folder) => self.stored_in(folder, seed)?,
             None => self.simulate(seed)?,
         };
+        let history = History::parse(&text)?;
         Ok(Run {
             seed,
-            history: History::parse(&text)?,
-            truth,
+            truth: truth.on_clock_of_history(history.start_of_main_phase()),
+            history,
         })
     }
 

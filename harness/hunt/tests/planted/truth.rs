@@ -47,6 +47,12 @@ impl<T: PartialEq> Timeline<T> {
         }
     }
 
+    fn delay(&mut self, by: Time) {
+        for (from, _) in &mut self.0 {
+            *from += by;
+        }
+    }
+
     /// The values from before `time`, the newest first.
     pub fn before(&self, time: Time) -> impl Iterator<Item = &T> {
         let end = self.0.partition_point(|(from, _)| *from < time);
@@ -70,6 +76,18 @@ pub struct Truth {
 }
 
 impl Truth {
+    /// Converts its times, which count from the main phase, to those of a history in which that
+    /// phase begins at `main`.
+    pub fn on_clock_of_history(mut self, main: Time) -> Self {
+        for timeline in self.leaders.values_mut() {
+            timeline.delay(main);
+        }
+        for timeline in self.commits.values_mut().flat_map(BTreeMap::values_mut) {
+            timeline.delay(main);
+        }
+        self
+    }
+
     /// Every state that one broker, or else any leader, had during this span.
     pub fn states(
         &self,
@@ -130,7 +148,7 @@ impl Visit for Fields {
 
 #[derive(Default)]
 struct Collected {
-    /// When the history began.
+    /// When the main phase began.
     began: Option<Instant>,
     truth: Truth,
 }
@@ -176,7 +194,7 @@ pub fn simulate(config: &Config, schedule: &Schedule) -> anyhow::Result<(Outcome
         .with(filter::Targets::new().with_targets(targets));
     let shared = collector.clone();
     let observer = Arc::new(move |event: Event<'_>| {
-        if matches!(event, Event::Phase(_)) {
+        if matches!(event, Event::Phase("main")) {
             lock(&shared.0).began.get_or_insert_with(Instant::now);
         }
     });

@@ -7,6 +7,7 @@ use harness_base::rng::Rng;
 use serde_json::{Value as Json, json};
 
 use super::{Planted, position_below};
+use crate::blind_spots::{self, BlindSpot};
 use crate::draft::Draft;
 use crate::history::Outcome;
 use crate::runs::Run;
@@ -55,10 +56,19 @@ pub fn miscount<'r>(run: &'r Run, rng: &mut Rng) -> Option<Planted<'r>> {
     }
     let control = with_application(run, topic, counts);
     let wrong = position_below(rng, KEYS);
-    counts[wrong] += rng.pick(&[-1, 1]);
-    let what = format!("the count of key {wrong} is off by one");
+    let difference = rng.pick(&[-1, 1]);
+    counts[wrong] += difference;
+    let what = format!("the count of key {wrong} is off by {difference}");
+    let mut inputs = history.messages.iter();
+    let has_input_in_doubt = inputs.any(|sent| {
+        let is_unread = sent.outcome == Outcome::Info && !distinct.contains(&sent.value);
+        key_of(sent.value) == wrong && is_unread
+    });
+    let is_hidden =
+        difference > 0 && has_input_in_doubt && blind_spots::may_lose_only_copy(history);
     Some(Planted {
         control: Some(control),
+        blind_spot: BlindSpot::WeakSettings.when(is_hidden),
         ..Planted::new(with_application(run, topic, counts), what)
     })
 }

@@ -6,7 +6,7 @@ use serde_json::json;
 use super::{Planted, Stored, pick, position_below, some_read, up_to};
 use crate::blind_spots::{self, BlindSpot};
 use crate::draft::Draft;
-use crate::history::{Message, Read, Record, Source};
+use crate::history::{History, Message, Read, Record, Source};
 use crate::runs::Run;
 
 /// No producer of the harness gets this far.
@@ -14,7 +14,7 @@ const UNUSED_VALUE: i64 = 1_000_000_000;
 
 pub fn lose_everywhere<'r>(run: &'r Run, rng: &mut Rng) -> Option<Planted<'r>> {
     let stored = Stored::some(run, rng)?;
-    remove(run, &stored.reads, &[stored.record], None)
+    remove(run, &stored.reads, &[stored.record])
 }
 
 pub fn lose_in_last_restart<'r>(run: &'r Run, rng: &mut Rng) -> Option<Planted<'r>> {
@@ -25,19 +25,14 @@ pub fn lose_in_last_restart<'r>(run: &'r Run, rng: &mut Rng) -> Option<Planted<'
         .first()?
         .final_read?;
     stored.reads.retain(|read| read.op.invocation > began);
-    remove(run, &stored.reads, &[stored.record], None)
+    remove(run, &stored.reads, &[stored.record])
 }
 
 pub fn skip_in_poll<'r>(run: &'r Run, rng: &mut Rng) -> Option<Planted<'r>> {
     let poll = some_read(run, rng, Source::Poll)?;
     let skipped = some_records(rng, poll);
     let is_head = skipped.contains(&poll.first());
-    // A poll may return fewer records. Only the next poll shows that the consumer has passed them.
-    let next_poll = match skipped.contains(&poll.last()) {
-        true => Some(run.history.poll_after(poll)?),
-        false => None,
-    };
-    let planted = remove(run, &[poll], skipped, next_poll)?;
+    let planted = remove(run, &[poll], skipped)?;
     let is_start = is_head && run.history.poll_before(poll).is_none();
     let has_unknown_start = is_start && blind_spots::starts_anywhere(&run.history, poll);
     let blind_spot = (planted.blind_spot).or(BlindSpot::UnknownStart.when(has_unknown_start));
@@ -46,7 +41,7 @@ pub fn skip_in_poll<'r>(run: &'r Run, rng: &mut Rng) -> Option<Planted<'r>> {
 
 pub fn skip_in_fetch<'r>(run: &'r Run, rng: &mut Rng) -> Option<Planted<'r>> {
     let fetch = some_read(run, rng, Source::Fetch)?;
-    remove(run, &[fetch], some_records(rng, fetch), None)
+    remove(run, &[fetch], some_records(rng, fetch))
 }
 
 /// Consecutive records from the head, the middle or the tail of a read.
@@ -61,14 +56,8 @@ fn some_records<'r>(rng: &mut Rng, read: &'r Read) -> &'r [Record] {
     &read.records[start..start + count]
 }
 
-/// Removes records from reads, unless the log cleaner was entitled to remove them all. `next_poll`
-/// is the read that passes them, if they were the last of a poll.
-fn remove<'r>(
-    run: &'r Run,
-    reads: &[&'r Read],
-    records: &[Record],
-    next_poll: Option<&'r Read>,
-) -> Option<Planted<'r>> {
+/// Removes records from reads, unless the log cleaner was entitled to remove them all.
+fn remove<'r>(run: &'r Run, reads: &[&'r Read], records: &[Record]) -> Option<Planted<'r>> {
     let history = &run.history;
     let key = &reads.first()?.key;
     let mut draft = Draft::of(history);
@@ -80,7 +69,12 @@ fn remove<'r>(
         other_reads.retain(|other| !reads.iter().any(|read| std::ptr::eq(*read, *other)));
         for &read in reads {
             draft.remove_record(read, record.offset);
-            let read = next_poll.unwrap_or(read);
+            let is_head_of_poll = read.source == Source::Poll && records.contains(&read.first());
+            let previous = is_head_of_poll.then(|| history.poll_before(read)).flatten();
+            let since = previous.unwrap_or(read);
+            let Some(read) = passing(history, read, records) else {
+                continue;
+            };
             // Each replica removes records by itself, but none gets them back.
             let is_later_read_of_leader = |other: &&&Read| {
                 let span = *read.op.span.start()..=*other.op.span.end();
@@ -100,15 +94,44 @@ fn remove<'r>(
             let may_be_removed =
                 blind_spots::may_be_deleted(history, read, record, has_predecessor)
                     || blind_spots::may_be_compacted(history, read, message);
-            let is_refuted = later_reads.any(|later| blind_spots::is_refuted_by(run, read, later));
+            let is_refuted =
+                later_reads.any(|later| blind_spots::is_refuted_by(run, since, read, later));
             is_hidden &= may_be_removed && !is_refuted;
         }
     }
     let lines: Vec<usize> = reads.iter().map(|read| read.op.completion).collect();
     let (first, last) = (records.first()?.offset, records.last()?.offset);
     let what = format!("events {lines:?} lack offsets {first} to {last} of {key}");
-    let planted = Planted::new(draft, what);
-    is_error.then(|| planted.hidden_by(BlindSpot::EarlyRemoval.when(is_hidden)))
+    let is_allowed_loss = |&record: &Record| is_allowed_loss(run, reads, record);
+    let blind_spot = (BlindSpot::EarlyRemoval.when(is_hidden))
+        .or_else(|| BlindSpot::WeakSettings.when(records.iter().all(is_allowed_loss)));
+    is_error.then(|| Planted::new(draft, what).hidden_by(blind_spot))
+}
+
+/// Whether the run's settings could explain that a record is missing, if no read has it any more.
+fn is_allowed_loss(run: &Run, reads: &[&Read], record: Record) -> bool {
+    let history = &run.history;
+    let first_read = reads[0];
+    let is_gone = history.reads_with(&first_read.key, record).len() == reads.len();
+    let Some(message) = history
+        .message_of(&first_read.key, record)
+        .filter(|_| is_gone)
+    else {
+        return false;
+    };
+    // Only compaction and markers leave gaps at which a truncated record may have been.
+    let has_gaps = history.setting("transactions") == true || message.record_key.is_some();
+    blind_spots::has_no_acknowledgements(history)
+        || has_gaps && blind_spots::is_beside_election(run, &message.op, first_read)
+}
+
+/// The read which shows that its client has gone past these records of `read`. A poll may return
+/// fewer records, so if they are its last, that is the consumer's next poll.
+fn passing<'r>(history: &'r History, read: &'r Read, records: &[Record]) -> Option<&'r Read> {
+    match read.source == Source::Poll && records.contains(&read.last()) {
+        true => history.poll_after(read),
+        false => Some(read),
+    }
 }
 
 /// Whether, in truth, the log cleaner was entitled to remove this message before the read ended.
@@ -158,19 +181,10 @@ pub fn overwrite<'r>(run: &'r Run, rng: &mut Rng) -> Option<Planted<'r>> {
         record_keys.push(json!([UNUSED_VALUE, "unused"]));
     }
 
-    // Clients only sample the leaders, and cannot tell when between two samples one was elected.
-    let earlier = history
-        .samples_of(key)
-        .filter(|sample| sample.op.precedes(op));
-    let mut later = history
-        .samples_of(key)
-        .filter(|sample| next.reads[0].op.precedes(&sample.op));
-    let sampled_before = earlier.last().map_or(0, |sample| *sample.op.span.start());
-    let between_samples = sampled_before..=*later.next()?.op.span.end();
-    let is_hidden = has_weak_settings && run.truth.has_election(key, &between_samples);
+    let is_hidden = blind_spots::is_beside_election(run, op, next.reads[0]);
     let what = format!(
         "event {} acknowledges another message at offset {offset}",
         op.completion
     );
-    Some(Planted::new(draft, what).hidden_by(BlindSpot::LossBesideElection.when(is_hidden)))
+    Some(Planted::new(draft, what).hidden_by(BlindSpot::WeakSettings.when(is_hidden)))
 }

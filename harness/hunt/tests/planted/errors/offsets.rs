@@ -27,7 +27,7 @@ pub fn shift_acknowledgement<'r>(run: &'r Run, rng: &mut Rng) -> Option<Planted<
     let send = &stored.message.op;
     let (line, right) = (send.completion, stored.record.offset);
     let what = format!("event {line} acknowledges offset {offset} instead of {right}");
-    let is_hidden = blind_spots::may_have_retried(&run.history, send);
+    let is_hidden = blind_spots::may_have_retried(&run.history, send, stored.key());
     Some(Planted::new(draft, what).hidden_by(BlindSpot::UnseenRetry.when(is_hidden)))
 }
 
@@ -85,7 +85,8 @@ fn change_fetched_offset<'r>(
     Some(Planted::new(draft, what).hidden_by(blind_spot))
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+/// In ascending order of their offsets.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd)]
 enum Watermark {
     LogStart,
     LastStable,
@@ -131,8 +132,13 @@ fn change_sample<'r>(
     let line = sample.op.completion;
     let reported = &mut draft.event(line)["value"][&sample.key];
     reported[watermark.field()] = json!(offset);
-    if watermark == Watermark::High && sample.lso > Some(offset) {
-        reported["lso"] = json!(offset);
+    for other in Watermark::ALL {
+        let Some(value) = other.in_sample(sample) else {
+            continue;
+        };
+        if other < watermark && value > offset || other > watermark && value < offset {
+            reported[other.field()] = json!(offset);
+        }
     }
     let (field, key, right) = (watermark.field(), &sample.key, watermark.in_sample(sample));
     let what = format!("event {line} has {field} {offset} instead of {right:?} for {key}");
@@ -156,7 +162,8 @@ pub fn lower_watermark<'r>(run: &'r Run, rng: &mut Rng) -> Option<Planted<'r>> {
     let later: Vec<&Sample> = (history.samples_of(&sample.key))
         .filter(|other| sample.op.precedes(&other.op))
         .collect();
-    let leads_on = later.iter().any(|other| other.epoch == sample.epoch);
+    let mut until_successor = later.iter().take_while(|other| other.epoch <= sample.epoch);
+    let leads_on = until_successor.any(|other| other.epoch == sample.epoch);
     let blind_spot = match is_witnessed_above(history, sample, watermark, stale) {
         true => BlindSpot::LastResponseOfLeader.when(!leads_on && !later.is_empty()),
         false => Some(BlindSpot::UnwitnessedOffset),

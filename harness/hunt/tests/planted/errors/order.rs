@@ -69,7 +69,7 @@ pub fn store_twice<'r>(run: &'r Run, rng: &mut Rng) -> Option<Planted<'r>> {
 
     let (first, second) = (original.record.offset, replaced.record.offset);
     let what = format!("offsets {first} and {second} of {key} hold one message");
-    let is_hidden = blind_spots::may_have_retried(&run.history, &original.message.op);
+    let is_hidden = blind_spots::may_have_retried(&run.history, &original.message.op, key);
     Some(Planted::new(draft, what).hidden_by(BlindSpot::UnseenRetry.when(is_hidden)))
 }
 
@@ -81,7 +81,7 @@ pub fn reorder_batch<'r>(run: &'r Run, rng: &mut Rng) -> Option<Planted<'r>> {
     if send.completion != second.message.op.completion {
         return None;
     }
-    let is_hidden = blind_spots::may_have_retried(&run.history, send);
+    let is_hidden = blind_spots::may_have_retried(&run.history, send, first.key());
     Some(swap(run, &first, &second).hidden_by(BlindSpot::UnseenRetry.when(is_hidden)))
 }
 
@@ -93,7 +93,9 @@ pub fn overtake<'r>(run: &'r Run, rng: &mut Rng) -> Option<Planted<'r>> {
     // A message that is read before it is sent would be another error.
     let is_read_too_early = first.reads[0].op.precedes(later_send);
     let fits = first.message.op.precedes(later_send) && !is_read_too_early;
-    fits.then(|| swap(run, &first, &second))
+    let blind_spot =
+        BlindSpot::WeakSettings.when(blind_spots::has_no_acknowledgements(&run.history));
+    fits.then(|| swap(run, &first, &second).hidden_by(blind_spot))
 }
 
 fn swap<'r>(run: &'r Run, first: &Stored<'r>, second: &Stored<'r>) -> Planted<'r> {

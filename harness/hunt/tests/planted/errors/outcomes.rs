@@ -36,7 +36,8 @@ pub fn show_aborted_record<'r>(run: &'r Run, rng: &mut Rng) -> Option<Planted<'r
         "event {} has the aborted offset {offset}",
         poll.op.completion
     );
-    Some(Planted::new(draft, what))
+    let is_hidden = blind_spots::may_have_met_late_end_txn(&run.history, &message.op);
+    Some(Planted::new(draft, what).hidden_by(BlindSpot::LateRequest.when(is_hidden)))
 }
 
 pub fn commit_abort<'r>(run: &'r Run, rng: &mut Rng) -> Option<Planted<'r>> {
@@ -153,5 +154,6 @@ pub fn show_deleted_key<'r>(run: &'r Run, rng: &mut Rng) -> Option<Planted<'r>> 
         "event {} has offset {offset} of a deleted key",
         poll.op.completion
     );
-    Some(Planted::new(draft, what))
+    let is_hidden = blind_spots::may_outlast_tombstone(history, &message.op, poll);
+    Some(Planted::new(draft, what).hidden_by(BlindSpot::EarlyRemoval.when(is_hidden)))
 }
