@@ -105,6 +105,7 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
             latest: None,
             checked_below: 0,
             now: END,
+            attempts: &attempts,
             unknown_polls: offsets.unknown_polls(group),
             unknown_delivery: None,
         };
@@ -126,7 +127,11 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
                 &progress,
                 (group, key),
             );
-            let failed_commit = failed_commit.filter(|_| began_before && ahead.is_none());
+            // A transaction with an unknown poll may have committed the same offset.
+            let may_be_repeated =
+                (offsets.unknown_transactions(group)).has_one_before(entry.completed);
+            let failed_commit =
+                failed_commit.filter(|_| began_before && ahead.is_none() && !may_be_repeated);
             let above = (ahead.is_none()
                 && failed_commit.is_none()
                 && !offsets.auto_commit_possible())
@@ -184,6 +189,7 @@ struct Progress<'a, 'h> {
     checked_below: i64,
     /// The completion of the entry that is being checked. Later compaction explains nothing.
     now: Moment,
+    attempts: &'a Attempts,
     /// The indeterminate polls that have not explained anything yet.
     unknown_polls: Unknowns<'a>,
     /// The offset up to which the last one that was used is taken to have returned records.
@@ -194,8 +200,10 @@ impl Progress<'_, '_> {
     /// The offset below which records may have been deleted when an entry's operation completed.
     fn deleted_below(&self, entry: &Entry) -> i64 {
         let op = self.facts.history.op(entry.op);
+        // An indeterminate commit may have passed deleted records on purpose.
+        let is_commit_known = Some(self.attempts.highest_before(entry.completed)) <= self.latest;
         let reading = match entry.source {
-            Source::Resumed => self.excuses.reading_of_poll(op, entry.invoked),
+            Source::Resumed if is_commit_known => self.excuses.reading_of_poll(op, entry.invoked),
             _ => Reading::any(op.completed),
         };
         self.excuses.removal_during(self.key, reading).bound()

@@ -48,6 +48,7 @@ const IN_LOGS: InLogs = InLogs {
 };
 
 fn find(context: &Context, findings: &mut Findings) {
+    let history = context.facts.history;
     let uncommitted = LazyCell::new(|| uncommitted_messages(context.facts));
     let fetches = context.facts.random_reads().fetches.iter();
     for fetch in fetches.filter(|fetch| fetch.is_ok) {
@@ -62,8 +63,14 @@ fn find(context: &Context, findings: &mut Findings) {
             let messages = &context.facts.key(fetch.key).messages;
             let mut due = uncommitted.range((fetch.key, passed.start)..(fetch.key, passed.end));
             skipped = due.find_map(|(&(_, offset), &number)| {
-                let is_skipped = is_missing(offset) && removal.of_compacted(number).is_none();
-                is_skipped.then(|| (offset, &messages[number as usize]))
+                let message = &messages[number as usize];
+                // A message that was sent later has taken the offset after a truncation.
+                let was_sent = message
+                    .writer()
+                    .is_some_and(|send| !history.op(fetch.op).precedes(history.op(send)));
+                let is_skipped =
+                    was_sent && is_missing(offset) && removal.of_compacted(number).is_none();
+                is_skipped.then_some((offset, message))
             });
         }
         if let Some((offset, message)) = skipped {

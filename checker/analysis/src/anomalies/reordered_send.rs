@@ -42,7 +42,8 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
         Allowed::Never,
-        "a message is appended after every message that was acknowledged before it was sent",
+        "a message is appended after every message that was acknowledged or committed before it \
+         was sent",
         source::DESIGN,
     ),
     exceptions: &[
@@ -69,8 +70,8 @@ const IN_LOGS: InLogs = InLogs {
     tags: &[Tag::Grave],
     needs: &[Need::Acknowledgements],
     counted: Counted::Each(
-        "time a later send was stored before an acknowledged one",
-        "times a later send was stored before an acknowledged one",
+        "time a send was stored out of real-time order",
+        "times a send was stored out of real-time order",
     ),
     ..InLogs::found_by(Search::Alone(find), recheck)
 };
@@ -234,12 +235,15 @@ fn report_watermark(
     let mut about = About::from(key.key)
         .between(response.invoked, u32::MAX)
         .at(offset);
-    about.loss.committed_in = response.term;
     let message = key.at_index(stored.index);
     if message.acknowledged() && key.first(message) == key.last(message) {
         about.missed = stored.send.completed.seq;
         let acknowledgement = context.excuses.acknowledgement(key.key, message);
-        about.loss.missed_in = acknowledgement.map(|known| known.epochs.highest);
+        let epochs = acknowledgement.map(|known| known.epochs);
+        about.loss.missed_in = epochs.map(|epochs| epochs.highest);
+        // With acks=1, a deposed leader may have acknowledged it.
+        let is_of_later_epoch = |term: &i64| epochs.is_some_and(|epochs| epochs.lowest >= *term);
+        about.loss.committed_in = response.term.filter(is_of_later_epoch);
     }
     findings.add(Kind::ReorderedSend, about, || {
         Details::new(context.facts.history)

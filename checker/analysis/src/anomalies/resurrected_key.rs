@@ -250,6 +250,19 @@ fn committed_at(facts: &Facts, key: &KeyFacts, number: u32) -> Option<i64> {
     (is_read || is_sole && is_safe && message.acknowledged()).then(|| key.log.offsets.at(index))
 }
 
+/// The offsets and numbers of the committed messages of one record key, ascending.
+fn committed_updates(
+    facts: &Facts,
+    key: &KeyFacts,
+    log: &CompactedLog,
+    record_key: u32,
+) -> Vec<(i64, u32)> {
+    let placed = |&number: &u32| Some((committed_at(facts, key, number)?, number));
+    let mut updates = Vec::from_iter(log.messages[record_key as usize].iter().filter_map(placed));
+    updates.sort_unstable();
+    updates
+}
+
 /// How long after its last response a deposed leader may still serve a consumer.
 const DEPOSED_NANOS: i64 = 1_000_000_000;
 
@@ -309,6 +322,7 @@ fn find(context: &Context, findings: &mut Findings) {
     let mut passes = of_consumers(facts);
     passes.extend(history.audits.iter().filter_map(|it| of_replica(facts, it)));
     let mut reported = FxHashSet::default();
+    let mut committed = FxHashMap::default();
     for (at, pass) in passes.iter().enumerate() {
         let (key, Some(log)) = (facts.key(pass.key), compaction.log(pass.key)) else {
             continue;
@@ -317,15 +331,13 @@ fn find(context: &Context, findings: &mut Findings) {
         stale.retain(|(_, (number, ..))| !log.is_tombstone[*number as usize]);
         stale.sort_by_key(|(_, (_, offset, _))| *offset);
         for (&record_key, &(number, offset, reader)) in stale {
-            let committed = |&it: &u32| Some((committed_at(facts, key, it)?, it));
-            let all = log.messages[record_key as usize]
-                .iter()
-                .filter_map(committed);
-            let last = all
-                .filter(|(it, _)| (offset.saturating_add(1)..pass.end()).contains(it))
-                .max();
-            let Some((deleted_at, tombstone)) = last.filter(|it| log.is_tombstone[it.1 as usize])
-            else {
+            let updates = committed.entry((pass.key, record_key));
+            let updates = updates.or_insert_with(|| committed_updates(facts, key, log, record_key));
+            let passed = &updates[..updates.partition_point(|&(update, _)| update < pass.end())];
+            let is_later_tombstone = |&&(update, number): &&(i64, u32)| {
+                update > offset && log.is_tombstone[number as usize]
+            };
+            let Some(&(deleted_at, tombstone)) = passed.last().filter(is_later_tombstone) else {
                 continue;
             };
             let Some(op) = pass.passed(deleted_at) else {

@@ -186,7 +186,7 @@ impl Elections {
                 steps += usize::from(LEADS.get(steps).is_some_and(fits));
             }
         }
-        steps == LEADS.len()
+        steps == LEADS.len() || self.of_key(key).is_empty()
     }
 
     /// Whether a broker was seen to lead after an election, and before an event.

@@ -129,7 +129,7 @@ impl Delivery {
 pub(crate) struct Unknowns<'o>(&'o [u32]);
 
 impl Unknowns<'_> {
-    fn has_one_before(&self, event: u32) -> bool {
+    pub fn has_one_before(&self, event: u32) -> bool {
         self.0.first().is_some_and(|&invoked| invoked < event)
     }
 

@@ -93,7 +93,14 @@ impl<'h> Excuses<'h> {
                 .is_some_and(|last| message.index < last)
             && !facts.in_transactions(key)
             && !facts.has_gaps(key)
-            && !facts.key(key).log.has_conflict(message.index)
+            && !self.has_polled_rival(key, message.index)
+    }
+
+    /// Whether several messages had an index, and one of them was polled.
+    fn has_polled_rival(&self, key: KeyId, index: u32) -> bool {
+        let key = self.facts.key(key);
+        let mut rivals = key.log.messages_at(index);
+        key.log.has_conflict(index) && rivals.any(|number| key.messages[number as usize].read())
     }
 
     /// What removed the messages of one partition by the end of the history.

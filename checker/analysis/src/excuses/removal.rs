@@ -6,6 +6,7 @@
 //! request that had not been acknowledged. No removal explains a record that its replica serves
 //! later.
 
+mod cleanable;
 mod due;
 mod later_reads;
 mod log_start;
@@ -27,6 +28,7 @@ use crate::evidence::visibility_delay::VisibilityDelay;
 use crate::evidence::watermarks::ListOffsetsResponse;
 use crate::facts::compaction::END;
 use crate::facts::{Dialect, Facts, Message, NONE};
+use cleanable::Cleanable;
 use due::{Due, Sends};
 use later_reads::{LaterReads, polls_by_key};
 pub(crate) use reading::{Reader, Reading};
@@ -63,6 +65,7 @@ pub(super) struct Deletions {
     requests: OnceLock<Vec<Requests>>,
     polls: OnceLock<Vec<Vec<(OpId, u32)>>>,
     later_reads: Vec<OnceLock<LaterReads>>,
+    cleanable: Vec<OnceLock<Cleanable>>,
 }
 
 impl Deletions {
@@ -83,6 +86,7 @@ impl Deletions {
             requests: OnceLock::new(),
             polls: OnceLock::new(),
             later_reads: by_key(facts),
+            cleanable: by_key(facts),
         }
     }
 }
@@ -151,6 +155,7 @@ fn may_remove_more(name: &str, first: Option<&str>, new: &str) -> bool {
 }
 
 /// What may have been removed from one partition by one moment.
+#[derive(Clone)]
 pub(crate) struct Removal<'e> {
     excuses: &'e Excuses<'e>,
     key: KeyId,
@@ -534,17 +539,35 @@ impl Removal<'_> {
         (!self.is_served_later(number)).then_some(ruling)
     }
 
-    /// The same for the copy at one offset. The last copy of a duplicate needs a successor like any
+    /// The same for the record at an index. The last copy of a duplicate needs a successor like any
     /// other record.
-    pub fn of_compacted_copy(&self, number: u32, offset: i64) -> Option<Ruling> {
-        let ruling = self.of_compacted(number)?;
+    pub fn of_compacted_at(&self, index: u32) -> Option<Ruling> {
         let facts = self.excuses.facts;
+        let number = facts.shown_at(self.key, index);
+        let ruling = self.of_compacted(number)?;
+        let offset = facts.key(self.key).log.offsets.at(index);
         let log = facts
             .compaction()
             .log(self.key)
             .filter(|_| !self.is_compaction_unknown);
         let is_kept = log.is_some_and(|log| log.keeps_last_copy(number, offset, self.at));
         (!is_kept).then_some(ruling)
+    }
+
+    /// Those of some indices whose records compaction cannot have removed, in order.
+    pub fn uncompacted(self, mut indices: Range<u32>) -> impl Iterator<Item = u32> {
+        let (excuses, key) = (self.excuses, self.key);
+        let cleanable = excuses.facts.compaction().log(key).map(|log| {
+            excuses.deletions().cleanable[key.at()].get_or_init(|| Cleanable::of(excuses, key, log))
+        });
+        let at = self.at;
+        let doubtful = std::iter::from_fn(move || {
+            if let Some(cleanable) = cleanable {
+                indices.start = cleanable.first_doubtful(indices.clone(), at)?;
+            }
+            indices.next()
+        });
+        doubtful.filter(move |&index| self.of_compacted_at(index).is_none())
     }
 
     /// Rules on a message by what the run's first settings let the cleaner remove.

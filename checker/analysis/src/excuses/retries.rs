@@ -36,9 +36,8 @@ impl Excuses<'_> {
         let about = self.by_retry(self.of_jump(jump), jump.to_op, || false);
         let history = self.facts.history;
         let send = history.op(jump.to_op);
-        // With acks=1, a later batch needs no retry to get a lower offset from the next leader.
-        let may_have_two_leaders =
-            self.facts.acks == Acks::Leader && history.acknowledged_by(send, jump.key).is_none();
+        // A later batch needs no retry to get a lower offset from another leader.
+        let may_have_two_leaders = history.acknowledged_by(send, jump.key).is_none();
         match self.election_during(jump.key, send) {
             Some(election) if about.is_beyond_retry && may_have_two_leaders => {
                 let reason =

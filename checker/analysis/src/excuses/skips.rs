@@ -4,8 +4,8 @@ use std::ops::Range;
 
 use checker_history::KeyId;
 
-use super::removal::{Reader, Reading, Removal};
-use super::{About, Excuses, Reason, Ruling};
+use super::removal::{Reader, Reading};
+use super::{About, Excuses, Reason};
 use crate::evidence::consumer_starts::FirstPoll;
 use crate::evidence::jumps::Jump;
 use crate::facts::Dialect;
@@ -109,22 +109,9 @@ impl<'h> Excuses<'h> {
 
     /// The skipped messages that compaction does not explain, by number and in order.
     pub fn uncompacted(&self, skip: &Skip) -> impl Iterator<Item = u32> {
-        let log = &self.facts.key(skip.key).log;
         let removal = self.removal_during(skip.key, skip.reading);
-        let indices = skip.indices.clone();
-        let indices =
-            indices.filter(move |&index| self.compacted(&removal, skip.key, index).is_none());
-        indices.map(|index| log.order[index as usize])
-    }
-
-    /// Rules on the record at an index, which compaction may have removed.
-    fn compacted(&self, removal: &Removal, key: KeyId, index: u32) -> Option<Ruling> {
-        let facts = self.facts;
-        let log = &facts.key(key).log;
-        let number = facts
-            .polled_at(key, index)
-            .unwrap_or(log.order[index as usize]);
-        removal.of_compacted_copy(number, log.offsets.at(index))
+        let indices = removal.uncompacted(skip.indices.clone());
+        indices.map(|index| self.facts.shown_at(skip.key, index))
     }
 
     /// Whether a jump's skip only passes messages that were never delivered, and that control
@@ -144,10 +131,10 @@ impl<'h> Excuses<'h> {
         let key = self.facts.key(skip.key);
         let log = &key.log;
         let removal = self.removal_during(skip.key, skip.reading);
-        let compacted = |index: u32| self.compacted(&removal, skip.key, index);
-        let uncompacted = || (skip.indices.clone().rev()).filter(|&at| compacted(at).is_none());
-        let Some(last) = uncompacted().next() else {
-            return Some(about.dismissed(compacted(skip.indices.start)));
+        let remaining = Vec::from_iter(removal.clone().uncompacted(skip.indices.clone()));
+        let uncompacted = || remaining.iter().rev().copied();
+        let Some(&last) = remaining.last() else {
+            return Some(about.dismissed(removal.of_compacted_at(skip.indices.start)));
         };
         // It goes on at the log start offset, or at the first record that is left from there.
         let is_refuted = |index: u32| {

@@ -30,6 +30,12 @@ impl Facts<'_> {
             .filter(|number| *number != NONE)
     }
 
+    /// That message, or else the one that the version order has there.
+    pub(crate) fn shown_at(&self, key: KeyId, index: u32) -> u32 {
+        let polled = self.polled_at(key, index);
+        polled.unwrap_or_else(|| self.key(key).log.order[index as usize])
+    }
+
     fn polled_messages(&self) -> PolledMessages {
         let mut polled = PolledMessages::default();
         for key in self.keys.iter().filter(|key| !key.spread.is_empty()) {

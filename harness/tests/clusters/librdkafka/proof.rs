@@ -68,6 +68,35 @@ fn an_error_after_a_lost_response_proves_nothing() {
 }
 
 #[test]
+fn a_send_names_its_broker_and_says_whether_it_was_retried() {
+    let lost = RDKafkaRespErr::RD_KAFKA_RESP_ERR__TRANSPORT;
+    let refused = RDKafkaRespErr::RD_KAFKA_RESP_ERR_NOT_LEADER_FOR_PARTITION;
+    for library in [Library::Librdkafka, Library::Own] {
+        for errors in [&[][..], &[lost], &[refused]] {
+            let cluster = cluster(2, 1);
+            cluster
+                .partition_leader(TOPIC, 0, Some(2))
+                .expect("a leader");
+            cluster.request_errors(RDKafkaApiKey::Produce, errors);
+            let settings = ClientSettings {
+                library,
+                idempotence: false,
+                ..settings(&cluster.bootstrap_servers(), WITHIN)
+            };
+            let outcome = send(&settings, TOPIC, &one_each(0..1));
+            let case = format!("{library:?} after {errors:?}");
+            assert_eq!(
+                Vec::from_iter(outcome.acknowledged_by.sole()),
+                [(0, 2)],
+                "{case}"
+            );
+            let retried = outcome.retried.map(|partitions| partitions.len());
+            assert_eq!(retried, Some(errors.len()), "{case}");
+        }
+    }
+}
+
+#[test]
 fn a_message_without_a_partition_is_never_sent() {
     let cluster = cluster(1, 1);
     let settings = settings(&cluster.bootstrap_servers(), WITHIN);

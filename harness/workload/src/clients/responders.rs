@@ -20,7 +20,7 @@ impl Responders {
     }
 
     /// Each partition that had only one responder, with Kafka's id of that broker.
-    pub(crate) fn sole(&self) -> impl Iterator<Item = (i32, i32)> {
+    pub fn sole(&self) -> impl Iterator<Item = (i32, i32)> {
         let all = self.0.iter();
         all.filter_map(|(partition, broker)| Some((*partition, (*broker)?)))
     }

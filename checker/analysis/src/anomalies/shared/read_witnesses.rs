@@ -33,7 +33,7 @@ impl<'h> Context<'h> {
         let key = self.facts.key(key);
         let index = key.log.index_of(offset)?;
         let polled = self.facts.polled_at(key.key, index);
-        let number = polled.unwrap_or(key.log.order[index as usize]);
+        let number = self.facts.shown_at(key.key, index);
         let message = &key.messages[number as usize];
         let is_settled = !key.log.has_conflict(index) && key.first(message) == key.last(message);
         // A late EndTxn request may undo a transaction's acknowledgement.
@@ -79,15 +79,6 @@ impl<'h> Context<'h> {
         self.excuses.removal_during(read.key, reading)
     }
 
-    /// The witness at an offset, unless it may have been compacted.
-    fn uncompacted_at(&self, key: KeyId, removal: &Removal, offset: i64) -> Option<&'h Message> {
-        let (number, message) = self.committed_at(key, offset)?;
-        removal
-            .of_compacted_copy(number, offset)
-            .is_none()
-            .then_some(message)
-    }
-
     /// The witnesses within some offsets that a read must find.
     pub(crate) fn retained(
         &self,
@@ -110,19 +101,26 @@ impl<'h> Context<'h> {
         within: Range<i64>,
     ) -> impl Iterator<Item = (i64, &'h Message)> {
         let key = read.key;
-        let removal = self.removal_for(read);
-        let offsets = &self.facts.key(key).log.offsets;
-        let first = offsets.after(within.start.saturating_sub(1));
-        std::iter::successors(first, |offset| offsets.after(*offset))
-            .take_while(move |offset| *offset < within.end)
-            .filter_map(move |offset| Some((offset, self.uncompacted_at(key, &removal, offset)?)))
+        let log = &self.facts.key(key).log;
+        let index_from = |offset: i64| {
+            let first = log.offsets.after(offset.saturating_sub(1));
+            first
+                .and_then(|first| log.index_of(first))
+                .unwrap_or(log.order.len() as u32)
+        };
+        let indices = index_from(within.start)..index_from(within.end);
+        let offsets = self
+            .removal_for(read)
+            .uncompacted(indices)
+            .map(|index| log.offsets.at(index));
+        offsets.filter_map(move |offset| Some((offset, self.committed_at(key, offset)?.1)))
     }
 
     /// Whether the record with this offset and value is such a witness.
     pub(crate) fn is_retained(&self, read: &Read, offset: i64, value: Value) -> bool {
-        let removal = self.removal_for(read);
-        let witness = self.uncompacted_at(read.key, &removal, offset);
-        offset >= removal.bound() && witness.is_some_and(|message| message.value == value)
+        let mut witness = self.uncompacted(read, offset..offset.saturating_add(1));
+        offset >= self.removal_for(read).bound()
+            && witness.any(|(_, message)| message.value == value)
     }
 
     /// The same as [`Self::serving_epoch`], or else that broker's epoch in its next response.
@@ -149,14 +147,15 @@ impl<'h> Context<'h> {
         let witness = self.committed_at(read.key, offset).map(|(_, it)| it);
         let time = |op: Option<OpId>| op.map(|it| history.op(it));
         let sent = time(witness.and_then(Message::writer)).map_or(0, |it| it.invoked.seq);
-        let polled = time(witness.and_then(Message::first_reader)).map_or(0, |it| it.completed.seq);
+        let shown_by = witness.and_then(|message| message.first_reader().or(message.writer()));
+        let known = time(shown_by).map_or(0, |op| op.completed.seq);
         let read_at = history.op(read.op);
         let from = if sent < read_at.completed.seq {
             sent
         } else {
             0
         };
-        About::from(read.key).between(from, polled.max(read_at.completed.seq))
+        About::from(read.key).between(from, known.max(read_at.completed.seq))
     }
 
     /// The details of a read, and of the witness at `offset`, if there is one.

@@ -37,7 +37,7 @@ struct Write {
     is_lasting: bool,
 }
 
-/// The offsets of the messages of transactions with an unknown outcome, which the log lacks.
+/// The offsets of the messages of aborted and indeterminate transactions, which the log lacks.
 pub(crate) fn acknowledged_offsets(facts: &Facts) -> FxHashMap<(KeyId, u32), i64> {
     let mut offsets = FxHashMap::default();
     for (id, op) in facts.data_ops() {

@@ -13,6 +13,7 @@ use crate::facts::compaction::END;
 use crate::facts::{Facts, Message, NONE};
 
 /// The records that one rule lets a broker delete.
+#[derive(Clone)]
 pub(super) struct Due {
     pub below: i64,
     /// The latest time at which such a record can have been sent.

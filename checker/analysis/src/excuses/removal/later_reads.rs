@@ -117,11 +117,23 @@ impl LaterReads {
         }
     }
 
-    /// Whether the replica that served `missed` served the message in a read that began afterwards.
-    pub fn have(&self, number: u32, offset: i64, missed: Reading) -> bool {
+    /// The event before which the last read that returned a message fetched nothing; 0 without any.
+    pub fn last_began(&self, number: u32) -> u32 {
+        self.entries(number)
+            .map(|served| served.since)
+            .max()
+            .unwrap_or(0)
+    }
+
+    fn entries(&self, number: u32) -> impl Iterator<Item = &Served> {
         let entry = |position: u32| self.served.get(position as usize);
         let last = entry(self.last[number as usize]);
-        std::iter::successors(last, |served| entry(served.previous))
+        std::iter::successors(last, move |served| entry(served.previous))
+    }
+
+    /// Whether the replica that served `missed` served the message in a read that began afterwards.
+    pub fn have(&self, number: u32, offset: i64, missed: Reading) -> bool {
+        self.entries(number)
             .filter(|served| served.since > missed.until.seq)
             .any(|served| {
                 let serving = self.replicas.serving(missed);

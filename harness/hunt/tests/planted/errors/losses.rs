@@ -102,9 +102,16 @@ fn remove<'r>(run: &'r Run, reads: &[&'r Read], records: &[Record]) -> Option<Pl
     let lines: Vec<usize> = reads.iter().map(|read| read.op.completion).collect();
     let (first, last) = (records.first()?.offset, records.last()?.offset);
     let what = format!("events {lines:?} lack offsets {first} to {last} of {key}");
+    let may_be_aborted = |&record: &Record| {
+        let is_gone = history.reads_with(key, record).len() == reads.len();
+        let send = history.message_of(key, record).map(|message| &message.op);
+        send.filter(|op| is_gone && history.completion_of(op)["f"] == "txn")
+            .is_some_and(|op| blind_spots::may_have_met_late_end_txn(history, op))
+    };
     let is_allowed_loss = |&record: &Record| is_allowed_loss(run, reads, record);
     let blind_spot = (BlindSpot::EarlyRemoval.when(is_hidden))
-        .or_else(|| BlindSpot::WeakSettings.when(records.iter().all(is_allowed_loss)));
+        .or_else(|| BlindSpot::WeakSettings.when(records.iter().all(is_allowed_loss)))
+        .or_else(|| BlindSpot::LateRequest.when(records.iter().all(may_be_aborted)));
     is_error.then(|| Planted::new(draft, what).hidden_by(blind_spot))
 }
 
@@ -119,8 +126,11 @@ fn is_allowed_loss(run: &Run, reads: &[&Read], record: Record) -> bool {
     else {
         return false;
     };
-    // Only compaction and markers leave gaps at which a truncated record may have been.
-    let has_gaps = history.setting("transactions") == true || message.record_key.is_some();
+    // A truncated record leaves no hole, unless markers, compaction or deletions leave others.
+    let mut samples = history.samples_of(&first_read.key);
+    let has_gaps = history.setting("transactions") == true
+        || message.record_key.is_some()
+        || samples.any(|sample| sample.log_start > Some(0));
     blind_spots::has_no_acknowledgements(history)
         || has_gaps && blind_spots::is_beside_election(run, &message.op, first_read)
 }

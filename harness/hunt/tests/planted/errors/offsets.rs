@@ -6,7 +6,7 @@ use serde_json::json;
 use super::{Planted, Stored, pick, some_read, up_to};
 use crate::blind_spots::{self, BlindSpot};
 use crate::draft::Draft;
-use crate::history::{GroupOffset, History, Outcome, Sample, Source};
+use crate::history::{GroupOffset, History, Outcome, Record, Sample, Source};
 use crate::runs::Run;
 use crate::truth::{Leader, Time};
 
@@ -47,7 +47,12 @@ pub fn shift_polled_record<'r>(run: &'r Run, rng: &mut Rng) -> Option<Planted<'r
     }
     let (line, from) = (poll.op.completion, poll.records[first].offset);
     let what = format!("event {line} adds {shift} to the offsets from {from} on");
-    Some(Planted::new(draft, what))
+    let may_have_copies = |record: &Record| {
+        let message = run.history.message_of(&poll.key, *record);
+        message.is_some_and(|sent| blind_spots::may_have_retried(&run.history, &sent.op, &poll.key))
+    };
+    let is_hidden = poll.records[first..].iter().all(may_have_copies);
+    Some(Planted::new(draft, what).hidden_by(BlindSpot::UnseenRetry.when(is_hidden)))
 }
 
 pub fn return_stale_commit<'r>(run: &'r Run, rng: &mut Rng) -> Option<Planted<'r>> {

@@ -106,7 +106,7 @@ impl<'f> StoredInputs<'f> {
         send.outcome != Outcome::Open && Some(send.completed.seq) < read
     }
 
-    /// The invocation of the last full read that reached the end of a log which nothing has shortened.
+    /// The invocation of the last full read of the whole log, if nothing has shortened that log.
     fn last_complete_read(&self) -> Option<u32> {
         let history = self.facts.history;
         let key = self.partition.key;
