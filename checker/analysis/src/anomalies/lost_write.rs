@@ -212,8 +212,8 @@ fn first_skips(context: &Context, findings: &Findings) -> FxHashMap<(KeyId, u32)
     skips
 }
 
-/// The unread messages at whose offset another one was polled after their acknowledgement, each
-/// with the end of that poll.
+/// The unread messages at whose offset another one was polled, each with the moment by which both
+/// that poll and their own send had ended.
 fn replacements<'f>(facts: &'f Facts) -> impl Iterator<Item = ((KeyId, u32), Reading)> + 'f {
     facts.keys.iter().flat_map(move |key| {
         let conflicts = key.log.conflicts.iter();
@@ -223,8 +223,8 @@ fn replacements<'f>(facts: &'f Facts) -> impl Iterator<Item = ((KeyId, u32), Rea
             let message = &key.messages[number as usize];
             let stored = facts.history.op(message.writer()?).completed;
             let poll = facts.history.op(reader_at(key, index)?);
-            let is_replaced = !message.read() && stored.seq < poll.invoked.seq;
-            is_replaced.then_some(((key.key, number), Reading::any(poll.completed)))
+            let replaced = std::cmp::max_by_key(stored, poll.completed, |moment| moment.seq);
+            (!message.read()).then_some(((key.key, number), Reading::any(replaced)))
         })
     })
 }

@@ -1,8 +1,8 @@
 //! Shared code for the anomalies of reads at any offset: which messages a read must find.
 //!
 //! A witness is committed at its offset: it is the only message that was polled there, or it was
-//! acknowledged with acks=all, and has only that offset, which no other message ever had. So every
-//! replica whose high watermark covers that offset holds it, even a deposed leader.
+//! fetched or acknowledged with acks=all, and has only that offset, which no other message ever
+//! had. So every replica whose high watermark covers that offset holds it, even a deposed leader.
 
 use std::ops::Range;
 
@@ -39,7 +39,12 @@ impl<'h> Context<'h> {
         // A late EndTxn request may undo a transaction's acknowledgement.
         let is_replicated =
             |writer| acks == Acks::All && message.acknowledged() && !self.facts.is_excused(writer);
-        let is_committed = |writer| polled.is_some() || is_settled && is_replicated(writer);
+        let was_fetched = || {
+            let fetched = self.facts.random_reads().at(key.key, offset);
+            acks != Acks::All && fetched.is_some_and(|record| record.value == message.value)
+        };
+        let is_committed =
+            |writer| polled.is_some() || is_settled && (is_replicated(writer) || was_fetched());
         (!message.failed() && message.writer().is_some_and(is_committed))
             .then_some((number, message))
     }
