@@ -141,7 +141,7 @@ impl Timeline {
         if self.has_shared_storage {
             return Ruling::Forbidden;
         }
-        if self.elects_coordinators_uncleanly && self.may_lose_isr(0, about.missed) {
+        if self.elects_coordinators_uncleanly && self.may_lose_isr(None, 0, about.missed) {
             return Ruling::Excused(Excuse::UncleanElection.because([]));
         }
         let least = if self.syncs_all_topics {
@@ -159,16 +159,21 @@ impl Timeline {
         let from = old_term_began.min(election.earliest).min(about.sent);
         let to = election.first_seen();
         (self.unclean_elections).are_enabled(about.key, election.earliest, to)
-            && self.may_lose_isr(from, to)
+            && self.may_lose_isr(Some(about.key), from, to)
     }
 
     /// Whether all members of an ISR may have been unavailable at some time between two events.
-    /// Only then does the controller elect another replica.
-    fn may_lose_isr(&self, from: u32, to: u32) -> bool {
-        let mut faults = self.faults.iter().filter(|fault| {
-            !fault.is_planned && !matches!(fault.effect, Effect::Clock | Effect::Election)
-        });
-        !self.faults.are_recorded || faults.any(|fault| fault.overlaps(from, to))
+    /// Only then does the controller elect another replica. `None` stands for any partition.
+    fn may_lose_isr(&self, key: Option<KeyId>, from: u32, to: u32) -> bool {
+        let may_hit_isr = |fault: &&Fault| match fault.effect {
+            Effect::Clock | Effect::Election => false,
+            Effect::Move => key.is_none(),
+            _ => !fault.is_planned,
+        };
+        let mut faults = self.faults.iter().filter(may_hit_isr);
+        !self.faults.are_recorded
+            || faults.any(|fault| fault.overlaps(from, to))
+            || key.is_some_and(|key| self.move_of(key, from, to).is_some())
     }
 
     /// The best ruling for any election between a write and the time when it was missed. One that
