@@ -19,7 +19,6 @@ use crate::definition::{
     Context, FindAlone, FindInGroups, FindInJumps, FindInMessages, FindInReach, Search,
 };
 use crate::evidence::full_reads::FullReads;
-use crate::evidence::group_offsets::GroupOffsets;
 use crate::evidence::reach;
 use crate::evidence::reported_watermarks::ReportedWatermarks;
 use crate::evidence::timeouts::stated_recovery_limit;
@@ -199,11 +198,8 @@ impl Searches {
         for find in &self.alone {
             find(context, findings);
         }
-        if !self.groups.is_empty() {
-            let offsets = GroupOffsets::collect(facts);
-            for find in &self.groups {
-                find(context, &offsets, findings);
-            }
+        for find in &self.groups {
+            find(context, context.excuses.group_offsets(), findings);
         }
         match facts.dialect {
             Dialect::Own => read_skew::find(facts, options.strict_reads, findings),

@@ -14,11 +14,12 @@
 //!
 //! A fetched offset is also an overrun if the only attempt to commit it definitely failed, because
 //! those records must be redelivered. With manual commits, so is an offset above every attempted
-//! commit.
+//! commit. A new member of the harness that commits before it has polled a record shows where it
+//! has resumed. After a rewind, a member that has fetched the lower offset must resume there.
 
 use std::collections::BTreeMap;
 
-use checker_history::{KeyId, Moment, OpId, Outcome, ProcessId};
+use checker_history::{Function, KeyId, Moment, OpId, Outcome, ProcessId};
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::Value as Json;
 
@@ -101,6 +102,7 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
             polls: polls.iter().peekable(),
             delivered: BTreeMap::new(),
             of_process: FxHashMap::default(),
+            readers: FxHashSet::default(),
             committed: None,
             latest: None,
             checked_below: 0,
@@ -132,11 +134,13 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
                 (offsets.unknown_transactions(group)).has_one_before(entry.completed);
             let failed_commit =
                 failed_commit.filter(|_| began_before && ahead.is_none() && !may_be_repeated);
-            let above = (ahead.is_none()
-                && failed_commit.is_none()
-                && !offsets.auto_commit_possible())
-            .then(|| above_all_commits(entry, (&known_commits, &attempts), offsets, &progress))
-            .flatten();
+            let above =
+                (ahead.is_none() && failed_commit.is_none() && !offsets.auto_commit_possible())
+                    .then(|| {
+                        above_all_commits(entry, (&known_commits, &attempts), offsets, &progress)
+                            .or_else(|| above_own_fetch(entries, at, offsets, &progress))
+                    })
+                    .flatten();
             if ahead.is_none() && failed_commit.is_none() && above.is_none() {
                 continue;
             }
@@ -181,6 +185,8 @@ struct Progress<'a, 'h> {
     delivered: BTreeMap<i64, i64>,
     /// By process, the offset after the last record it received.
     of_process: FxHashMap<ProcessId, i64>,
+    /// The processes that have received a record, also before a rebalance.
+    readers: FxHashSet<ProcessId>,
     /// The lowest offset that was known to be committed so far.
     committed: Option<i64>,
     /// The highest such offset.
@@ -219,6 +225,7 @@ impl Progress<'_, '_> {
                 continue;
             }
             self.record_delivery(poll.first, poll.next);
+            self.readers.insert(poll.process);
             let reached = self.of_process.entry(poll.process).or_default();
             *reached = poll.next.max(*reached);
         }
@@ -332,6 +339,21 @@ impl Progress<'_, '_> {
         entry.reached.is_some_and(over_nothing)
     }
 
+    /// Whether a commit is that of a member whose position can only come from the group's offset,
+    /// because it has received no record, and has not followed `auto.offset.reset`.
+    fn is_commit_of_new_member(&self, commit: &Entry) -> bool {
+        let history = self.facts.history;
+        let op = history.op(commit.op);
+        if commit.source != Source::Attempt || self.readers.contains(&op.process) {
+            return false;
+        }
+        let starts = self.excuses.consumer_starts();
+        starts.before(op).is_some_and(|start| {
+            history.op(start.op).function == Function::Subscribe
+                && !starts.may_have_reset(op, start.invoked)
+        })
+    }
+
     /// The highest offset below `limit` delivered to the group; -1 if none.
     fn delivered_below(&self, limit: i64) -> i64 {
         let delivered = self.delivered.range(..limit).next_back();
@@ -390,10 +412,11 @@ impl KnownCommits {
 fn above_all_commits(
     entry: &Entry,
     (known_commits, attempts): (&KnownCommits, &Attempts),
-    offsets: &GroupOffsets<'_>,
+    offsets: &GroupOffsets,
     progress: &Progress<'_, '_>,
 ) -> Option<(i64, i64)> {
-    let conclusive = matches!(entry.source, Source::Fetched | Source::Resumed);
+    let is_own_commit = progress.is_commit_of_new_member(entry);
+    let conclusive = is_own_commit || matches!(entry.source, Source::Fetched | Source::Resumed);
     // Without a committed offset, a group may start anywhere.
     let (most, since) = known_commits.highest?;
     if !conclusive || known_commits.none >= since || offsets.unknown_between(0, entry.completed) {
@@ -402,13 +425,56 @@ fn above_all_commits(
     if progress.continues(entry) {
         return None;
     }
-    let committed = attempts.highest_before(entry.completed).max(most);
+    let positioned = if is_own_commit {
+        entry.invoked
+    } else {
+        entry.completed
+    };
+    let committed = attempts.highest_before(positioned).max(most);
     let deleted = progress.deleted_below(entry);
     if deleted > committed {
         return None; // The offset was deleted, so `auto.offset.reset` applies.
     }
     let first = progress.next_read(committed, entry.offset)?;
     Some((committed, first))
+}
+
+/// If the entry `at` is of a member that resumed above the offset which it had just fetched,
+/// returns the nearest offset that the group may have had, and the first message after it.
+fn above_own_fetch(
+    entries: &[Entry],
+    at: usize,
+    offsets: &GroupOffsets,
+    progress: &Progress<'_, '_>,
+) -> Option<(i64, i64)> {
+    let history = progress.facts.history;
+    let resumed = &entries[at];
+    if resumed.source != Source::Resumed || progress.continues(resumed) {
+        return None;
+    }
+    let member = history.op(resumed.op).process;
+    let earlier = entries[..at].iter().rev();
+    let mut since_assignment =
+        earlier.take_while(|entry| history.op(entry.op).completed.seq > resumed.invoked);
+    let fetched = since_assignment
+        .find(|entry| entry.source == Source::Fetched && history.op(entry.op).process == member)?;
+    if !(0..resumed.offset).contains(&fetched.offset)
+        || progress.deleted_below(resumed) > fetched.offset
+        || offsets.unknown_between(0, resumed.completed)
+    {
+        return None;
+    }
+    progress.next_read(fetched.offset, resumed.offset)?;
+    let concurrent = (entries.iter())
+        .filter(|entry| entry.may_commit(resumed.invoked, resumed.completed))
+        .map(|entry| entry.offset);
+    // The member may have looked up its position before the rewind.
+    if concurrent.clone().any(|offset| offset <= fetched.offset) {
+        return None;
+    }
+    let nearest = concurrent.filter(|offset| *offset <= resumed.offset).max();
+    let committed = nearest.unwrap_or(fetched.offset);
+    Some((committed, progress.next_read(committed, resumed.offset)?))
 }
 
 /// Whether the client was told that this commit had failed. A request in transit has its own entry.
@@ -426,12 +492,12 @@ struct FailedCommit {
 }
 
 /// The only attempt to commit the offset of entry `at`, if that attempt definitely failed.
-fn failed_commit<'h>(
+fn failed_commit(
     (entries, failed_offsets): (&[Entry], &FxHashSet<i64>),
     at: usize,
-    offsets: &GroupOffsets<'h>,
+    offsets: &GroupOffsets,
     progress: &Progress<'_, '_>,
-    of: (&'h str, KeyId),
+    of: (&str, KeyId),
 ) -> Option<FailedCommit> {
     let facts = progress.facts;
     let observed = entries[at];
@@ -523,8 +589,8 @@ fn describe(witness: &Json) -> String {
     }
     if has(witness, "committed") {
         return format!(
-            "group {} is at offset {} of {key} (operation {}), although no member tried to commit \
-             more than {}, so it skips the message at offset {}.",
+            "group {} is at offset {} of {key} (operation {}), although the nearest offset that it \
+             can have committed is {}, so it skips the message at offset {}.",
             is("group"),
             is("offset"),
             is("op"),

@@ -104,9 +104,9 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
 
 /// Whether a consumer may have auto-committed the lower offset, after it received older records
 /// again or after an indeterminate poll.
-fn auto_committed<'h>(
-    offsets: &GroupOffsets<'h>,
-    of: (&'h str, KeyId),
+fn auto_committed(
+    offsets: &GroupOffsets,
+    of: (&str, KeyId),
     (proof, observed): (&Entry, &Entry),
 ) -> bool {
     offsets.may_auto_commit(

@@ -163,9 +163,8 @@ impl Waiting {
                 index,
             }));
         }
-        // Another operation that did not succeed may have consumed records without recording them.
-        let is_recorded = op.outcome == Outcome::Ok
-            || op.outcome == Outcome::Fail && op.function == Function::Poll;
+        // An indeterminate operation may have consumed records without recording them.
+        let is_recorded = matches!(op.outcome, Outcome::Ok | Outcome::Fail);
         is_recorded && !self.keys.is_empty()
     }
 }

@@ -70,6 +70,8 @@ pub(crate) struct Fault {
     pub is_of_requests: bool,
     /// `None` if its brokers may have run at any time during it.
     pub outage: Option<Outage>,
+    /// The event by which the nemesis had ended every process that this fault ends, if it is known.
+    stopped_at: Option<u32>,
 }
 
 impl Fault {
@@ -100,17 +102,12 @@ impl Fault {
     /// Whether the nemesis had stopped all its brokers before an event. A broker that exits by
     /// itself may do so again and again until it has returned.
     pub fn has_struck_before(&self, event: u32) -> bool {
-        self.stopped_at().is_some_and(|stopped| stopped < event)
+        self.stopped_at.is_some_and(|stopped| stopped < event)
     }
 
     /// The event after which it ended no process.
     pub fn struck_by(&self) -> u32 {
-        self.stopped_at().unwrap_or(self.last_step)
-    }
-
-    fn stopped_at(&self) -> Option<u32> {
-        let outage = self.outage.as_ref()?;
-        matches!(self.event, Event::Fault(_)).then_some(outage.from.seq)
+        self.stopped_at.unwrap_or(self.last_step)
     }
 
     /// Whether it may have moved a replica of the partition with that name.
@@ -152,7 +149,10 @@ impl Fault {
         let duration = end
             .map_or(last.at.time, |(_, end)| end)
             .saturating_sub(first.at.time);
+        let outage = Outage::of(all());
+        let stopped_at = outage.as_ref().map(|outage| outage.from.seq);
         Some(Fault {
+            stopped_at: stopped_at.or_else(|| healing_at_point(all())),
             clock_error: ClockError::of(&first.value["skew"], duration),
             is_of_clients: effects.has_any(&[FaultEffect::Clients, FaultEffect::Application]),
             is_of_requests: effects.has_any(&[FaultEffect::Requests, FaultEffect::Unknown]),
@@ -164,9 +164,17 @@ impl Fault {
             brokers: brokers_of(all()),
             partition: first.value["partition"].as_str().map(str::to_owned),
             is_planned: false,
-            outage: Outage::of(all()),
+            outage,
         })
     }
+}
+
+/// The event at which a fault at a disk point was healed. Its broker may stop at any time before,
+/// but healing ends by starting that broker.
+fn healing_at_point<'h>(mut steps: impl Iterator<Item = &'h NemesisStep> + Clone) -> Option<u32> {
+    let has_failed = steps.clone().any(|step| step.failed);
+    let healed = steps.find(|step| step.step == FaultStage::Healed)?;
+    (healed.fault.ends_with("-at-point") && !has_failed).then_some(healed.at.seq)
 }
 
 /// ZooKeeper and etcd hold no records. Without them, brokers can only lose their sessions.
@@ -255,6 +263,7 @@ fn planned_restarts(history: &History) -> impl Iterator<Item = Fault> {
             is_of_clients: false,
             is_of_requests: false,
             outage: None,
+            stopped_at: None,
         })
     })
 }
@@ -310,6 +319,7 @@ fn fault_of_exit(history: &History, exit: &Observation, noticed_within: i64) -> 
             from: exit.op.completed,
             until: None,
         }),
+        stopped_at: None,
     }
 }
 

@@ -141,16 +141,23 @@ impl Unknowns<'_> {
     }
 }
 
-/// The entries of each group and key, in the order of completion.
+/// What the history shows of one group.
 #[derive(Default)]
-pub(crate) struct GroupOffsets<'h> {
-    by_group: BTreeMap<(&'h str, KeyId), Vec<Entry>>,
-    /// The deliveries to each group, in the order of the polls' invocations.
-    delivered: FxHashMap<(&'h str, KeyId), Vec<Delivery>>,
-    /// By group, the invocations of polls with an unknown result, ascending.
-    unknown_polls: FxHashMap<&'h str, Vec<u32>>,
+struct Group {
+    /// In the order of completion.
+    entries: BTreeMap<KeyId, Vec<Entry>>,
+    /// In the order of the polls' invocations.
+    delivered: FxHashMap<KeyId, Vec<Delivery>>,
+    /// The invocations of polls with an unknown result, ascending.
+    unknown_polls: Vec<u32>,
     /// The same for transactions alone, which may also have committed unknown offsets.
-    unknown_transactions: FxHashMap<&'h str, Vec<u32>>,
+    unknown_transactions: Vec<u32>,
+}
+
+/// The entries and deliveries of each group and key.
+#[derive(Default)]
+pub(crate) struct GroupOffsets {
+    by_name: BTreeMap<String, Group>,
     /// Commit attempts whose offsets are not recorded, as (invocation, completion).
     unknown: Vec<(u32, u32)>,
     /// The run's configuration disables auto-commit.
@@ -160,12 +167,12 @@ pub(crate) struct GroupOffsets<'h> {
     /// Kafka does not fence an old OffsetCommit of the current generation.
     late_commits: LateRequests,
     /// The group of each process.
-    groups: Vec<Option<&'h str>>,
+    groups: Vec<Option<String>>,
 }
 
-impl<'h> GroupOffsets<'h> {
+impl GroupOffsets {
     /// Collects the entries and deliveries of all groups.
-    pub fn collect(facts: &Facts<'h>) -> GroupOffsets<'h> {
+    pub fn collect(facts: &Facts) -> GroupOffsets {
         let history = facts.history;
         let mut all = GroupOffsets {
             manual_commit: history.auto_commits() == Some(false),
@@ -205,21 +212,18 @@ impl<'h> GroupOffsets<'h> {
                 all.add((group, key), entry);
             });
         }
-        for ((_, key), entries) in &mut all.by_group {
-            end_fenced_attempts(history, *key, entries);
+        for group in all.by_name.values_mut() {
+            for (key, entries) in &mut group.entries {
+                end_fenced_attempts(history, *key, entries);
+            }
+            for polls in group.delivered.values_mut() {
+                polls.sort_unstable();
+            }
+            group.unknown_polls.sort_unstable();
+            group.unknown_transactions.sort_unstable();
         }
-        all.delivered
-            .values_mut()
-            .for_each(|polls| polls.sort_unstable());
-        let unknown = [&mut all.unknown_polls, &mut all.unknown_transactions];
-        for invocations in unknown
-            .into_iter()
-            .flat_map(|by_group| by_group.values_mut())
-        {
-            invocations.sort_unstable();
-        }
-        all.groups = groups;
-        for process in several(history, &all.groups) {
+        all.groups = Vec::from_iter(groups.iter().map(|group| group.map(str::to_owned)));
+        for process in several(history, &groups) {
             all.groups[process.at()] = None;
         }
         all
@@ -230,7 +234,7 @@ impl<'h> GroupOffsets<'h> {
         &mut self,
         history: &History,
         (id, op): (OpId, &Op),
-        recorded: Option<&'h RecordedOffsets>,
+        recorded: Option<&RecordedOffsets>,
     ) {
         let source = source(op);
         let attempt = source == Source::Attempt;
@@ -267,7 +271,7 @@ impl<'h> GroupOffsets<'h> {
     /// Records the offsets that a transaction commits with its messages.
     /// In transaction version 1, a late EndTxn may commit those of a transaction that its client
     /// aborted, and a late TxnOffsetCommit may add them to a later transaction.
-    fn note_sent(&mut self, facts: &Facts<'h>, (id, op): (OpId, &Op), late_offsets: &InTransit) {
+    fn note_sent(&mut self, facts: &Facts, (id, op): (OpId, &Op), late_offsets: &InTransit) {
         let history = facts.history;
         let source = match facts.is_excused(id) {
             true => Source::Attempt,
@@ -296,28 +300,25 @@ impl<'h> GroupOffsets<'h> {
         }
     }
 
-    fn note_deliveries(&mut self, history: &History, (id, op): (OpId, &Op), group: &'h str) {
+    fn note_deliveries(&mut self, history: &History, (id, op): (OpId, &Op), group: &str) {
         if !op.function.is_data() {
             return;
         }
+        let group = self.group_mut(group);
         let polls = || {
             let runs = history.runs(op).iter();
             runs.filter(|run| run.kind == RunKind::Poll)
         };
         let undecided = matches!(op.outcome, Outcome::Info | Outcome::Open);
         if undecided && op.function != Function::Send && polls().next().is_none() {
-            self.unknown_polls
-                .entry(group)
-                .or_default()
-                .push(op.invoked.seq);
+            group.unknown_polls.push(op.invoked.seq);
             if op.function == Function::Txn {
-                let transactions = self.unknown_transactions.entry(group).or_default();
-                transactions.push(op.invoked.seq);
+                group.unknown_transactions.push(op.invoked.seq);
             }
         }
         let moved = history.detail(op).map(|detail| &detail.rebalanced);
         for &key in moved.into_iter().flatten() {
-            if let Some(polls) = self.delivered.get_mut(&(group, key)) {
+            if let Some(polls) = group.delivered.get_mut(&key) {
                 polls.push(Delivery::rebalance(id, op));
             }
         }
@@ -325,36 +326,41 @@ impl<'h> GroupOffsets<'h> {
             let offsets = history.records(run).iter().map(|record| record.offset);
             let (first, last) = (offsets.clone().min(), offsets.max());
             if let (Some(first), Some(last)) = (first, last.filter(|&last| last >= 0)) {
-                self.delivered
-                    .entry((group, run.key))
-                    .or_default()
-                    .push(Delivery {
-                        invoked: op.invoked.seq,
-                        first: first.max(0),
-                        next: last.saturating_add(1),
-                        process: op.process,
-                        op: id,
-                    });
+                group.delivered.entry(run.key).or_default().push(Delivery {
+                    invoked: op.invoked.seq,
+                    first: first.max(0),
+                    next: last.saturating_add(1),
+                    process: op.process,
+                    op: id,
+                });
             }
         }
     }
 
     /// The deliveries of a key to a group.
-    pub fn delivered(&self, group: &'h str, key: KeyId) -> &[Delivery] {
-        self.delivered.get(&(group, key)).map_or(&[], Vec::as_slice)
+    pub fn delivered(&self, group: &str, key: KeyId) -> &[Delivery] {
+        let polls = self
+            .by_name
+            .get(group)
+            .and_then(|group| group.delivered.get(&key));
+        polls.map_or(&[], Vec::as_slice)
     }
 
     /// The polls of a group whose records are not known.
     pub fn unknown_polls(&self, group: &str) -> Unknowns<'_> {
-        Unknowns(self.unknown_polls.get(group).map_or(&[], Vec::as_slice))
+        Unknowns(
+            self.by_name
+                .get(group)
+                .map_or(&[], |group| &group.unknown_polls),
+        )
     }
 
     /// Those of them that are part of a transaction, whose offsets are not known either.
     pub fn unknown_transactions(&self, group: &str) -> Unknowns<'_> {
         Unknowns(
-            self.unknown_transactions
+            self.by_name
                 .get(group)
-                .map_or(&[], Vec::as_slice),
+                .map_or(&[], |group| &group.unknown_transactions),
         )
     }
 
@@ -362,14 +368,14 @@ impl<'h> GroupOffsets<'h> {
     /// moments: it had reached that offset, or its position is unknown.
     pub fn may_auto_commit(
         &self,
-        (group, key): (&'h str, KeyId),
+        (group, key): (&str, KeyId),
         (from, to): (u32, u32),
         offset: impl Fn(i64) -> bool,
     ) -> bool {
         if self.manual_commit {
             return false;
         }
-        let unknown = self.unknown_polls.get(group).map_or(&[][..], Vec::as_slice);
+        let Unknowns(unknown) = self.unknown_polls(group);
         let next = unknown.partition_point(|&invoked| invoked <= from);
         let polls = self.delivered(group, key).iter();
         let mut polls = polls.filter(|poll| !poll.is_rebalance());
@@ -387,30 +393,51 @@ impl<'h> GroupOffsets<'h> {
         !self.manual_commit
     }
 
-    fn add(&mut self, of: (&'h str, KeyId), entry: Entry) {
+    fn group_mut(&mut self, name: &str) -> &mut Group {
+        if !self.by_name.contains_key(name) {
+            self.by_name.insert(name.to_owned(), Group::default());
+        }
+        self.by_name.get_mut(name).expect("it was just inserted")
+    }
+
+    fn add(&mut self, (group, key): (&str, KeyId), entry: Entry) {
         // An offset fetch without a response proves nothing.
         if entry.proven || entry.source != Source::Fetched {
-            self.by_group.entry(of).or_default().push(entry);
+            self.group_mut(group)
+                .entries
+                .entry(key)
+                .or_default()
+                .push(entry);
         }
     }
 
     /// Records a response that a group has no committed offsets at all.
     fn note_no_offsets(&mut self, group: &str, entry: Entry) {
-        let of_group = self.by_group.iter_mut().filter(|((of, _), _)| *of == group);
-        for (_, entries) in of_group.filter(|_| entry.proven) {
+        for entries in self
+            .group_mut(group)
+            .entries
+            .values_mut()
+            .filter(|_| entry.proven)
+        {
             entries.push(entry);
         }
     }
 
     /// Every group and key with its entries.
-    pub fn iter(&self) -> impl Iterator<Item = (&'h str, KeyId, &[Entry])> {
-        let all = self.by_group.iter();
-        all.map(|(&(group, key), entries)| (group, key, entries.as_slice()))
+    pub fn iter(&self) -> impl Iterator<Item = (&str, KeyId, &[Entry])> {
+        self.by_name.iter().flat_map(|(name, group)| {
+            let by_key = group.entries.iter();
+            by_key.map(|(&key, entries)| (name.as_str(), key, entries.as_slice()))
+        })
     }
 
     /// The entries of a group and key.
-    pub fn of(&self, group: &'h str, key: KeyId) -> &[Entry] {
-        self.by_group.get(&(group, key)).map_or(&[], Vec::as_slice)
+    pub fn of(&self, group: &str, key: KeyId) -> &[Entry] {
+        let entries = self
+            .by_name
+            .get(group)
+            .and_then(|group| group.entries.get(&key));
+        entries.map_or(&[], Vec::as_slice)
     }
 
     /// The position from which a consumer may have reached the offset `first` after a rebalance.
@@ -422,7 +449,7 @@ impl<'h> GroupOffsets<'h> {
         (log_start, first): (i64, i64),
     ) -> Resumption {
         let (rebalanced, polled) = between;
-        let Some(group) = self.groups.get(process.at()).copied().flatten() else {
+        let Some(group) = self.groups.get(process.at()).and_then(Option::as_deref) else {
             return Resumption::Anywhere;
         };
         let recorded = self.of(group, key).iter().filter(|entry| {

@@ -38,6 +38,7 @@ pub use lack::Lack;
 pub use ruling::{Reason, Ruling};
 
 use crate::evidence::consumer_starts::ConsumerStarts;
+use crate::evidence::group_offsets::GroupOffsets;
 use crate::evidence::watermarks::Watermarks;
 use crate::facts::Facts;
 use removal::Deletions;
@@ -53,6 +54,7 @@ pub(crate) struct Excuses<'h> {
     timeline: OnceLock<Timeline>,
     deletions: OnceLock<Deletions>,
     consumer_starts: OnceLock<ConsumerStarts>,
+    group_offsets: OnceLock<GroupOffsets>,
 }
 
 impl<'h> Excuses<'h> {
@@ -65,11 +67,16 @@ impl<'h> Excuses<'h> {
             timeline: OnceLock::new(),
             deletions: OnceLock::new(),
             consumer_starts: OnceLock::new(),
+            group_offsets: OnceLock::new(),
         }
     }
 
     pub fn recovery_limit(&self) -> i64 {
         self.recovery_limit
+    }
+
+    pub fn group_offsets(&self) -> &GroupOffsets {
+        (self.group_offsets).get_or_init(|| GroupOffsets::collect(self.facts))
     }
 
     /// The run's faults and elections.

@@ -3,13 +3,11 @@
 //! After an assignment, a consumer resumes at its group's committed offset. So one assignment
 //! explains at most one jump on each partition, and only a jump to where a commit leads.
 
-use std::cell::OnceCell;
-
 use checker_history::{KeyId, OpId, ProcessId, RunKind};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::{Event, Excuse, Excuses, Reason};
-use crate::evidence::group_offsets::{GroupOffsets, Resumption};
+use crate::evidence::group_offsets::Resumption;
 use crate::evidence::jumps::{Jump, Jumps};
 use crate::evidence::rebalances::{Cause, Move, Rebalances};
 use crate::facts::Dialect;
@@ -35,7 +33,6 @@ impl Excuses<'_> {
                 Dialect::Own => Rebalances::collect(history),
                 Dialect::Jepsen => Rebalances::default(),
             },
-            offsets: OnceCell::new(),
             compacts_unknown_keys: history.compacts() && !history.has_record_keys(),
             used: FxHashSet::default(),
         };
@@ -58,7 +55,6 @@ impl Excuses<'_> {
 struct Search<'e, 'h> {
     excuses: &'e Excuses<'h>,
     rebalances: Rebalances,
-    offsets: OnceCell<GroupOffsets<'h>>,
     /// Any record may have been compacted.
     compacts_unknown_keys: bool,
     /// The numbers of the moves that have explained a jump on a key.
@@ -173,7 +169,7 @@ impl Search<'_, '_> {
         if first < 0 || self.rebalances.seeks(poll.process) {
             return true;
         }
-        let offsets = self.offsets.get_or_init(|| GroupOffsets::collect(facts));
+        let offsets = self.excuses.group_offsets();
         let between = (facts.history.op(moved.op).invoked.seq, poll.completed.seq);
         let log_start = self.excuses.removal(jump.key, poll.completed).bound();
         match offsets.resumption((poll.process, jump.key), between, (log_start, first)) {

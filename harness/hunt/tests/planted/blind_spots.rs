@@ -218,6 +218,22 @@ pub fn explain_fetched_offset(
     if is_never_committed || candidates.iter().any(|commit| !is_replaced(commit)) {
         return Some(BlindSpot::UnwitnessedOffset);
     }
+    // A coordinator may forget a group before the deletion is replicated, and then be replaced.
+    let is_deletion = |commit: &&GroupOffset| is_related(commit) && commit.offset.is_none();
+    let mut deletions = history.commits.iter().filter(is_deletion);
+    let is_deletion_undecided = deletions
+        .clone()
+        .all(|commit| commit.outcome != Outcome::Ok)
+        && deletions.any(|commit| commit.outcome == Outcome::Info);
+    let is_only_deleted = |commit: &&GroupOffset| {
+        let mut later = witnesses
+            .iter()
+            .filter(|other| commit.op.precedes(&other.op));
+        later.all(|other| other.offset == offset || other.offset.is_none())
+    };
+    if is_deletion_undecided && candidates.iter().any(is_only_deleted) {
+        return Some(BlindSpot::LastResponseOfLeader);
+    }
     let is_in_transit = |commit: &&GroupOffset| {
         let unanswered = history.completion_of(&commit.op)["unanswered"].as_array();
         commit.outcome == Outcome::Info
