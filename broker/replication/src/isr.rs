@@ -50,6 +50,8 @@ pub struct Attempt {
     in_flight: bool,
     /// An attempt ended with an unknown outcome, so a copy may still be in flight.
     indeterminate: bool,
+    /// The incarnation of the joiner whose fetch led to the proposal.
+    joiner_epoch: Option<BrokerEpoch>,
 }
 
 /// Whether an ISR change is pending.
@@ -164,9 +166,26 @@ impl Isr {
 
     /// R7: starts adding `joiner`. The proposal becomes due.
     pub fn expand(&mut self, joiner: BrokerId) {
+        self.expand_by_incarnation(joiner, None);
+    }
+
+    /// Like [`Self::expand`], and remembers which incarnation of the joiner has caught up.
+    pub(crate) fn expand_by_incarnation(&mut self, joiner: BrokerId, epoch: Option<BrokerEpoch>) {
         assert!(self.is_settled(), "one change of the ISR at a time");
-        let attempt = Attempt::default();
+        let attempt = Attempt {
+            joiner_epoch: epoch,
+            ..Attempt::default()
+        };
         self.state = IsrState::PendingExpand { joiner, attempt };
+    }
+
+    /// The broker epoch with which `id` caught up, if it is being added. Every retry must name that
+    /// epoch, because a later incarnation may have lost the records that were fetched (KIP-903).
+    pub(crate) fn epoch_of_joiner(&self, id: BrokerId) -> Option<BrokerEpoch> {
+        match &self.state {
+            IsrState::PendingExpand { joiner, attempt } if *joiner == id => attempt.joiner_epoch,
+            _ => None,
+        }
     }
 
     /// R8: starts removing `leavers`. The proposal becomes due.

@@ -423,7 +423,8 @@ impl Leader {
         };
         let complete = offset >= hw && offset >= self.epoch_start;
         uphold(Invariant::JoinerComplete, settings.bugs, complete);
-        self.isr.expand(joiner);
+        let epoch = self.progress[&joiner].broker_epoch();
+        self.isr.expand_by_incarnation(joiner, epoch);
         true
     }
 
@@ -452,7 +453,7 @@ impl Leader {
             .into_iter()
             .map(|id| {
                 let known = match self.progress.get(&id) {
-                    Some(progress) => progress.broker_epoch(),
+                    Some(progress) => self.isr.epoch_of_joiner(id).or(progress.broker_epoch()),
                     None => Some(settings.broker_epoch),
                 };
                 // The controller rejects a member with no known registration.

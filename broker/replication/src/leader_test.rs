@@ -188,6 +188,27 @@ fn a_joiner_must_reach_the_watermark_and_the_start_of_the_epoch() {
 }
 
 #[test]
+fn a_retried_proposal_does_not_vouch_for_a_new_incarnation_of_the_joiner() {
+    let proposal_in = |effects: Vec<Effect>| {
+        let proposal = effects.into_iter().find_map(|effect| match effect {
+            Effect::Propose(proposal) => Some(proposal),
+            _ => None,
+        });
+        proposal.expect("a proposal")
+    };
+    for reply in [AlterReply::Unknown, AlterReply::TryAgain] {
+        let (mut core, log) = leader(&[1, 2], &[4]);
+        let first = proposal_in(recorded(&mut core, &log, 3, 1));
+        core.alter_reply(&first, &reply, &log, T0);
+        let mut image = meta(1, 5, 10, &[1, 2]);
+        let joiner = image.peers.get_mut(&BrokerId(3)).expect("peer");
+        joiner.broker_epoch = BrokerEpoch(joiner.broker_epoch.0 + 1);
+        core.adopt(&image, &log, T0);
+        assert_eq!(proposal_in(core.tick(&log, T0)), first);
+    }
+}
+
+#[test]
 fn m15_admits_a_joiner_at_a_stale_watermark() {
     let bugs = BugSet::NONE.with(SeededBug::ExpandWithoutLeso);
     let (mut core, log) = leader_with(bugs, &[1, 2], &[4, 4, 4]);
