@@ -14,10 +14,14 @@
 //!
 //! A fetched offset is also an overrun if the only attempt to commit it definitely failed, because
 //! those records must be redelivered. With manual commits, so is an offset above every attempted
-//! commit. A new member of the harness that commits before it has polled a record shows where it
-//! has resumed. After a rewind, a member that has fetched the lower offset must resume there.
+//! commit. A new member that has no silent resets, and commits before it has polled a record, shows
+//! where it has resumed. After a rewind, a member that has fetched the lower offset must resume there.
 
+mod above_commits;
+
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use checker_history::{Function, KeyId, Moment, OpId, Outcome, ProcessId};
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -38,6 +42,7 @@ use crate::lookup::{Claim, Lookup, claim, integer};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, has};
+use above_commits::{KnownCommits, above_all_commits, above_own_fetch};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "committed-offset-overrun",
@@ -120,7 +125,9 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
             if !conclusive || entry.offset < 0 {
                 continue;
             }
-            let ahead = progress.check(entry);
+            let has_known_origin = entry.source == Source::Resumed
+                && offsets.are_commits_recorded(group, entry.completed);
+            let ahead = progress.check(entry, has_known_origin);
             let began_before = progress.delivered_below(entry.offset) >= 0;
             let failed_commit = failed_commit(
                 (entries, &failed_offsets),
@@ -205,18 +212,22 @@ struct Progress<'a, 'h> {
 impl Progress<'_, '_> {
     /// The offset below which records may have been deleted when an entry's operation completed.
     fn deleted_below(&self, entry: &Entry) -> i64 {
-        let op = self.facts.history.op(entry.op);
-        // An indeterminate commit may have passed deleted records on purpose.
-        let is_commit_known = Some(self.attempts.highest_before(entry.completed)) <= self.latest;
-        let reading = match entry.source {
-            Source::Resumed if is_commit_known => self.excuses.reading_of_poll(op, entry.invoked),
-            _ => Reading::any(op.completed),
-        };
+        let any = || Reading::any(self.facts.history.op(entry.op).completed);
+        let reading = self.reading_of_resumption(entry).unwrap_or_else(any);
         self.excuses.removal_during(self.key, reading).bound()
     }
 
+    /// The read that went from the group's offset to a resumed member's first record.
+    fn reading_of_resumption(&self, entry: &Entry) -> Option<Reading> {
+        // An indeterminate commit may have passed removed records on purpose.
+        let is_commit_known = Some(self.attempts.highest_before(entry.completed)) <= self.latest;
+        let poll = self.facts.history.op(entry.op);
+        (entry.source == Source::Resumed && is_commit_known)
+            .then(|| self.excuses.reading_of_poll(poll, entry.invoked))
+    }
+
     /// Returns `None` if the offset is not ahead; otherwise the first skipped message, if known.
-    fn check(&mut self, entry: &Entry) -> Option<Option<i64>> {
+    fn check(&mut self, entry: &Entry, has_known_origin: bool) -> Option<Option<i64>> {
         self.now = self.facts.history.op(entry.op).completed;
         let before = |poll: &&Delivery| poll.invoked < entry.completed;
         while let Some(poll) = self.polls.next_if(before) {
@@ -257,7 +268,10 @@ impl Progress<'_, '_> {
                 )
             }
         };
-        let skipped = self.first_missed(from.max(deleted), entry.offset);
+        let resumption = self
+            .reading_of_resumption(entry)
+            .filter(|_| has_known_origin);
+        let skipped = self.first_missed(from.max(deleted)..entry.offset, resumption);
         let ahead = !self.has_gaps
             && entry.source != Source::Resumed
             && entry.offset > reached.max(deleted);
@@ -294,16 +308,20 @@ impl Progress<'_, '_> {
         self.delivered.insert(first, next);
     }
 
-    /// The first offset in `from..to` whose message was delivered, but not to this group.
-    fn first_missed(&self, from: i64, to: i64) -> Option<i64> {
-        let mut at = from;
+    /// The first of these offsets whose message was delivered, but not to this group. `reading` is
+    /// the read that has passed them, if it is known.
+    fn first_missed(&self, offsets: Range<i64>, reading: Option<Reading>) -> Option<i64> {
+        let Range {
+            start: mut at,
+            end: to,
+        } = offsets;
         while at < to {
             let before = self.delivered.range(..=at).next_back();
             if let Some((_, &next)) = before.filter(|&(_, &next)| next > at) {
                 at = next;
                 continue;
             }
-            at = self.next_read(at, to)?;
+            at = self.next_due(at, to, reading)?;
             let delivered = self.delivered.range(..=at).next_back();
             if delivered.is_none_or(|(_, &next)| next <= at) {
                 return Some(at);
@@ -315,6 +333,13 @@ impl Progress<'_, '_> {
 
     /// The first offset in `from..to` whose message was delivered to any consumer.
     fn next_read(&self, from: i64, to: i64) -> Option<i64> {
+        self.next_due(from, to, None)
+    }
+
+    /// The same for a known read, whose replica may show later that it had not compacted a message.
+    fn next_due(&self, from: i64, to: i64, reading: Option<Reading>) -> Option<i64> {
+        let removal = reading
+            .map(|reading| LazyCell::new(move || self.excuses.removal_during(self.key, reading)));
         let facts = self.facts.key(self.key);
         let mut at = from;
         loop {
@@ -322,7 +347,8 @@ impl Progress<'_, '_> {
             let number = facts.log.order[facts.log.index_of(at)? as usize];
             let message = &facts.messages[number as usize];
             let compaction = self.facts.compaction();
-            let is_compacted = compaction.may_have_removed(self.key, number, self.now);
+            let is_compacted = compaction.may_have_removed(self.key, number, self.now)
+                && (removal.as_ref()).is_none_or(|removal| removal.of_compacted(number).is_some());
             if message.read() && read_is_proof(self.facts, self.key, number) && !is_compacted {
                 return Some(at);
             }
@@ -383,98 +409,6 @@ impl Attempts {
         let until = self.0.partition_point(|&(invoked, _)| invoked < moment);
         until.checked_sub(1).map_or(-1, |last| self.0[last].1)
     }
-}
-
-/// The offsets known to be committed so far.
-#[derive(Default)]
-struct KnownCommits {
-    /// The highest offset, and the latest invocation that proves a committed offset.
-    highest: Option<(i64, u32)>,
-    /// The completion of the last response that reported no committed offset.
-    none: u32,
-}
-
-impl KnownCommits {
-    fn add(&mut self, entry: &Entry) {
-        if !entry.proven {
-            return;
-        }
-        if entry.offset < 0 {
-            self.none = self.none.max(entry.completed);
-            return;
-        }
-        let (highest, since) = self.highest.unwrap_or_default();
-        self.highest = Some((highest.max(entry.offset), since.max(entry.invoked)));
-    }
-}
-
-/// If an entry is above every commit, returns the highest commit and the first message after it.
-fn above_all_commits(
-    entry: &Entry,
-    (known_commits, attempts): (&KnownCommits, &Attempts),
-    offsets: &GroupOffsets,
-    progress: &Progress<'_, '_>,
-) -> Option<(i64, i64)> {
-    let is_own_commit = progress.is_commit_of_new_member(entry);
-    let conclusive = is_own_commit || matches!(entry.source, Source::Fetched | Source::Resumed);
-    // Without a committed offset, a group may start anywhere.
-    let (most, since) = known_commits.highest?;
-    if !conclusive || known_commits.none >= since || offsets.unknown_between(0, entry.completed) {
-        return None;
-    }
-    if progress.continues(entry) {
-        return None;
-    }
-    let positioned = if is_own_commit {
-        entry.invoked
-    } else {
-        entry.completed
-    };
-    let committed = attempts.highest_before(positioned).max(most);
-    let deleted = progress.deleted_below(entry);
-    if deleted > committed {
-        return None; // The offset was deleted, so `auto.offset.reset` applies.
-    }
-    let first = progress.next_read(committed, entry.offset)?;
-    Some((committed, first))
-}
-
-/// If the entry `at` is of a member that resumed above the offset which it had just fetched,
-/// returns the nearest offset that the group may have had, and the first message after it.
-fn above_own_fetch(
-    entries: &[Entry],
-    at: usize,
-    offsets: &GroupOffsets,
-    progress: &Progress<'_, '_>,
-) -> Option<(i64, i64)> {
-    let history = progress.facts.history;
-    let resumed = &entries[at];
-    if resumed.source != Source::Resumed || progress.continues(resumed) {
-        return None;
-    }
-    let member = history.op(resumed.op).process;
-    let earlier = entries[..at].iter().rev();
-    let mut since_assignment =
-        earlier.take_while(|entry| history.op(entry.op).completed.seq > resumed.invoked);
-    let fetched = since_assignment
-        .find(|entry| entry.source == Source::Fetched && history.op(entry.op).process == member)?;
-    if !(0..resumed.offset).contains(&fetched.offset)
-        || progress.deleted_below(resumed) > fetched.offset
-        || offsets.unknown_between(0, resumed.completed)
-    {
-        return None;
-    }
-    progress.next_read(fetched.offset, resumed.offset)?;
-    let concurrent = (entries.iter())
-        .filter(|entry| entry.may_commit(resumed.invoked, resumed.completed))
-        .map(|entry| entry.offset);
-    // The member may have looked up its position before the rewind.
-    if concurrent.clone().any(|offset| offset <= fetched.offset) {
-        return None;
-    }
-    let nearest = concurrent.filter(|offset| *offset <= resumed.offset).max();
-    let committed = nearest.unwrap_or(fetched.offset);
-    Some((committed, progress.next_read(committed, resumed.offset)?))
 }
 
 /// Whether the client was told that this commit had failed. A request in transit has its own entry.

@@ -1,12 +1,13 @@
-//! `G1a`, aborted read (Adya, 2000): an ok poll returned a message whose send definitely failed.
+//! `G1a`, aborted read (Adya, 2000): a poll returned a message whose send definitely failed.
 //!
 //! A failed send did not happen. In the checker's own dialect, a value that was sent twice proves
 //! nothing, because the other send may have succeeded (`non-unique-write`). There is one finding
-//! per message, for its first read.
+//! per message, for its first ok read. Without one, this dialect takes a read in an operation that
+//! failed or is indeterminate, because its consumer has received the message all the same.
 //!
 //! For list-append: an ok transaction read an element that a failed one appended.
 
-use checker_history::{History, OpId, Outcome, RunKind};
+use checker_history::{History, Op, OpId, Outcome, RunKind};
 use rustc_hash::FxHashSet;
 use serde_json::{Map, Value as Json};
 
@@ -77,16 +78,22 @@ fn find(context: &Context, findings: &mut Findings) {
         message.failed() && (message.sends == 1 || facts.dialect == Dialect::Jepsen)
     };
     let mut messages = facts.keys.iter().flat_map(|key| &key.messages);
-    if !messages.any(|message| aborted(message) && message.read_ok()) {
+    if !messages.any(|message| aborted(message) && message.read()) {
         return;
     }
     let mut reported = FxHashSet::default();
-    for (id, op) in facts.data_ops().filter(|(_, op)| op.outcome == Outcome::Ok) {
+    let is_reader = |op: &Op| op.outcome == Outcome::Ok || facts.dialect == Dialect::Own;
+    for (id, op) in facts.data_ops().filter(|(_, op)| is_reader(op)) {
         for run in facts.history.runs_of(op, RunKind::Poll) {
             for (_, number) in facts.messages_of(run).filter(|&(_, number)| number != NONE) {
                 let message = &facts.key(run.key).messages[number as usize];
+                // A later read that ended ok is the better witness, and a transaction that reads
+                // its own message is a `precommitted-read`.
+                let is_witness =
+                    op.outcome == Outcome::Ok || !message.read_ok() && message.writer() != Some(id);
                 // jepsen.tests.kafka reports every read of the message.
                 if aborted(message)
+                    && is_witness
                     && (facts.dialect == Dialect::Jepsen || reported.insert((run.key, number)))
                 {
                     let about = blaming(facts, About::from(run.key), message.writer().as_slice());
@@ -159,10 +166,6 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
         .any(|&(id, _)| raw.history.op(id).outcome == Outcome::Fail);
     claim(failed, "a send of it failed")?;
     let reader = raw.op(finding, "reader");
-    claim(
-        reader.is_some_and(|op| op.outcome == Outcome::Ok),
-        "the reader ended ok",
-    )?;
     claim(among(raw, reader, &seen.polls), "the reader polled it")
 }
 

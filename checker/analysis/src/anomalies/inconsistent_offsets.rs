@@ -3,11 +3,12 @@
 //! Polls of any outcome count: a consumer must never receive unsafe data, whether or not its own
 //! transaction commits. Two acknowledgements with the same offset count even if nothing is read.
 
-use checker_history::History;
+use checker_history::{History, KeyId};
 use serde_json::{Map, Value as Json};
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::presence::known_since;
+use crate::evidence::survivors::Acknowledgement;
 use crate::facts::Message;
 use crate::findings::{About, Details, Finding, Findings};
 use crate::kind::Kind;
@@ -88,6 +89,7 @@ fn find(context: &Context, findings: &mut Findings) {
                 false => u32::MAX,
             };
             let replaced = messages.clone().map(known).max().unwrap_or(u32::MAX);
+            let acknowledgement = common_acknowledgement(context, key.key, messages.clone());
             let stored = messages.filter_map(|message| Some(facts.history.op(message.writer()?)));
             let sent = stored.clone().map(|writer| writer.invoked.seq).min();
             let sent = sent
@@ -96,6 +98,14 @@ fn find(context: &Context, findings: &mut Findings) {
             let stored = stored.map(|writer| writer.completed.seq).min();
             let about = About::message(key.key, delivered > 1).stored(stored.unwrap_or(u32::MAX));
             let about = about.between(sent, replaced).at(key.log.offsets.at(index));
+            let is_of_one_term =
+                acknowledgement.is_some_and(|known| is_of_one_term(context, known, &about));
+            let about = About {
+                acknowledgement,
+                inexcusable: is_of_one_term,
+                is_beyond_truncation: is_of_one_term,
+                ..about
+            };
             findings.add(Kind::InconsistentOffsets, about, || {
                 Details::new(facts.history)
                     .key(key.key)
@@ -106,6 +116,45 @@ fn find(context: &Context, findings: &mut Findings) {
             });
         }
     }
+}
+
+/// The broker that acknowledged all these messages, if it was the same, and its epochs meanwhile.
+fn common_acknowledgement<'m>(
+    context: &Context,
+    key: KeyId,
+    mut messages: impl Iterator<Item = &'m Message>,
+) -> Option<Acknowledgement> {
+    let mut common = context.excuses.acknowledgement(key, messages.next()?)?;
+    for message in messages {
+        let next = context.excuses.acknowledgement(key, message)?;
+        if next.broker != common.broker {
+            return None;
+        }
+        common.epochs.lowest = common.epochs.lowest.min(next.epochs.lowest);
+        common.epochs.highest = common.epochs.highest.max(next.epochs.highest);
+    }
+    Some(common)
+}
+
+/// Whether the broker was the leader throughout, so that it truncated nothing. After a restart, it
+/// may report its old epoch again.
+fn is_of_one_term(context: &Context, acknowledgement: Acknowledgement, about: &About) -> bool {
+    let Acknowledgement { broker, epochs } = acknowledgement;
+    if epochs.lowest != epochs.highest {
+        return false;
+    }
+    let responses = &context.watermarks.of(about.key).answers;
+    let later = &responses[responses.partition_point(|other| other.completed < about.missed)..];
+    let mut own = later
+        .iter()
+        .filter(|response| response.sample.asked == Some(broker));
+    let confirmation = own.find(|response| response.invoked > about.missed);
+    let until = confirmation.map_or(u32::MAX, |response| response.completed);
+    let faults = &context.excuses.timeline().faults;
+    faults
+        .restarts(Some(broker), about.sent, until)
+        .next()
+        .is_none()
 }
 
 fn recheck(raw: &Lookup, finding: &Finding) -> Claim {

@@ -3,12 +3,15 @@
 //! For each process and key, the last message of the last ok operation that read the key, and the
 //! first message of the next operation of any type that reads it, are more than one index apart.
 //! The messages between them are known to exist: they were read, or acknowledged with an offset.
+//! [`fetched`] adds the records that only a fetch has shown.
 //! Control records and other gaps have no index, so they cause no skip. See
 //! [`crate::evidence::jumps`] for what an assign resets, and [`crate::excuses::rebalances`] for
 //! what a subscription excuses.
 //!
 //! A consumer that seeks to the beginning skips the messages before the first one that it polls. If
 //! nobody has polled any of them, `lost-write` reports them instead.
+
+mod fetched;
 
 use checker_history::{RunKind, Value};
 use serde_json::Value as Json;
@@ -87,6 +90,7 @@ fn find(context: &Context, _: &Jumps, findings: &mut Findings) {
     }
     if facts.dialect == Dialect::Own {
         find_in_first_polls(context, findings);
+        fetched::find(context, findings);
     }
 }
 

@@ -10,11 +10,12 @@
 //! The same holds for a send that began after a leader had reported a high watermark above its
 //! offset.
 
-use checker_history::{Op, OpId, Process, RunKind, Sample};
+use checker_history::{Acks, Op, OpId, Process, RunKind, Sample};
 use serde_json::Value as Json;
 
 use super::nonmonotonic_send::allowing_for_a_loss;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
+use crate::evidence::settings::elects_uncleanly;
 use crate::evidence::watermarks::{KeyResponses, ListOffsetsResponse};
 use crate::excuses::About;
 use crate::facts::{KeyFacts, idempotent};
@@ -128,6 +129,8 @@ fn find(context: &Context, findings: &mut Findings) {
     let facts = context.facts;
     for key in &facts.keys {
         let mut latest: Option<Stored> = None;
+        // A polled message whose finding may be excused, because what it overtook was never polled.
+        let mut suspect: Option<Stored> = None;
         let mut reports = Reports::of(context.watermarks.of(key.key));
         for (index, &number) in (0..).zip(&key.log.order) {
             let message = &key.messages[number as usize];
@@ -140,9 +143,20 @@ fn find(context: &Context, findings: &mut Findings) {
                 writer,
                 send,
             };
+            let has_overtaken =
+                |later: &mut Stored| message.read() && is_overtaken(context, key, stored, *later);
+            if let Some(later) = suspect.take_if(has_overtaken) {
+                report(context, key, [stored, later], findings);
+                latest = Some(stored);
+                continue;
+            }
             match latest {
                 Some(later) if is_overtaken(context, key, stored, later) => {
                     report(context, key, [stored, later], findings);
+                    if facts.acks == Acks::Leader && !message.read() {
+                        suspect = suspect
+                            .or(Some(later).filter(|later| key.at_index(later.index).read()));
+                    }
                     // One misplaced send is one finding, however many it has overtaken.
                     latest = Some(stored);
                 }
@@ -241,9 +255,12 @@ fn report_watermark(
         let acknowledgement = context.excuses.acknowledgement(key.key, message);
         let epochs = acknowledgement.map(|known| known.epochs);
         about.loss.missed_in = epochs.map(|epochs| epochs.highest);
-        // With acks=1, a deposed leader may have acknowledged it.
+        // With acks=1, a deposed leader may have acknowledged it. But that leader commits nothing
+        // that its successor lacks, unless the successor was elected uncleanly.
+        let is_committed = message.read() && !elects_uncleanly(context.facts.history);
         let is_of_later_epoch = |term: &i64| epochs.is_some_and(|epochs| epochs.lowest >= *term);
-        about.loss.committed_in = response.term.filter(is_of_later_epoch);
+        about.loss.committed_in =
+            (response.term).filter(|term| is_committed || is_of_later_epoch(term));
     }
     findings.add(Kind::ReorderedSend, about, || {
         Details::new(context.facts.history)

@@ -376,6 +376,10 @@ fn find(context: &Context, findings: &mut Findings) {
             let (message, tombstone) = (number as usize, &key.messages[tombstone as usize]);
             let about = About::from(pass.key).missed(passed.seq);
             findings.add(Kind::ResurrectedKey, about, || {
+                // A new leader may serve a consumer before it responds to ListOffsets.
+                let served_by = (pass.broker)
+                    .or_else(|| history.served_by(history.op(reader), pass.key))
+                    .or_else(|| leader(history, pass.key, passed));
                 Details::new(history)
                     .key(pass.key)
                     .value(key.messages[message].value)
@@ -384,10 +388,7 @@ fn find(context: &Context, findings: &mut Findings) {
                     .json("tombstone", history.values().json(tombstone.value))
                     .json("tombstone-offset", deleted_at)
                     .json("broker", pass.broker)
-                    .json(
-                        "served-by",
-                        pass.broker.or_else(|| leader(history, pass.key, passed)),
-                    )
+                    .json("served-by", served_by)
                     .op("writer", key.messages[message].writer())
                     .ops("ops", tombstone.writer().as_slice())
                     .op("reader", Some(reader))

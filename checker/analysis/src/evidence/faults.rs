@@ -170,7 +170,7 @@ impl Fault {
 }
 
 /// The event at which a fault at a disk point was healed. Its broker may stop at any time before,
-/// but healing ends by starting that broker.
+/// but not afterwards.
 fn healing_at_point<'h>(mut steps: impl Iterator<Item = &'h NemesisStep> + Clone) -> Option<u32> {
     let has_failed = steps.clone().any(|step| step.failed);
     let healed = steps.find(|step| step.step == FaultStage::Healed)?;

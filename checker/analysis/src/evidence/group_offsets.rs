@@ -383,6 +383,13 @@ impl GroupOffsets {
             || polls.any(|poll| poll.invoked > from && poll.invoked < to && offset(poll.next))
     }
 
+    /// Whether the history has the offsets of every commit that a group began before an event.
+    pub fn are_commits_recorded(&self, group: &str, event: u32) -> bool {
+        self.manual_commit
+            && !self.unknown_between(0, event)
+            && !self.unknown_transactions(group).has_one_before(event)
+    }
+
     /// Whether auto-commit is known to be enabled.
     pub fn auto_commit_enabled(&self) -> bool {
         self.auto_commit
@@ -440,6 +447,11 @@ impl GroupOffsets {
         entries.map_or(&[], Vec::as_slice)
     }
 
+    /// The group of a process, if it acted for exactly one.
+    pub fn group_of(&self, process: ProcessId) -> Option<&str> {
+        self.groups.get(process.at())?.as_deref()
+    }
+
     /// The position from which a consumer may have reached the offset `first` after a rebalance.
     /// `between` holds the start of the rebalance, and the end of the poll that returned `first`.
     pub fn resumption(
@@ -449,7 +461,7 @@ impl GroupOffsets {
         (log_start, first): (i64, i64),
     ) -> Resumption {
         let (rebalanced, polled) = between;
-        let Some(group) = self.groups.get(process.at()).and_then(Option::as_deref) else {
+        let Some(group) = self.group_of(process) else {
             return Resumption::Anywhere;
         };
         let recorded = self.of(group, key).iter().filter(|entry| {

@@ -7,7 +7,7 @@ use checker_history::{KeyId, OpId, ProcessId, RunKind};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::{Event, Excuse, Excuses, Reason};
-use crate::evidence::group_offsets::Resumption;
+use crate::evidence::group_offsets::{Resumption, Source};
 use crate::evidence::jumps::{Jump, Jumps};
 use crate::evidence::rebalances::{Cause, Move, Rebalances};
 use crate::facts::Dialect;
@@ -170,13 +170,40 @@ impl Search<'_, '_> {
             return true;
         }
         let offsets = self.excuses.group_offsets();
-        let between = (facts.history.op(moved.op).invoked.seq, poll.completed.seq);
+        let positioned = self.own_commit(jump).unwrap_or(poll.completed.seq);
+        let between = (facts.history.op(moved.op).invoked.seq, positioned);
         let log_start = self.excuses.removal(jump.key, poll.completed).bound();
         match offsets.resumption((poll.process, jump.key), between, (log_start, first)) {
             Resumption::Anywhere => true,
             Resumption::From(committed) => self.leads_there(committed, jump),
             Resumption::Higher => false,
         }
+    }
+
+    /// The invocation of the first commit between a member's last assignment and a forward jump.
+    /// The member had its position by then, so that commit has not led it there.
+    fn own_commit(&self, jump: &Jump) -> Option<u32> {
+        let process = self.process(jump);
+        if jump.delta() < 1 || !self.rebalances.other_moves(process, jump).is_empty() {
+            return None;
+        }
+        let assigned = self.rebalances.assignments(process, jump).last()?.op;
+        let history = self.excuses.facts.history;
+        let starts = self.excuses.consumer_starts();
+        // It may commit records from before the rebalance while it still looks up its position.
+        if assigned <= jump.from_op
+            || starts.may_have_reset(history.op(jump.to_op), history.op(assigned).invoked.seq)
+        {
+            return None;
+        }
+        let offsets = self.excuses.group_offsets();
+        let entries = offsets.of(offsets.group_of(process)?, jump.key);
+        let later = entries[entries.partition_point(|entry| entry.op <= assigned)..].iter();
+        let mut before_poll = later.take_while(|entry| entry.op < jump.to_op);
+        let commit = before_poll.find(|entry| {
+            entry.source == Source::Attempt && history.op(entry.op).process == process
+        })?;
+        Some(commit.invoked)
     }
 
     /// Whether a fetch from a position may begin with the jump's later record, because every

@@ -458,13 +458,12 @@ impl Removal<'_> {
         // Whether a read returns an aborted record depends on its isolation level.
         let may_be_aborted =
             |writer| facts.history.op(writer).transactional && !facts.must_have_committed(writer);
-        has_one_offset
-            && !message.writer().is_some_and(may_be_aborted)
-            && (self.excuses.later_reads(self.key)).have(
-                number,
-                key.log.offsets.at(index),
-                self.reading,
-            )
+        if !has_one_offset || message.writer().is_some_and(may_be_aborted) {
+            return false;
+        }
+        let offset = key.log.offsets.at(index);
+        let passing = || self.excuses.passing(self.key, offset, self.reading);
+        (self.excuses.later_reads(self.key)).have(number, offset, self.reading.until.seq, passing)
     }
 
     /// Whether a later read shows that the message at that offset had not been deleted. Below a log

@@ -111,7 +111,9 @@ impl Timeline {
             if !is_committed && has_rival {
                 return Ruling::Excused(Excuse::Unreplicated.because(election.events()));
             }
-            let moved = self.move_of(about.key, about.sent, about.missed);
+            // A move that began after this election was seen has not caused it.
+            let missed = about.missed.min(election.first_seen());
+            let moved = self.move_of(about.key, about.sent, missed);
             if let Some(moved) = moved.filter(|_| !is_committed && !election.keeps_broker) {
                 let [_, new] = election.events();
                 return Ruling::Excused(Excuse::MoveOfOnlyReplica.because([Some(moved), new]));

@@ -11,6 +11,8 @@ use checker_history::{KeyId, OpId, RunKind};
 use super::reading::Reading;
 use crate::evidence::faults::Effect;
 use crate::evidence::settings::elects_uncleanly;
+use crate::evidence::visibility_delay::VisibilityDelay;
+use crate::evidence::watermarks::ListOffsetsResponse;
 use crate::excuses::Excuses;
 use crate::facts::NONE;
 
@@ -131,14 +133,38 @@ impl LaterReads {
         std::iter::successors(last, move |served| entry(served.previous))
     }
 
-    /// Whether the replica that served `missed` served the message in a read that began afterwards.
-    pub fn have(&self, number: u32, offset: i64, missed: Reading) -> bool {
+    /// Whether the replica that served the read `missed`, which ended at the event `until`, served
+    /// the message in a read that began afterwards.
+    pub fn have(&self, number: u32, offset: i64, until: u32, missed: impl Fn() -> Reading) -> bool {
         self.entries(number)
-            .filter(|served| served.since > missed.until.seq)
+            .filter(|served| served.since > until)
             .any(|served| {
-                let serving = self.replicas.serving(missed);
+                let serving = self.replicas.serving(missed());
                 serving.is_some_and(|(replica, from)| replica == served.replica && from <= offset)
             })
+    }
+}
+
+impl Excuses<'_> {
+    /// The part of a read in which it can have passed an offset. Nothing at or above the high
+    /// watermark is served, so that part begins with the leader's last response that is no higher.
+    pub(super) fn passing(&self, key: KeyId, offset: i64, reading: Reading) -> Reading {
+        if VisibilityDelay::of(self.facts.history).is_declared() {
+            return reading;
+        }
+        let responses = self.watermarks.of(key);
+        let is_below = |response: &ListOffsetsResponse| {
+            response.completed < reading.until.seq
+                && (response.sample.high_watermark).is_some_and(|watermark| watermark <= offset)
+        };
+        let last = responses.answers.partition_point(is_below).checked_sub(1);
+        let last = last.filter(|&position| responses.is_from_leader(position, offset));
+        let last = last.map(|position| &responses.answers[position]);
+        let last = last.filter(|response| is_below(response));
+        Reading {
+            since: reading.since.max(last.map_or(0, |last| last.invoked)),
+            ..reading
+        }
     }
 }
 

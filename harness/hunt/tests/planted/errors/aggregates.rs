@@ -66,9 +66,17 @@ pub fn miscount<'r>(run: &'r Run, rng: &mut Rng) -> Option<Planted<'r>> {
     });
     let is_hidden =
         difference > 0 && has_input_in_doubt && blind_spots::may_lose_only_copy(history);
+    let has_aborted_input = history.messages.iter().any(|sent| {
+        key_of(sent.value) == wrong
+            && sent.outcome == Outcome::Fail
+            && distinct.contains(&sent.value)
+            && blind_spots::may_have_met_late_end_txn(history, &sent.op)
+    });
+    let blind_spot = (BlindSpot::WeakSettings.when(is_hidden))
+        .or(BlindSpot::LateRequest.when(difference < 0 && has_aborted_input));
     Some(Planted {
         control: Some(control),
-        blind_spot: BlindSpot::WeakSettings.when(is_hidden),
+        blind_spot,
         ..Planted::new(with_application(run, topic, counts), what)
     })
 }

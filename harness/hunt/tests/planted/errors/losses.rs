@@ -6,7 +6,7 @@ use serde_json::json;
 use super::{Planted, Stored, pick, position_below, some_read, up_to};
 use crate::blind_spots::{self, BlindSpot};
 use crate::draft::Draft;
-use crate::history::{History, Message, Read, Record, Source};
+use crate::history::{History, Message, Outcome, Read, Record, Source};
 use crate::runs::Run;
 
 /// No producer of the harness gets this far.
@@ -109,9 +109,19 @@ fn remove<'r>(run: &'r Run, reads: &[&'r Read], records: &[Record]) -> Option<Pl
             .is_some_and(|op| blind_spots::may_have_met_late_end_txn(history, op))
     };
     let is_allowed_loss = |&record: &Record| is_allowed_loss(run, reads, record);
+    let is_unwitnessed = |&record: &Record| {
+        let is_gone = history.reads_with(key, record).len() == reads.len();
+        let message = history.message_of(key, record);
+        let is_unplaced = |message: &Message| match message.offset {
+            Some(acknowledged) => acknowledged != record.offset,
+            None => message.outcome == Outcome::Info,
+        };
+        is_gone && message.is_some_and(is_unplaced)
+    };
     let blind_spot = (BlindSpot::EarlyRemoval.when(is_hidden))
         .or_else(|| BlindSpot::WeakSettings.when(records.iter().all(is_allowed_loss)))
-        .or_else(|| BlindSpot::LateRequest.when(records.iter().all(may_be_aborted)));
+        .or_else(|| BlindSpot::LateRequest.when(records.iter().all(may_be_aborted)))
+        .or_else(|| BlindSpot::UnwitnessedOffset.when(records.iter().all(is_unwitnessed)));
     is_error.then(|| Planted::new(draft, what).hidden_by(blind_spot))
 }
 
