@@ -15,7 +15,8 @@
 //! A fetched offset is also an overrun if the only attempt to commit it definitely failed, because
 //! those records must be redelivered. With manual commits, so is an offset above every attempted
 //! commit. A new member that has no silent resets, and commits before it has polled a record, shows
-//! where it has resumed. After a rewind, a member that has fetched the lower offset must resume there.
+//! where it has resumed. After a rewind, a member that has fetched the lower offset must resume
+//! there.
 
 mod above_commits;
 
