@@ -71,6 +71,36 @@ fn killed_brokers_of_format_1_keep_every_record_at_its_offset() {
     }
 }
 
+/// Checks an archive whose brokers start from a snapshot of the metadata.
+fn topics_are_kept_and_take_new_records(archive: &str) {
+    let nodes = archive::start(archive, |_| ());
+    let mut client = nodes.ready_client();
+    for topic in ["early", "late"] {
+        client.produce(topic, 0, -1, batch(&[format!("{topic} 20")]));
+        let expected = Vec::from_iter((0..=20).map(|number| format!("{topic} {number}")));
+        assert_eq!(read_as(&mut client, topic, value), expected);
+    }
+    for number in 0..6 {
+        let topic = client.describe(1, &format!("empty-{number}"));
+        assert_eq!(topic.partitions[0].replica_nodes.len(), 3);
+    }
+}
+
+#[test]
+fn brokers_of_format_2_start_from_their_snapshot() {
+    topics_are_kept_and_take_new_records("ab06fc4-snapshot-killed");
+}
+
+#[test]
+fn brokers_of_format_4_start_from_their_snapshot() {
+    topics_are_kept_and_take_new_records("3addfa5-snapshot-killed");
+}
+
+#[test]
+fn brokers_of_format_6_start_from_their_snapshot() {
+    topics_are_kept_and_take_new_records("f81f5da8-snapshot-killed");
+}
+
 #[test]
 fn brokers_of_format_3_keep_their_user_their_groups_and_their_altered_topics() {
     let nodes = archive::start("821a160-secured-groups-killed", |config| {
