@@ -28,6 +28,7 @@ mod op;
 pub mod random_reads;
 pub mod read;
 pub mod record_keys;
+pub mod requests;
 pub mod script;
 pub mod select;
 mod short_text;
