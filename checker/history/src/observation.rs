@@ -33,6 +33,14 @@ pub const MALFORMED_RESPONSE: &str = "malformed-response";
 pub const WRONG_OFFSET_METADATA: &str = "wrong-offset-metadata";
 /// The `positions` from which a `follower` has fetched a partition from a `leader`.
 pub const REPLICA_FETCHES: &str = "replica-fetches";
+/// The leaders and ISRs that have changed in a `topic` in which coordinators keep their state.
+pub const COORDINATORS: &str = "coordinators";
+/// What the brokers reported after a final read: producers, transactions, groups, ISRs and quorum.
+pub const CLUSTER_STATE: &str = "cluster-state";
+/// The headers of the batches in a partition's log that have a producer id.
+pub const LOG_BATCHES: &str = "log-batches";
+/// The run's records in one partition of `__transaction_state` or `__consumer_offsets`.
+pub const COORDINATOR_RECORDS: &str = "coordinator-records";
 /// A broker rejected a valid producer sequence number.
 pub const SEQUENCE_REFUSED: &str = "sequence-refused";
 /// A waiting fetch did not return an acknowledged record in time.
@@ -47,6 +55,11 @@ pub const CATCHING_UP: &str = "catching-up";
 pub const THROTTLED: &str = "throttled";
 /// Something that a reader of the verdict should know. It does not change the verdict.
 pub const NOTE: &str = "note";
+
+/// The topic in which group coordinators keep their state.
+pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
+/// The topic in which transaction coordinators keep their state.
+pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
 /// The error code of a `drain` whose consumer gave up while it was being throttled.
 pub const THROTTLED_CODE: &str = "_THROTTLED";

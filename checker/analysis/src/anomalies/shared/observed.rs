@@ -3,7 +3,7 @@
 
 mod released_messages;
 
-use checker_history::observation::{ADDED_AND_REMOVED, Observation, RECOVERED};
+use checker_history::observation::{ADDED_AND_REMOVED, Observation, RECOVERED, SEQUENCE_REFUSED};
 use checker_history::{History, KeyId, Outcome};
 use serde_json::Value as Json;
 
@@ -29,6 +29,8 @@ pub fn finding(history: &History, observation: &Observation) -> Finding {
         "assertion",
         "partition",
         "retry",
+        "producer",
+        "sequence",
         "replicas",
         "isr",
         ADDED_AND_REMOVED,
@@ -36,6 +38,12 @@ pub fn finding(history: &History, observation: &Observation) -> Finding {
         if let Some(value) = observation.value.get(field).or(implied.get(field)) {
             details = details.json(field, value.clone());
         }
+    }
+    // The `key` of a failed recovery only names one of the partitions that it may concern.
+    if observation.kind == SEQUENCE_REFUSED
+        && let Some(key) = observation.value.get("key")
+    {
+        details = details.json("key", key.clone());
     }
     details.finish()
 }
