@@ -9,6 +9,9 @@ use checker_history::conformance::{CaseResult, SETTING, Status, by_symptom};
 
 use crate::{Conclusion, Incident, Step, Verdict};
 
+/// The most rules that one incident tells.
+const RULES_MAX: usize = 4;
+
 /// Replaces all that presupposes a workload. Any other history keeps its verdict.
 pub(super) fn amend(mut verdict: Verdict, history: &History) -> Verdict {
     if !history.config.contains_key(SETTING) || history.excerpt_for().is_some() {
@@ -163,6 +166,15 @@ fn story(group: &[&CaseResult]) -> Vec<String> {
         let now = first.status.word();
         says.push(format!("Its result was `{before}`, and is now `{now}`."));
     }
+    // Cases of different sources test different rules, even if they fail alike.
+    let mut sources = vec![&first.source];
+    for case in group {
+        if sources.len() < RULES_MAX && !sources.contains(&&case.source) {
+            sources.push(&case.source);
+            says.push(format!("Also expected ({}): {}", case.source, case.about));
+            says.push(format!("{}.", case.explanation()));
+        }
+    }
     if group.len() > 1 {
         says.push(format!(
             "The cases with this symptom are {}.",
@@ -247,6 +259,29 @@ mod tests {
             let verdict = verdict_of(&[passed.clone(), case]);
             assert_eq!(verdict.verdict, expected, "{}", verdict.sentence);
         }
+    }
+
+    #[test]
+    fn each_rule_of_one_symptom_is_told() {
+        let failed = |name, source, offset| {
+            json!({"name": name, "status": "fails", "symptom": "a search", "source": source,
+                "about": "A rule.", "message": format!("it finds {offset}"), "expected": "5"})
+        };
+        let cases = [
+            ("a/a", "KIP-107", 0),
+            ("a/b", "KIP-107", 1),
+            ("b/a", "KIP-33", 9),
+        ];
+        let verdict = verdict_of(&cases.map(|(name, source, offset)| failed(name, source, offset)));
+        let story = verdict.incidents[0].story.iter().map(|step| &*step.says);
+        let expected = [
+            "Expected (KIP-107): A rule.",
+            "it finds 0; Kafka returns 5.",
+            "Also expected (KIP-33): A rule.",
+            "it finds 9; Kafka returns 5.",
+            "The cases with this symptom are a/a, a/b, b/a.",
+        ];
+        assert_eq!(Vec::from_iter(story), expected);
     }
 
     #[test]

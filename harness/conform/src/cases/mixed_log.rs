@@ -187,7 +187,7 @@ async fn starts_everywhere(client: &Client, written: &(Topic, Log), isolation: i
                 .list_offsets(topic, EARLIEST, READ_UNCOMMITTED)
                 .await?;
             let (got, what) = (response.number("offset"), "the earliest offset is");
-            let checked = response.equal(what, got, got.clamp(start, next));
+            let checked = response.equal_number(what, got, got.clamp(start, next));
             let pattern = json!({"offset": {"$least": start, "$most": next}});
             checked.map_err(|problem| problem.unless_it_matches(pattern))?;
             Ok(got)

@@ -464,7 +464,7 @@ impl Client {
                 .as_i64()
                 .unwrap_or(response.number("offset"));
             let pattern = json!({"offset": offset, "old_style_offsets": [offset]});
-            let checked = response.equal(what, got, offset);
+            let checked = response.equal_number(what, got, offset);
             match checked.map_err(|problem| problem.unless_it_matches(pattern)) {
                 Ok(()) => Ok(response),
                 Err(problem) if timestamp == LATEST => {

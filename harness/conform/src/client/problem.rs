@@ -1,5 +1,6 @@
 //! Why a case did not pass.
 
+use std::cmp::Ordering;
 use std::panic::Location;
 
 use checker_base::text::{clip, visible};
@@ -117,6 +118,21 @@ impl Problem {
     pub fn unlike(self, code: &str) -> Self {
         Self {
             symptom: format!("{} in place of {code}", self.symptom),
+            ..self
+        }
+    }
+
+    /// Says how the wrong value compares with the right one. An offset that is too low repeats
+    /// records, and one that is too high skips them, so they are two failures of one rule.
+    pub fn in_direction(self, direction: Option<Ordering>) -> Self {
+        let words = match direction {
+            Some(Ordering::Less) => "too low",
+            Some(Ordering::Greater) => "too high",
+            Some(Ordering::Equal) | None => return self,
+        };
+        Self {
+            symptom: format!("{} ({words})", self.symptom),
+            signature: format!("{} ({words})", self.signature),
             ..self
         }
     }

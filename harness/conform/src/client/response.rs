@@ -4,6 +4,7 @@
 //! so one pattern serves all versions.
 
 use std::cell::RefCell;
+use std::cmp::Ordering;
 use std::fmt::{Debug, Display};
 use std::rc::Rc;
 
@@ -43,6 +44,18 @@ pub struct Response {
     /// The limit after which a read has given up with this response.
     pub(super) expired: Option<NamedLimit>,
     pub value: Json,
+}
+
+/// The first field that does not match a pattern.
+struct Mismatch {
+    what: String,
+    expected: String,
+    direction: Option<Ordering>,
+}
+
+/// A negative number stands for no value, which is neither too low nor too high.
+fn direction(got: i64, expected: i64) -> Option<Ordering> {
+    (got >= 0 && expected >= 0).then(|| got.cmp(&expected))
 }
 
 /// The first error code at any depth.
@@ -175,6 +188,13 @@ impl Response {
         )
     }
 
+    /// The same for a number, such as an offset, whose failure has a direction.
+    #[track_caller]
+    pub fn equal_number(&self, what: &str, got: i64, expected: i64) -> Outcome {
+        let checked = self.equal(what, got, expected);
+        checked.map_err(|problem| problem.in_direction(direction(got, expected)))
+    }
+
     /// Fails on any error code but a clean refusal, which makes the case unsupported.
     pub fn succeeded(&self) -> Outcome {
         let Some(code) = self.error() else {
@@ -253,8 +273,13 @@ impl Response {
     #[track_caller]
     pub fn expect(&self, pattern: Json) -> Outcome {
         match self.mismatch("", &self.value, &pattern) {
-            Some((what, expected)) => {
+            Some(Mismatch {
+                what,
+                expected,
+                direction,
+            }) => {
                 let problem = self.failure(what.trim_start_matches('.'), expected);
+                let problem = problem.in_direction(direction);
                 Err(problem.unless_it_matches(pattern))
             }
             None => Ok(()),
@@ -276,7 +301,7 @@ impl Response {
         }
     }
 
-    fn mismatch(&self, path: &str, got: &Json, pattern: &Json) -> Option<(String, String)> {
+    fn mismatch(&self, path: &str, got: &Json, pattern: &Json) -> Option<Mismatch> {
         match (got, pattern) {
             (Json::Object(got), Json::Object(pattern)) => {
                 pattern.iter().find_map(|(name, inner)| {
@@ -288,11 +313,11 @@ impl Response {
             (Json::Array(got), Json::Array(pattern)) if got.len() == pattern.len() => (0..got
                 .len())
                 .find_map(|at| self.mismatch(&format!("{path}[{at}]"), &got[at], &pattern[at])),
-            _ => (got != pattern).then(|| {
-                (
-                    format!("{path} is {}", clip(&got.to_string(), 200)),
-                    pattern.to_string(),
-                )
+            _ => (got != pattern).then(|| Mismatch {
+                what: format!("{path} is {}", clip(&got.to_string(), 200)),
+                expected: pattern.to_string(),
+                direction: (got.as_i64().zip(pattern.as_i64()))
+                    .and_then(|(got, expected)| direction(got, expected)),
             }),
         }
     }
