@@ -132,6 +132,7 @@ impl CheckedHistory<'_> {
             findings: self.findings,
             evidence: self.evidence,
             faults: &self.faults,
+            inspection: &incident::Inspection::of(self.history()),
         })
     }
 

@@ -353,7 +353,13 @@ fn has_signature(verdict: &Verdict, anomaly: &str, signature: &str) -> bool {
         let mut told = incident.clone();
         told.stuck.clear();
         told.replicas.clear();
-        told.headline.contains(signature) || told.lines().join("\n").contains(signature)
+        told.coordinator.clear();
+        told.stored.clear();
+        told.reported.clear();
+        // An entry that was written before a run had such evidence names the superseded cause.
+        told.superseded.contains(signature)
+            || told.headline.contains(signature)
+            || told.lines().join("\n").contains(signature)
     })
 }
 

@@ -2,6 +2,7 @@
 
 use checker_analysis::Kind;
 use checker_base::text::{clip, moment};
+use checker_history::observation::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use checker_history::{Function, History, Moment, Op, OpId, Outcome};
 
 use super::draft::partition;
@@ -43,19 +44,45 @@ pub(super) fn transaction(history: &History, op: &Op) -> Option<(Moment, String)
     })
 }
 
-/// The group and the transactional id that an incident concerns, each with the topic in which its
-/// coordinator keeps it.
-pub(super) fn names(history: &History, group: &Group, writer: Option<OpId>) -> Vec<String> {
-    let detail = writer.and_then(|writer| history.detail(history.op(writer)));
-    let transactional_id = detail.and_then(|detail| detail.transactional_id.as_deref());
-    let mut names = Vec::new();
-    if let Some(name) = group.lead().details["group"].as_str() {
-        names.extend([name, "__consumer_offsets"]);
+/// The client that an incident concerns, by the names under which brokers know it.
+pub(super) struct Client {
+    pub group: Option<String>,
+    pub transactional_id: Option<String>,
+    pub producer_id: Option<i64>,
+}
+
+impl Client {
+    pub fn of(history: &History, group: &Group, writer: Option<OpId>) -> Self {
+        let details = &group.lead().details;
+        let named = |field: &str| details[field].as_str().map(str::to_owned);
+        let of_writer = writer.and_then(|writer| history.detail(history.op(writer)));
+        let transactional_id = of_writer.and_then(|detail| detail.transactional_id.clone());
+        let producer_id = of_writer
+            .and_then(|detail| detail.producer)
+            .map(|(id, _)| id);
+        Self {
+            group: named("group"),
+            transactional_id: named("transactional-id").or(transactional_id),
+            producer_id: details["producer"][0].as_i64().or(producer_id),
+        }
     }
-    if let Some(id) = transactional_id {
-        names.extend([id, "__transaction_state"]);
+
+    /// Its names. `coordinator_key` is the partition in which its coordinator keeps it. If that is
+    /// unknown, the whole internal topic stands for it.
+    pub fn subjects(&self, coordinator_key: Option<&str>) -> Vec<String> {
+        let names = [
+            (&self.group, OFFSETS_TOPIC),
+            (&self.transactional_id, TRANSACTIONS_TOPIC),
+        ];
+        let mut subjects = Vec::new();
+        for (name, topic) in names {
+            if let Some(name) = name {
+                let place = coordinator_key.filter(|key| key.starts_with(topic));
+                subjects.extend([name.clone(), place.unwrap_or(topic).to_owned()]);
+            }
+        }
+        subjects
     }
-    names.into_iter().map(str::to_owned).collect()
 }
 
 /// The offset commits that a group's leading finding names.

@@ -5,9 +5,10 @@ mod aimed;
 use std::cmp::Reverse;
 
 use checker_analysis::Kind;
+use checker_analysis::definition::Tag;
 use checker_base::text::{capitalised, clip, in_words, moment};
 use checker_history::fault_effects::FaultEffect;
-use checker_history::{FaultStage, Moment};
+use checker_history::{FaultStage, History, Moment};
 use serde_json::Value as Json;
 
 use super::Sources;
@@ -20,6 +21,8 @@ const FAULTS_MAX: usize = 3;
 /// A fault that was healed longer ago than this is not mentioned, unless the cluster never
 /// recovered.
 const AFTERMATH_NS: i64 = 10_000_000_000;
+/// Retries and elections go on for this long after any fault.
+const SETTLING_NS: i64 = 2_000_000_000;
 
 /// A fault around an incident.
 pub(super) struct Suspect<'a> {
@@ -28,9 +31,12 @@ pub(super) struct Suspect<'a> {
     value: &'a Json,
     /// Whether it was still in effect when the incident showed.
     pub is_in_effect: bool,
+    /// When it ceased to act, if it did.
+    over: Option<Moment>,
 }
 
 /// The part of a run in which faults are looked for.
+#[derive(Clone)]
 pub(super) struct Scope {
     pub from: Moment,
     pub to: Moment,
@@ -61,21 +67,17 @@ pub(super) fn around<'a>(sources: &Sources<'a>, group: &Group, scope: &Scope) ->
     let began = began.filter(|it| of_application || !it.is_of_application());
     // A broker that is gone may be noticed only after faults of other brokers.
     let is_own = |it: &&Fault| brokers_of(it).iter().any(|id| scope.brokers.contains(id));
-    let only_own = scope.lingers && began.clone().any(|it| is_own(&it));
+    let names_broker = group.lead().field("broker").is_some();
+    let only_own = scope.lingers && names_broker && began.clone().any(|it| is_own(&it));
     let began = began.filter(|it| !only_own || is_own(it));
-    // Whatever deposed the old leader was at work after its last response.
-    let from = scope.change.map_or(scope.from.seq, |it| it.old.last.seq);
-    let from = from.min(scope.from.seq);
-    let suspect = |fault| Suspect::of(sources, fault, scope.to.seq);
-    let overlapping = began.clone().filter(|it| it.end() >= from);
-    let mut suspects = Vec::from_iter(overlapping.map(suspect));
+    let all = began.map(|fault| Suspect::of(sources, fault, scope.to.seq));
+    let (mut suspects, earlier): (Vec<_>, Vec<_>) = all.partition(|it| it.overlaps(scope));
     if suspects.is_empty() {
-        let is_recent = |it: &&Fault| {
-            let end = it.window.verified.or(it.window.healed);
-            scope.lingers || end.is_some_and(|end| scope.from.time - end <= AFTERMATH_NS)
-        };
-        let last = began.max_by_key(|it| it.end());
-        suspects.extend(last.filter(is_recent).map(suspect));
+        let is_recent = |it: &Suspect| scope.lingers || it.ended_within(AFTERMATH_NS, scope);
+        let last = earlier
+            .into_iter()
+            .max_by_key(|it| it.over.map(|at| at.seq));
+        suspects.extend(last.filter(is_recent));
     }
     // Earlier faults of the old leader did not depose it.
     let deposing = suspects.iter().rfind(|it| it.can_have_deposed(scope));
@@ -84,13 +86,43 @@ pub(super) fn around<'a>(sources: &Sources<'a>, group: &Group, scope: &Scope) ->
     } else {
         deposing.map(|it| it.fault.asked)
     };
-    suspects.sort_by_cached_key(|it| Reverse(it.weight(group, scope, prime)));
+    let fit = |it: &Suspect| (it.has_touched(group, scope), it.weight(group, scope, prime));
+    suspects.sort_by_cached_key(|it| Reverse(fit(it)));
     // A slow disk only widens the window for another fault.
     if suspects.iter().any(|it| !it.is_slow_disk()) {
         suspects.retain(|it| !it.is_slow_disk());
     }
     suspects.truncate(FAULTS_MAX);
     suspects
+}
+
+/// The last fault of a supporting service.
+pub(super) fn last_of_service<'a>(sources: &Sources<'a>, name: &str) -> Option<Suspect<'a>> {
+    let has_hit = |fault: &&Fault| {
+        let mut targets = fault.window.targets.as_array().into_iter().flatten();
+        fault.has_acted() && targets.any(|target| target == name)
+    };
+    let fault = sources.faults.iter().rfind(has_hit)?;
+    Some(Suspect::of(sources, fault, u32::MAX))
+}
+
+/// The healing of a chain's faults is verified only at the end of the chain, which may be a minute
+/// later.
+fn over(history: &History, fault: &Fault) -> Option<Moment> {
+    let is_chained = fault.steps(history).any(|it| it.value["chain"].is_object());
+    let seq = fault.healed.filter(|_| is_chained).unwrap_or(fault.end());
+    let mut moments = fault.steps(history).map(|step| step.at);
+    moments.find(|at| at.seq == seq)
+}
+
+/// Whether a follower's fault can bear on this type of finding, and not only the leader's.
+fn involves_followers(group: &Group) -> bool {
+    let kind = group.lead().kind;
+    let is_of_one_response = matches!(
+        kind,
+        Kind::SearchSkip | Kind::FetchSkip | Kind::AnswersMixedUp | Kind::MalformedResponse
+    );
+    !is_of_one_response && !matches!(kind, Kind::BrokerExit | Kind::BrokerUnavailable)
 }
 
 fn brokers_of(fault: &Fault) -> Vec<i64> {
@@ -107,7 +139,39 @@ impl<'a> Suspect<'a> {
             fault,
             value: step.map_or(&Json::Null, |it| &it.value),
             is_in_effect: fault.healed.unwrap_or(fault.end()) >= shown,
+            over: over(sources.facts.history, fault),
         }
+    }
+
+    fn overlaps(&self, scope: &Scope) -> bool {
+        // Whatever deposed the old leader was at work after its last response.
+        let from = scope.change.map_or(scope.from.seq, |it| it.old.last.seq);
+        self.over
+            .is_none_or(|at| at.seq >= from.min(scope.from.seq))
+    }
+
+    fn ended_within(&self, ns: i64, scope: &Scope) -> bool {
+        let is_within = |at: Moment| at.time >= 0 && scope.from.time.saturating_sub(at.time) <= ns;
+        self.over.is_some_and(is_within)
+    }
+
+    /// Whether it touched the parties of an incident at its time. Only then may a headline name it.
+    pub fn has_touched(&self, group: &Group, scope: &Scope) -> bool {
+        let kind = group.lead().kind;
+        let links = self.value["links"].as_array().into_iter().flatten();
+        let ends = links.filter_map(Json::as_array).flatten();
+        let mut hit = self.brokers();
+        hit.extend(ends.filter_map(Json::as_i64));
+        let hits_party = hit.is_empty()
+            || scope.brokers.is_empty()
+            || involves_followers(group)
+            || hit.iter().any(|broker| scope.brokers.contains(broker));
+        // What a broker has forgotten, or has lost from its disk, stays lost.
+        let has_lasting_effect = self.is_restart() || self.has_any(&[FaultEffect::Damage]);
+        // A stall is a failure to recover from the last fault, however long ago that was.
+        let is_unrecovered = kind.is(Tag::Liveness) || kind.is_of_application();
+        let is_in_time = self.overlaps(scope) || self.ended_within(SETTLING_NS, scope);
+        hits_party && (is_in_time || has_lasting_effect || is_unrecovered)
     }
 
     pub fn is(&self, kinds: &[&str]) -> bool {
@@ -221,12 +285,15 @@ impl<'a> Suspect<'a> {
     fn weight(&self, group: &Group, scope: &Scope, prime: Option<u32>) -> (u8, usize, u32) {
         let (fault, targets) = (self.fault, self.brokers());
         let is_later_crash = self.is_crash() && fault.healed >= Some(scope.from.seq);
+        let is_of_sends = group.family() == Family::Rewrite
+            || matches!(group.lead().kind, Kind::SequenceRefused | Kind::Duplicate);
         let role = match scope.change {
             Some(it) if fault.asked > it.new.first.seq => 0,
             Some(it) if self.is_power_loss() && targets.contains(&it.new.broker) => 4,
             _ if prime == Some(fault.asked) => 3,
             Some(it) if self.cuts_replication_of(it.new.broker) => 2,
             None if is_later_crash && group.family() == Family::Rewrite => 2,
+            None if is_of_sends && self.api().is_some_and(|api| api == "Produce") => 2,
             _ => u8::from(scope.brokers.iter().any(|it| targets.contains(it))),
         };
         let members = group.members.iter().filter(|_| scope.change.is_none());

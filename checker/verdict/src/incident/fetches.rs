@@ -2,6 +2,7 @@
 //! follower fetches from the end of its log, so a lower fetch offset shows a truncation.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use checker_base::text::moment;
 use checker_history::observation::REPLICA_FETCHES;
@@ -36,15 +37,38 @@ pub(super) fn tell(history: &History, key: KeyId, offset: Option<i64>) -> String
         };
         Some(format!("Broker {follower} {clauses}."))
     };
-    let sentences = by_follower(history, key).into_iter().filter_map(sentence);
+    let followers = by_follower(history, history.keys().name(key));
+    let sentences = followers.into_iter().filter_map(sentence);
     Vec::from_iter(sentences).join(" ")
 }
 
+/// The first time within `times` at which a follower was seen to have truncated a partition.
+pub(super) fn first_truncation(
+    history: &History,
+    key: &str,
+    times: RangeInclusive<i64>,
+) -> Option<String> {
+    let of_follower = |(follower, fetches): (i64, Vec<Fetch>)| {
+        let mut pairs = fetches.iter().zip(fetches.iter().skip(1));
+        let (before, after) = pairs
+            .find(|(before, after)| after.offset < before.offset && times.contains(&after.time))?;
+        Some((*after, before.offset, follower))
+    };
+    let truncations = by_follower(history, key)
+        .into_iter()
+        .filter_map(of_follower);
+    let (after, end, follower) = truncations.min_by_key(|(after, ..)| after.time)?;
+    Some(format!(
+        "Broker {follower} had truncated it from offset {end} {}.",
+        describe(&after)
+    ))
+}
+
 /// Each follower's fetches from all leaders, in the order of time.
-fn by_follower(history: &History, key: KeyId) -> BTreeMap<i64, Vec<Fetch>> {
+fn by_follower(history: &History, key: &str) -> BTreeMap<i64, Vec<Fetch>> {
     let mut all: BTreeMap<i64, Vec<Fetch>> = BTreeMap::new();
     let values = history.observed(REPLICA_FETCHES).map(|seen| seen.value);
-    for value in values.filter(|value| value["key"] == history.keys().name(key)) {
+    for value in values.filter(|value| value["key"] == key) {
         let Some((follower, leader)) = value["follower"].as_i64().zip(value["leader"].as_i64())
         else {
             continue;

@@ -399,12 +399,15 @@ fn message_of(facts: &Facts, key: KeyId, finding: &Finding) -> Option<u32> {
     number.or_else(at_offset).filter(|number| *number != NONE)
 }
 
-/// These observations give the number of their partition, or begin their message with its key.
+/// These observations give their key or the number of their partition, or begin with the key.
 fn key_of_observation(history: &History, kind: Kind, details: &Json) -> Option<KeyId> {
     if !matches!(kind, Kind::SequenceRefused | Kind::LateDelivery) {
         return None;
     }
     let keys = history.keys();
+    if let Some(name) = details["key"].as_str() {
+        return keys.find(name);
+    }
     if let Some(partition) = details["partition"].as_i64() {
         let suffix = format!("-{partition}");
         return keys.iter().find(|key| keys.name(*key).ends_with(&suffix));

@@ -1,32 +1,43 @@
-//! Gives each draft its faults and its cause, and joins those of one event under one headline.
+//! Gives each draft its faults and its cause, and joins those of one event into one incident.
+
+mod headline;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use checker_base::text::capitalised;
-use checker_history::{History, KeyId, Moment};
+use checker_analysis::Kind;
+use checker_base::text::{capitalised, clip};
+use checker_history::{History, KeyId, Moment, Op, Outcome};
 
+use super::actors::Client;
 use super::cause::{Circumstances, Diagnosis};
 use super::draft::{Draft, OUTCOME, What, partition, plural};
-use super::faults::{self, Suspect};
+use super::faults::{self, Scope, Suspect};
 use super::groups::{Family, Group};
+use super::inspected::Inspected;
 use super::library::{self, Attribution};
 use super::records::{Fate, Sightings};
 use super::stuck::Stuck;
-use super::{Incident, Sources, Step, actors, effects, fetches, other, replicas};
+use super::{Incident, Sources, Step, administration, effects, fetches, replicas};
 use crate::blame::{Blame, Grounds};
 
 /// The most further partitions that a story names.
 const PARTITIONS_NAMED: usize = 5;
-/// The verdict's word makes it 20.
-const HEADLINE_WORDS: usize = 19;
 
 /// What one event did to one partition.
 pub(super) struct Part<'a> {
-    draft: Draft,
-    group: &'a Group,
-    suspects: Vec<Suspect<'a>>,
+    pub draft: Draft,
+    pub group: &'a Group,
+    /// The draft's scope with the coordinators. That of a stall is the time at which it began.
+    pub scope: Scope,
+    pub suspects: Vec<Suspect<'a>>,
+    pub administration: Option<administration::Request>,
+    pub inspected: Inspected<'a>,
+    span_of_coordinator: (Moment, Moment),
+    client: Client,
+    client_log: Option<String>,
+    stuck: Stuck,
     diagnosis: Diagnosis,
-    blame: Option<Blame>,
+    pub blame: Option<Blame>,
 }
 
 impl Draft {
@@ -36,41 +47,123 @@ impl Draft {
         group: &'a Group,
         sightings: &Sightings,
     ) -> Part<'a> {
-        let suspects = match self.scope.follows_restart {
-            true => Vec::new(),
-            false => faults::around(sources, group, &self.scope),
+        let (history, lead) = (sources.facts.history, group.lead());
+        let stuck = Stuck::of(sources, group);
+        let key = group.key.or(stuck.key);
+        let client = Client::of(history, group, self.writer);
+        let inspected = Inspected::of(sources, group, &self, &client, key);
+
+        let mut scope = self.scope.clone();
+        // A transaction hangs from its end on, although it holds consumers back from its beginning.
+        let onset = stuck.onset(sources);
+        if let Some(onset) = onset.filter(|_| lead.kind != Kind::HangingTransaction) {
+            (scope.from, scope.to) = onset;
+        }
+        let span_of_coordinator = self.span_of_coordinator(history, &scope);
+        let coordinators = inspected.coordinator.iter();
+        for broker in coordinators.flat_map(|one| one.brokers(span_of_coordinator)) {
+            if !scope.brokers.contains(&broker) {
+                scope.brokers.push(broker);
+            }
+        }
+        let suspects = match inspected.stopped_service() {
+            Some(name) => Vec::from_iter(faults::last_of_service(sources, name)),
+            None if scope.follows_restart => Vec::new(),
+            None => faults::around(sources, group, &scope),
         };
-        let lead = group.lead();
+
         let grounds = || Grounds::of(lead.kind, lead.to.time, sources.facts, sources.findings);
         let grounds = lead.kind.is_of_application().then(grounds);
         let circumstances = Circumstances {
             sources,
-            history: sources.facts.history,
+            history,
             group,
             lead,
             draft: &self,
             polls: sightings.polls(group),
             grounds,
+            inspected: &inspected,
+            span_of_coordinator,
+            began: stuck.since.unwrap_or(scope.from),
         };
+        let diagnosis = circumstances.diagnose();
+        let blame = grounds.map(Grounds::blame);
+        let log = key.filter(|_| client.group.is_none());
+        let may_blame_application = blame.is_some_and(|blame| blame != Blame::Broker);
         Part {
-            diagnosis: circumstances.diagnose(),
+            administration: log.and_then(|key| administration::last_before(history, key, &scope)),
+            client_log: may_blame_application.then(|| "application.log".to_owned()),
+            diagnosis,
             draft: self,
             group,
+            scope,
             suspects,
-            blame: grounds.map(Grounds::blame),
+            inspected,
+            span_of_coordinator,
+            client,
+            stuck,
+            blame,
+        }
+    }
+
+    /// A finding about a transaction may show long after it, when its coordinator matters no more.
+    fn span_of_coordinator(&self, history: &History, scope: &Scope) -> (Moment, Moment) {
+        let writer = self.writer.map(|writer| history.op(writer));
+        let is_ended_transaction = |op: &&Op| op.transactional && op.outcome != Outcome::Open;
+        match writer.filter(is_ended_transaction) {
+            Some(op) => (op.invoked, op.completed),
+            None => (scope.from, scope.to),
         }
     }
 }
 
 impl Part<'_> {
     /// Decides between the broker and a client library, if one is under test.
-    pub fn attributed(mut self, attribution: Option<&Attribution>) -> Self {
-        if let Some(attribution) = attribution.filter(|_| self.blame.is_none()) {
-            let blame = attribution.blame(self.group);
-            self.diagnosis = library::diagnose(self.diagnosis, blame, self.group.lead());
-            self.blame = Some(blame);
+    pub fn attributed(mut self, sources: &Sources, attribution: Option<&Attribution>) -> Self {
+        let Some(attribution) = attribution.filter(|_| self.blame.is_none()) else {
+            return self;
+        };
+        let (blame, lead) = (attribution.blame(self.group), self.group.lead());
+        self.diagnosis = library::diagnose(self.diagnosis, blame, lead, self.draft.fate());
+        self.blame = Some(blame);
+        if blame != Blame::Broker {
+            let client = library::client_of(sources, lead, self.draft.writer);
+            self.client_log = client.map(|name| format!("{}.log", clip(name, 40)));
         }
         self
+    }
+
+    /// The steps of its story, in no order.
+    fn steps(&self, sources: &Sources) -> Vec<(Moment, String)> {
+        let mut steps = Vec::from_iter(self.suspects.iter().map(|it| (it.began(), it.sentence())));
+        let restart = faults::restart(sources).filter(|_| self.scope.spans_restart);
+        let restarted = "All brokers were restarted, as at the end of every run.";
+        steps.extend(restart.map(|at| (at, restarted.to_owned())));
+        let request = self.administration.iter();
+        steps.extend(request.map(|request| (request.sent, request.sentence.clone())));
+        let coordinator = self.inspected.coordinator.iter();
+        steps.extend(coordinator.flat_map(|one| one.steps(self.span_of_coordinator)));
+        if let Some(name) = self.inspected.stopped_service() {
+            // It was found stopped only after the stall that it has caused.
+            let at = self.suspects.first().map_or(OUTCOME, Suspect::began);
+            let at = Moment { time: -1, ..at };
+            let name = clip(name, 60);
+            steps.push((
+                at,
+                format!("The supporting service {name} was not running at the end."),
+            ));
+        }
+        steps.extend(self.draft.steps.iter().cloned());
+        steps
+    }
+
+    /// The broker or service that has ended, by the name of its log.
+    fn ended_process(&self) -> Option<String> {
+        let lead = self.group.lead();
+        let is_gone = matches!(lead.kind, Kind::BrokerExit | Kind::BrokerUnavailable);
+        let broker = lead.field("broker").filter(|_| is_gone);
+        let service = self.inspected.stopped_service().map(str::to_owned);
+        service.or(broker.map(|id| id.to_string()))
     }
 
     /// Whether it is about the records of a partition, and not about a group or an application.
@@ -80,7 +173,7 @@ impl Part<'_> {
     }
 
     /// The restart, or the fault that fits best.
-    fn event(&self) -> (bool, Option<u32>) {
+    pub fn event(&self) -> (bool, Option<u32>) {
         (
             self.draft.scope.follows_restart,
             self.suspects.first().map(|it| it.fault.asked),
@@ -157,18 +250,17 @@ pub(super) fn join<'a>(sources: &Sources, parts: impl Iterator<Item = Part<'a>>)
 impl Joined<'_> {
     fn finish(&self, sources: &Sources) -> Incident {
         let (first, history) = (&self.alike[0], sources.facts.history);
-        let (Draft { scope, offsets, .. }, suspects) = (&first.draft, &first.suspects);
+        let Part {
+            scope,
+            suspects,
+            stuck,
+            inspected,
+            ..
+        } = first;
+        let offsets = first.draft.offsets;
         let keys = self.alike.iter().filter_map(|it| it.group.key);
         let others = BTreeSet::from_iter(keys.filter(|it| Some(*it) != first.group.key));
-        let mut steps = Vec::from_iter(suspects.iter().map(|it| (it.began(), it.sentence())));
-        let restart = faults::restart(sources).filter(|_| scope.spans_restart);
-        steps.extend(restart.map(|at| {
-            (
-                at,
-                "All brokers were restarted, as at the end of every run.".to_owned(),
-            )
-        }));
-        steps.extend(first.draft.steps.iter().cloned());
+        let mut steps = first.steps(sources);
         steps.extend(self.elsewhere(history, &others).map(|it| (OUTCOME, it)));
         steps.sort_by_key(|(at, _)| at.seq);
         let time = |at: Moment| (at.time >= 0).then_some(at.time);
@@ -181,28 +273,35 @@ impl Joined<'_> {
             more => Some(format!("{} partitions", more + 1)),
         };
         let name = |key| history.keys().name(key).to_owned();
-        let stuck = Stuck::of(sources, first.group);
         let key = first.group.key.or(stuck.key);
         let first_offset = offsets.map(|(first, _)| first);
         let log = key.filter(|_| first.is_of_log());
         let replicas = log.map(|key| replicas::tell(sources.facts, key, first_offset));
         let fetches = log.map(|key| fetches::tell(history, key, first_offset));
         let mut subjects = Vec::from_iter(key.map(name));
-        subjects.extend(actors::names(history, first.group, first.draft.writer));
+        let coordinator = inspected.coordinator.as_ref();
+        subjects.extend(
+            first
+                .client
+                .subjects(coordinator.map(|one| one.key.as_str())),
+        );
+        let coordinator = coordinator.map(|one| one.tell(history, first.span_of_coordinator));
+        let reported = inspected.reported.as_ref().map(|it| it.tell(history));
         Incident {
-            headline: self.headline(place.as_deref(), !sources.faults.is_empty()),
+            headline: headline::of(&self.alike, place.as_deref(), !sources.faults.is_empty()),
             story: steps.into_iter().map(step).collect(),
             likely_cause: first.diagnosis.likely.clone(),
             fetches: fetches.unwrap_or_default(),
-            caveat: super::caveats::before(sources, scope.to),
+            caveat: super::caveats::before(sources, first.draft.scope.to),
             ticket: first.diagnosis.ticket.clone(),
             preconditions: first.diagnosis.preconditions.clone(),
             undecided: first.diagnosis.undecided.clone(),
+            superseded: first.diagnosis.superseded.clone(),
             key: first.group.key.map(name),
             other_keys: others.into_iter().map(name).collect(),
-            offsets: *offsets,
+            offsets,
             from: time(scope.from),
-            to: time(scope.to),
+            to: time(first.draft.scope.to),
             brokers: scope.brokers.clone(),
             faults: Vec::from_iter(suspects.iter().map(|it| it.fault.window.id.clone())),
             findings: self.first_findings(),
@@ -210,8 +309,15 @@ impl Joined<'_> {
             stuck: stuck.text(),
             stuck_since: stuck.since.and_then(time),
             replicas: replicas.unwrap_or_default(),
+            coordinator: coordinator.unwrap_or_default(),
+            stored: inspected.stored.tell(history),
+            reported: reported.unwrap_or_default(),
+            producer_id: first.client.producer_id,
+            ended_process: first.ended_process(),
+            client_log: first.client_log.clone(),
             subjects,
             log_lines: Vec::new(),
+            requests: Vec::new(),
         }
     }
 
@@ -243,75 +349,6 @@ impl Joined<'_> {
                 crate::phrase::joined(&names)
             )),
         }
-    }
-
-    fn what(&self, place: Option<&str>) -> Vec<String> {
-        let first = &self.alike[0];
-        let count = self.alike.iter().map(|it| it.draft.count).sum();
-        let is_same = self
-            .alike
-            .iter()
-            .all(|it| it.draft.what == first.draft.what);
-        let wordings = match first.draft.what {
-            What::Records { noun, verb } => {
-                let noun = if is_same { noun } else { "message" };
-                let records = plural(count, noun, &format!("{noun}s"));
-                let (place, were) = (
-                    place.unwrap_or_default(),
-                    if count == 1 { "was" } else { "were" },
-                );
-                vec![
-                    format!("{records} of {place} {were} {verb}"),
-                    format!("{records} {were} {verb}"),
-                ]
-            }
-            What::Findings { is_exact } => {
-                other::what(first.group.lead(), (is_exact, count), place)
-            }
-            What::Worded(ref wordings) => return wordings.clone(),
-        };
-        if first.blame != Some(Blame::Library) {
-            return wordings;
-        }
-        let blamed = |wording| format!("in the client library, {wording}");
-        wordings.into_iter().map(blamed).collect()
-    }
-
-    fn headline(&self, place: Option<&str>, has_faults: bool) -> String {
-        let Part {
-            draft, suspects, ..
-        } = &self.alike[0];
-        let is_one_event = self
-            .alike
-            .iter()
-            .all(|it| it.event() == self.alike[0].event());
-        let first = if is_one_event { "" } else { ", first" };
-        let when = |with_target| match suspects.first() {
-            Some(it) if it.is_in_effect && draft.scope.change.is_none() => {
-                format!("{first} during {}", it.name(with_target))
-            }
-            Some(it) => format!("{first} after {}", it.name(with_target)),
-            None if draft.scope.follows_restart => {
-                format!("{first} after the restart of all brokers")
-            }
-            None if has_faults && is_one_event => ", with no fault in effect".to_owned(),
-            None if has_faults => ", first with no fault in effect".to_owned(),
-            None => String::new(),
-        };
-        let endings = [when(true), when(false)];
-        let wordings = self.what(place).into_iter().flat_map(|what| {
-            let endings = endings.iter();
-            endings.map(move |when| format!("{what}{when}."))
-        });
-        let mut words = Vec::new();
-        for wording in wordings {
-            words = wording.split_whitespace().map(str::to_owned).collect();
-            if words.len() <= HEADLINE_WORDS {
-                return words.join(" ");
-            }
-        }
-        words.truncate(HEADLINE_WORDS);
-        words.join(" ") + "…"
     }
 
     fn first_findings(&self) -> Vec<String> {

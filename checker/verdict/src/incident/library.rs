@@ -11,7 +11,8 @@ use checker_analysis::definition::Tag;
 use checker_analysis::facts::NONE;
 use checker_base::text::clip;
 use checker_history::client_library::{
-    CLUSTER_WORKED, LAST_SUCCESS, LibraryProcesses, TRUSTED_BROKERS, USES_COORDINATOR,
+    CLUSTER_WORKED, LAST_SUCCESS, LIBRARY_PROCESS, LibraryProcesses, TRUSTED_BROKERS,
+    USES_COORDINATOR,
 };
 use checker_history::{Function, KeyId, Moment, OpId, RunKind};
 use serde_json::Value as Json;
@@ -21,6 +22,7 @@ use super::cause::Diagnosis;
 use super::draft::{Draft, What};
 use super::faults::Scope;
 use super::groups::{Family, Group, Member};
+use super::records::Fate;
 use crate::Blame;
 
 /// Where the trusted clients saw the messages of one partition that findings concern.
@@ -266,9 +268,46 @@ pub(super) fn tell(sources: &Sources, group: &Group) -> Draft {
     }
 }
 
+/// The name of the library's client whose report a finding rests on, such as `producer-1`.
+pub(super) fn client_of<'a>(
+    sources: &Sources<'a>,
+    lead: &Member,
+    writer: Option<OpId>,
+) -> Option<&'a str> {
+    let history = sources.facts.history;
+    let name_of = |op: OpId| {
+        let process = history.process(history.op(op).process).json();
+        let mut declared = history.observed(LIBRARY_PROCESS);
+        let own = declared.find(|one| one.value["process"] == process)?;
+        own.value["message"].as_str()
+    };
+    let is_of_send = lead.kind.is(Tag::Loss) || lead.kind == Kind::InconsistentOffsets;
+    let sender = writer.filter(|_| is_of_send);
+    let mut ops = sender
+        .into_iter()
+        .chain(lead.ops.iter().copied())
+        .chain(writer);
+    let observed = observation(sources, lead)["client"].as_str();
+    observed.or_else(|| ops.find_map(name_of))
+}
+
 /// Corrects a diagnosis, whose rules assume that clients tell the truth.
-pub(super) fn diagnose(of_broker: Diagnosis, blame: Blame, lead: &Member) -> Diagnosis {
-    let defect = defect_of_library(lead);
+pub(super) fn diagnose(
+    of_broker: Diagnosis,
+    blame: Blame,
+    lead: &Member,
+    fate: Option<Fate>,
+) -> Diagnosis {
+    let (defect, superseded) = match fate {
+        Some(Fate::NeverStored) => (
+            "uses a sequence number again for new records, which the broker then takes for a retry",
+            format!(
+                "The client library or its adapter {}.",
+                defect_of_library(lead)
+            ),
+        ),
+        _ => (defect_of_library(lead), String::new()),
+    };
     match blame {
         Blame::Library => Diagnosis {
             likely: format!("The client library or its adapter {defect}."),
@@ -276,6 +315,7 @@ pub(super) fn diagnose(of_broker: Diagnosis, blame: Blame, lead: &Member) -> Dia
                 "the finding rests on the library's reports".to_owned(),
                 "the harness's own clients worked beside it without such a failure".to_owned(),
             ],
+            superseded,
             ..Diagnosis::default()
         },
         Blame::Open => Diagnosis {
@@ -284,6 +324,7 @@ pub(super) fn diagnose(of_broker: Diagnosis, blame: Blame, lead: &Member) -> Dia
                  broker: {}{}",
                 of_broker.likely, of_broker.undecided
             ),
+            superseded: of_broker.superseded + &superseded,
             ..Diagnosis::default()
         },
         _ => of_broker,

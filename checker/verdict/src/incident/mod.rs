@@ -4,10 +4,11 @@
 //! merely follow from others. [`rewrite`] tells of records that were lost or replaced,
 //! [`application`] of a user's application, and [`other`] of everything else. [`cause`] names a
 //! cause whose preconditions the history shows, and [`join`] joins the partitions that one event
-//! hit. [`stuck`], [`replicas`] and [`fetches`] add evidence that needs no rule about causes. An
-//! incident adds no finding and changes no verdict.
+//! hit, under one headline. [`stuck`], [`replicas`], [`fetches`] and [`inspected`] add evidence
+//! that needs no rule about causes. An incident adds no finding and changes no verdict.
 
 mod actors;
+mod administration;
 mod application;
 mod cause;
 mod caveats;
@@ -16,6 +17,7 @@ mod effects;
 mod faults;
 mod fetches;
 mod groups;
+mod inspected;
 mod join;
 mod leaders;
 mod library;
@@ -28,11 +30,13 @@ mod stuck;
 use checker_analysis::facts::Facts;
 use checker_analysis::{Evidence, Findings, Kind};
 use checker_base::text::moment;
+use checker_history::requests::Request;
 use serde::{Deserialize, Serialize};
 
 use crate::Blame;
 use crate::faults::Fault;
 use groups::Family;
+pub(crate) use inspected::Inspection;
 
 /// The most groups of findings that are told, before those of one event are joined.
 const GROUPS_MAX: usize = 300;
@@ -57,6 +61,9 @@ pub struct Incident {
     /// Without a likely cause: the candidates, and what would tell them apart.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub undecided: String,
+    /// What the symptoms alone suggest, if further evidence has led to another likely cause.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub superseded: String,
     /// The partition of the story, if it concerns one.
     pub key: Option<String>,
     /// Further partitions on which the same happened.
@@ -89,6 +96,24 @@ pub struct Incident {
     /// How far its followers' logs reached, according to those of their fetches that were seen.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub fetches: String,
+    /// Who coordinated its group or transaction, and in what state the coordinator's partition was.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub coordinator: String,
+    /// What the logs hold of its transaction, refused batch or offset commit.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub stored: String,
+    /// What the brokers reported about a stall, before the final restart and after it.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub reported: String,
+    /// The id of the producer that it concerns.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub producer_id: Option<i64>,
+    /// The broker or the supporting service that has ended, by the name of its log.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ended_process: Option<String>,
+    /// The log of the client that may be to blame, as a file name in the run's folder.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub client_log: Option<String>,
     /// How an earlier fault differed from the real thing, or what one did that missed its target.
     /// The incident may depend on that.
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -99,6 +124,9 @@ pub struct Incident {
     /// Lines of the brokers' logs about those. A check sees no log, and so leaves this empty.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub log_lines: Vec<Step>,
+    /// The requests that concern it. A check sees no request, and so leaves this empty.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub requests: Vec<Request>,
 }
 
 /// One sentence of an incident's story.
@@ -147,14 +175,28 @@ impl Incident {
                 .iter()
                 .map(|(label, text)| format!("{label}: {text}")),
         );
+        if !self.requests.is_empty() {
+            lines.push("Requests:".to_owned());
+            let step = |request: &Request| Step::at(request.time, request.sentence());
+            lines.extend(self.requests.iter().map(|request| line(&step(request))));
+        }
         if !log_lines.is_empty() {
-            lines.push("From the brokers' logs:".to_owned());
+            lines.push(format!("{}:", self.heading_of_log_lines()));
             lines.extend(log_lines.iter().map(line));
         }
         if !self.findings.is_empty() {
             lines.push(format!("Evidence: {}", self.findings.join(", ")));
         }
         lines
+    }
+
+    /// The heading of the lines that are quoted from logs.
+    #[must_use]
+    pub fn heading_of_log_lines(&self) -> &'static str {
+        match self.client_log {
+            Some(_) => "From the logs",
+            None => "From the brokers' logs",
+        }
     }
 
     /// What is known about its cause, as labelled sentences.
@@ -164,9 +206,16 @@ impl Incident {
             ("Stuck", self.stuck.clone()),
             ("Followers' fetches that were seen", self.fetches.clone()),
             ("Replicas at the end", self.replicas.clone()),
+            ("Coordinator", self.coordinator.clone()),
+            ("Stored at the end", self.stored.clone()),
+            ("Reported by the brokers", self.reported.clone()),
             ("Likely cause", self.likely_cause.clone()),
             ("Because", self.preconditions.join("; ") + "."),
             ("Cause not shown", self.undecided.clone()),
+            (
+                "The client's log",
+                self.client_log.clone().unwrap_or_default(),
+            ),
             ("Caveat", self.caveat.clone()),
         ];
         parts.retain(|(_, text)| text.len() > 1);
@@ -187,6 +236,7 @@ pub(crate) struct Sources<'a> {
     pub findings: &'a Findings<'a>,
     pub evidence: &'a Evidence,
     pub faults: &'a [Fault],
+    pub inspection: &'a Inspection,
 }
 
 /// Tells the incidents, the most severe first, and the earlier of two that are equally severe.
@@ -210,10 +260,12 @@ pub(crate) fn incidents(sources: &Sources) -> Vec<Incident> {
         };
         let draft = draft.unwrap_or_else(|| other::tell(sources, group, &sightings));
         let part = draft.examine(sources, group, &sightings);
-        part.attributed(attribution.as_ref())
+        part.attributed(sources, attribution.as_ref())
     };
     join::join(sources, groups.iter().map(tell))
 }
 
+#[cfg(test)]
+mod dating_test;
 #[cfg(test)]
 mod tests;

@@ -6,7 +6,7 @@ use checker_analysis::Kind;
 use checker_analysis::anomalies::sentence;
 use checker_analysis::definition::Tag;
 use checker_base::text::{clip, in_words, moment};
-use checker_history::{Moment, OpId, Outcome};
+use checker_history::{History, Moment, OpId, Outcome};
 
 use super::draft::{Draft, What, partition, plural};
 use super::faults::{Scope, restart};
@@ -26,7 +26,10 @@ pub(super) fn tell(sources: &Sources, group: &Group, sightings: &Sightings) -> D
     let hanging = writer
         .map(|it| history.op(it))
         .filter(|it| lead.kind == Kind::HangingTransaction && it.outcome != Outcome::Open);
-    let own = gave_up(lead).map_or((lead.from, lead.to), |it| (it, it));
+    let second_copy = second_copy(lead);
+    let late_copy = second_copy.and_then(|offset| commit_after_send(history, group, offset));
+    let own = late_copy.or(gave_up(lead).map(|it| (it, it)));
+    let own = own.unwrap_or((lead.from, lead.to));
     let (from, to) = hanging.map_or(own, |it| (it.invoked, it.completed));
     // A group's state is with its coordinator, whoever leads the partition.
     let is_of_log = lead.details["group"].is_null() && lead.kind != Kind::HangingTransaction;
@@ -63,7 +66,7 @@ pub(super) fn tell(sources: &Sources, group: &Group, sightings: &Sightings) -> D
             moment(last.time)
         );
     }
-    steps.push((shown(sources, lead), first));
+    steps.push((late_copy.map_or(shown(sources, lead), |(_, to)| to), first));
     let mut told = BTreeSet::from([lead.kind]);
     for member in group
         .members
@@ -97,10 +100,38 @@ pub(super) fn tell(sources: &Sources, group: &Group, sightings: &Sightings) -> D
             spans_restart: restarted(lead.to),
             follows_restart: restarted(to),
         },
-        offsets: lead.offsets,
+        offsets: second_copy.map(|it| (it, it)).or(lead.offsets),
         writer,
         rewrite: None,
     }
+}
+
+/// The offset of a duplicate. Nothing was wrong with the first copy.
+fn second_copy(lead: &Member) -> Option<i64> {
+    let offset = lead.details["offsets"][1].as_i64();
+    offset.filter(|_| lead.kind == Kind::Duplicate)
+}
+
+/// The samples between which the high watermark passed an offset, if that was after the send of the
+/// leading finding had ended.
+fn commit_after_send(history: &History, group: &Group, offset: i64) -> Option<(Moment, Moment)> {
+    let samples = history
+        .samples
+        .iter()
+        .filter(|it| Some(it.key) == group.key);
+    let mut before = None;
+    for sample in samples {
+        let at = history.op(sample.op).completed;
+        match sample.high_watermark {
+            Some(watermark) if watermark > offset => {
+                let before = before.filter(|it: &Moment| it.seq > group.lead().to.seq);
+                return before.map(|before| (before, at));
+            }
+            Some(_) => before = Some(at),
+            None => {}
+        }
+    }
+    None
 }
 
 /// The send or transaction that the leading finding is about.

@@ -8,13 +8,16 @@ use serde_json::Value as Json;
 
 use super::Sources;
 use super::draft::partition;
-use super::groups::Group;
+use super::faults::restart;
+use super::groups::{Group, Member};
 use super::leaders::Leaders;
 use crate::faults::{Fault, fault_label};
 use crate::phrase::joined;
 
 /// The most characters that are quoted from an error.
 const QUOTED: usize = 160;
+/// What still works shows a sign of progress at least this often.
+const PROGRESS_NS: i64 = 2_000_000_000;
 
 #[derive(Default)]
 pub(super) struct Stuck {
@@ -55,12 +58,23 @@ impl Stuck {
             (Kind::NotRecovered, _) if !lead.details["recovered"].is_null() => None,
             (Kind::WritesBlocked | Kind::NotRecovered, key) => search.writes(key),
             (Kind::HangingTransaction, Some(key)) => search.stable_offset(key),
-            (Kind::Unseen | Kind::IncompleteRead, Some(key)) => {
-                search.reads(key, lead.offsets.map(|(first, _)| first))
-            }
+            (Kind::ProducerStuck, _) => search.transactions(lead),
+            (Kind::Unseen | Kind::IncompleteRead, Some(key)) => search.reads(key, lead),
             _ => None,
         };
         search.found
+    }
+
+    /// The time in which progress ended: from its last sign to a fault that began just afterwards.
+    /// It is `None` if all faults were over by then, because the finding is then a better guide.
+    pub fn onset(&self, sources: &Sources) -> Option<(Moment, Moment)> {
+        let since = self.since?;
+        let faults = || sources.faults.iter().filter(|it| it.effective.is_some());
+        faults().find(|fault| fault.end() >= since.seq)?;
+        let began = faults().filter_map(|fault| fault.steps(sources.facts.history).next());
+        let next = began.map(|step| step.at).find(|at| at.seq > since.seq);
+        let next = next.filter(|at| at.time.saturating_sub(since.time) <= PROGRESS_NS);
+        Some((since, next.unwrap_or(since)))
     }
 
     pub fn text(&self) -> String {
@@ -168,10 +182,37 @@ impl<'a> Search<'a> {
         self.last_offsets(key)
     }
 
-    fn reads(&mut self, key: KeyId, first_unread: Option<i64>) -> Option<()> {
+    fn transactions(&mut self, lead: &Member) -> Option<()> {
         let history = self.history;
-        // The finding is dated by its message, but consumers went on trying.
-        self.shown = Moment::NEVER;
+        let id = lead.details["transactional-id"].as_str()?;
+        let is_own = move |op: &&Op| {
+            let detail = history.detail(op);
+            detail.is_some_and(|detail| detail.transactional_id.as_deref() == Some(id))
+        };
+        let name = clip(id, 80);
+        let mut own = self.ended().filter(is_own);
+        match own.find(|op| op.outcome == Outcome::Ok) {
+            Some(last) => {
+                self.say(format!(
+                    "the last commit of {name} ended{}",
+                    at(last.completed)
+                ));
+                self.since(last.completed);
+            }
+            None => self.say(format!("no transaction of {name} was committed")),
+        }
+        let error = self.error_of(self.ended().find(is_own)?)?;
+        self.say(format!("its last InitProducerId ended{error}"));
+        Some(())
+    }
+
+    fn reads(&mut self, key: KeyId, lead: &Member) -> Option<()> {
+        let history = self.history;
+        let first_unread = lead.offsets.map(|(first, _)| first);
+        if lead.kind == Kind::Unseen {
+            // The finding is dated by its message, but consumers went on trying.
+            self.shown = Moment::NEVER;
+        }
         let stable = self.samples(key).next().and_then(|last| last.last_stable);
         let holds_it_back = |sample: &&Sample| {
             sample.last_stable == stable && stable < sample.high_watermark && stable <= first_unread
@@ -205,6 +246,16 @@ impl<'a> Search<'a> {
         let mut later_polls = polls.filter(|op| op.completed.seq >= since);
         if let Some(error) = later_polls.find_map(|op| self.error_of(op)) {
             self.say(format!("a later poll ended{error}"));
+        }
+        let restart = restart(self.sources).filter(|restart| restart.seq > self.shown.seq);
+        let at_the_end = history.ops().iter().rev().find_map(last_polled);
+        if let Some((restart, (polled, offset))) = restart.zip(at_the_end)
+            && polled.seq > restart.seq
+            && Some(offset) > last.map(|(_, offset)| offset)
+        {
+            self.say(format!(
+                "after the restart of all brokers, a poll got as far as offset {offset}"
+            ));
         }
         self.last_offsets(key)
     }

@@ -1,6 +1,7 @@
 //! The preconditions of causes. Each is a fact that a reader can check in the history.
 
 mod expiry;
+mod inspected;
 mod transactions;
 
 use std::collections::BTreeMap;
@@ -15,6 +16,7 @@ use crate::blame::Grounds;
 use crate::incident::leaders::has_one_replica;
 use crate::incident::records::Fate;
 pub use expiry::*;
+pub use inspected::*;
 pub use transactions::*;
 
 // The run's settings.
@@ -449,6 +451,17 @@ pub const EQUAL_TIMESTAMP: Condition = Condition(
             && it.lead.field("returned-timestamp") != it.lead.field("requested")
     },
 );
+pub const FOUND_NOTHING: Condition = Condition("the search found no record at all", |it| {
+    !it.has("returned")
+});
+pub const BEGINNING_DELETED: Condition =
+    Condition("the log start offset had moved before the search", |it| {
+        let (history, key, shown) = (it.history, it.group.key, it.lead.to.seq);
+        let mut samples = history.samples.iter().filter(|one| Some(one.key) == key);
+        let mut deletions = history.deletions().filter(|one| Some(one.key) == key);
+        samples.any(|one| one.log_start > Some(0) && history.op(one.op).completed.seq < shown)
+            || deletions.any(|one| one.op.outcome == Outcome::Ok && one.op.invoked.seq < shown)
+    });
 pub const POLLED_LATER: Condition = Condition("a consumer polled that record afterwards", |it| {
     it.completed(it.polls.returned.last()) > Some(it.lead.to.seq)
 });

@@ -14,6 +14,7 @@ use super::Sources;
 use super::draft::Draft;
 use super::faults::Suspect;
 use super::groups::{Group, Member};
+use super::inspected::Inspected;
 use super::leaders::Leaders;
 use super::records::{Polls, Rewrite};
 use crate::blame::Grounds;
@@ -39,6 +40,7 @@ pub(super) struct Diagnosis {
     pub ticket: Option<String>,
     pub preconditions: Vec<String>,
     pub undecided: String,
+    pub superseded: String,
 }
 
 /// All that conditions can look at.
@@ -51,10 +53,28 @@ pub(super) struct Circumstances<'a> {
     /// Those of the leading finding's message.
     pub polls: &'a Polls,
     pub grounds: Option<Grounds>,
+    pub inspected: &'a Inspected<'a>,
+    /// The time in which a change of the coordinator counts.
+    pub span_of_coordinator: (Moment, Moment),
+    /// When it began. A stall may have begun long before it showed.
+    pub began: Moment,
 }
 
 impl<'a> Circumstances<'a> {
     pub fn diagnose(&self) -> Diagnosis {
+        let of_symptoms = self.diagnose_by(rules::ALL.iter().copied().flatten());
+        let of_inspection = self.diagnose_by(rules::inspected::RULES.iter());
+        // The conditions of a published bug have their own evidence, such as a delayed request.
+        if of_inspection.likely.is_empty() || of_symptoms.ticket.is_some() {
+            return of_symptoms;
+        }
+        Diagnosis {
+            superseded: of_symptoms.likely + &of_symptoms.undecided,
+            ..of_inspection
+        }
+    }
+
+    fn diagnose_by(&self, mut rules: impl Iterator<Item = &'static Rule>) -> Diagnosis {
         let applies = |rule: &&Rule| {
             rule.kinds.contains(&self.lead.kind) && rule.conditions.iter().all(|it| it.1(self))
         };
@@ -64,12 +84,12 @@ impl<'a> Circumstances<'a> {
                 .replace("{new}", &new.to_string()),
             None => text.to_owned(),
         };
-        match rules::ALL.iter().copied().flatten().find(applies) {
+        match rules.find(applies) {
             Some(rule) if rule.decides => Diagnosis {
                 likely: filled(rule.says),
                 ticket: rule.ticket.map(str::to_owned),
                 preconditions: rule.conditions.iter().map(|it| filled(it.0)).collect(),
-                undecided: String::new(),
+                ..Diagnosis::default()
             },
             rule => Diagnosis {
                 undecided: rule.map_or_else(|| self.where_to_look(), |it| filled(it.says)),
@@ -80,8 +100,8 @@ impl<'a> Circumstances<'a> {
 
     fn where_to_look(&self) -> String {
         let scope = &self.draft.scope;
-        let when = match scope.from.time {
-            0.. => format!(" from {} on", moment(scope.from.time)),
+        let when = match self.began.time {
+            0.. => format!(" from {} on", moment(self.began.time)),
             _ => String::new(),
         };
         let logs = format!("Several defects look like this. See the brokers' logs{when}");

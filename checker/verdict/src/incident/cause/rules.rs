@@ -1,6 +1,7 @@
 //! The causes, each with its preconditions. The first rule that applies is taken.
 
 mod applications;
+pub mod inspected;
 mod transactions;
 
 use checker_analysis::Kind::{self, *};
@@ -416,6 +417,12 @@ const RESPONSES: &[Rule] = &[
         &[SearchSkip],
         &[EQUAL_TIMESTAMP, POLLED_LATER],
         "A search by time returns an offset after the first record with that timestamp.",
+    ),
+    cause(
+        &[SearchSkip],
+        &[FOUND_NOTHING, BEGINNING_DELETED],
+        "The search stops at a segment or batch whose matching records lie below the log start \
+         offset, instead of going on to later records.",
     ),
     cause(
         &[FetchSkip],

@@ -88,12 +88,7 @@ pub const LATE_PRODUCE: Condition = Condition(
     |circumstances| {
         before_kip_890(circumstances.history)
             && *circumstances.setting("transactions") == true
-            && circumstances
-                .faults(0, circumstances.lead.to.seq)
-                .any(|fault| {
-                    fault.is(&["delay-request", "duplicate-request"])
-                        && fault.api().is_some_and(|api| api == "Produce")
-                })
+            && has_late_produce(circumstances)
     },
 );
 pub const NO_LATE_PRODUCE: Condition = Condition(
@@ -214,4 +209,13 @@ fn earlier_transactions(circumstances: &Circumstances) -> Vec<Earlier> {
 fn follows_other_than(circumstances: &Circumstances, outcome: Outcome) -> bool {
     let mut earlier = earlier_transactions(circumstances).into_iter();
     earlier.any(|one| one.is_of_same_epoch && one.outcome != outcome)
+}
+
+/// Whether a fault has delayed or duplicated Produce requests.
+pub(super) fn has_late_produce(circumstances: &Circumstances) -> bool {
+    let mut faults = circumstances.faults(0, circumstances.lead.to.seq);
+    faults.any(|fault| {
+        fault.is(&["delay-request", "duplicate-request"])
+            && fault.api().is_some_and(|api| api == "Produce")
+    })
 }

@@ -1,0 +1,250 @@
+//! The preconditions that rest on what the harness has asked the cluster at the end of the run.
+
+use checker_analysis::Kind;
+
+use super::transactions::has_late_produce;
+use super::{Circumstances, Condition, DISK_INTACT, UNCLEAN_ELECTIONS};
+use crate::incident::inspected::stored::{Ending, Logged, RefusedBatch, Stored, Transaction};
+use crate::incident::inspected::{BatchKind, TransactionPhase};
+
+pub const SERVICE_STOPPED: Condition = Condition(
+    "a supporting service was found stopped after the faults",
+    |circumstances| circumstances.inspected.stopped_service().is_some(),
+);
+pub const COORDINATOR_MOVED: Condition =
+    Condition("the coordinator changed at that time", |circumstances| {
+        let coordinator = circumstances.inspected.coordinator.as_ref();
+        coordinator.is_some_and(|one| one.has_moved(circumstances.span_of_coordinator))
+    });
+pub const COORDINATOR_ALONE: Condition = Condition(
+    "the coordinator was the only in-sync replica of its partition, and min.insync.replicas is \
+     higher",
+    |circumstances| {
+        let inspected = circumstances.inspected;
+        let both = inspected
+            .coordinator
+            .as_ref()
+            .zip(inspected.reported.as_ref());
+        circumstances.setting("min-isr").as_u64() > Some(1)
+            && both.is_some_and(|(coordinator, reported)| coordinator.is_alone_at(reported.at))
+    },
+);
+
+pub const ALL_RESPONDED: Condition = Condition("all brokers responded", |circumstances| {
+    let reported = circumstances.inspected.reported.as_ref();
+    reported.is_some_and(|reported| reported.state.silent.is_empty())
+});
+pub const CLEAN_ELECTIONS: Condition =
+    Condition("unclean leader elections are disabled", |circumstances| {
+        !UNCLEAN_ELECTIONS.1(circumstances)
+    });
+/// Otherwise a log may lack a record that it had committed, through no fault of a coordinator.
+pub const LOGS_DURABLE: Condition = Condition(
+    "no disk fault, power loss or unclean election could take a committed record away",
+    |circumstances| {
+        let mut faults = circumstances.faults(0, u32::MAX);
+        let replication_fails = circumstances.in_run(Kind::InconsistentOffsets)
+            || circumstances.in_run(Kind::ReplicaDivergence);
+        DISK_INTACT.1(circumstances)
+            && CLEAN_ELECTIONS.1(circumstances)
+            && !faults.any(|fault| fault.is_power_loss())
+            && !replication_fails
+    },
+);
+pub const NO_PRODUCE_FAULT: Condition = Condition(
+    "no fault had delayed or duplicated Produce requests",
+    |circumstances| !has_late_produce(circumstances),
+);
+
+// Transactions.
+
+pub const LEFT_OUT: Condition = Condition(
+    "a partition has the transaction's records without its marker, and the coordinator's log does \
+     not list that partition",
+    |circumstances| {
+        is_unmarked(circumstances, |own, ending| {
+            own.is_left_out(ending) == Some(true)
+        })
+    },
+);
+pub const COMPLETED_WITHOUT_MARKER: Condition = Condition(
+    "the coordinator's log has the transaction as complete, with a partition that lacks its marker",
+    |circumstances| {
+        is_unmarked(circumstances, |own, ending| {
+            let is_complete = matches!(
+                own.logged,
+                Logged::Found {
+                    is_complete: true,
+                    ..
+                }
+            );
+            is_complete && own.is_left_out(ending) == Some(false)
+        })
+    },
+);
+pub const ABORT_MARKER_FOLLOWS: Condition = Condition(
+    "in the leader's log, an abort marker follows the transaction's records",
+    |circumstances| {
+        let name = circumstances.group.key;
+        let name = name.map(|key| circumstances.history.keys().name(key));
+        let mut endings = transaction(circumstances)
+            .into_iter()
+            .flat_map(|it| &it.endings);
+        endings.any(|ending| {
+            let aborts = ending
+                .marker
+                .is_some_and(|marker| marker.kind == BatchKind::Abort);
+            Some(ending.key) == name && aborts && !ending.lacks_own_marker
+        })
+    },
+);
+pub const STILL_PREPARED: Condition = Condition(
+    "at the end, its coordinator had decided the transaction, and not completed it",
+    |circumstances| {
+        use TransactionPhase::{PrepareAbort, PrepareCommit};
+        matches!(
+            final_phase(circumstances),
+            Some(PrepareCommit | PrepareAbort)
+        )
+    },
+);
+pub const STILL_ONGOING: Condition = Condition(
+    "at the end, the transaction was ongoing at its coordinator, with that partition",
+    |circumstances| {
+        let reported = circumstances.inspected.reported.as_ref();
+        let is_same = reported.and_then(|reported| {
+            let (transaction, blocker) = reported.transaction.zip(reported.blocker)?;
+            let has_partition = transaction.keys.contains(&reported.partition?.key);
+            Some(has_partition && transaction.producer.epoch == blocker.epoch)
+        });
+        is_same == Some(true) && final_phase(circumstances) == Some(TransactionPhase::Ongoing)
+    },
+);
+pub const NOT_COMPLETED: Condition = Condition(
+    "the coordinator did not report the transaction as complete",
+    |circumstances| {
+        use TransactionPhase::{CompleteAbort, CompleteCommit};
+        !matches!(
+            final_phase(circumstances),
+            Some(CompleteCommit | CompleteAbort)
+        )
+    },
+);
+/// A coordinator rightly waits while any partition of the transaction cannot store its marker.
+pub const PARTITIONS_WHOLE: Condition = Condition(
+    "no partition lacked a leader or an in-sync replica",
+    |circumstances| {
+        let reported = circumstances.inspected.reported.as_ref();
+        let partitions = reported.map_or(&[][..], |reported| &reported.state.partitions);
+        !partitions.is_empty()
+            && partitions.iter().all(|partition| {
+                partition.leader.is_some() && partition.isr.len() >= partition.replicas.len()
+            })
+    },
+);
+
+// Sequence numbers.
+
+pub const LOG_OF_REFUSER: Condition = Condition(
+    "that log is the one of the broker that refused the batch",
+    |circumstances| is_refused(circumstances, |batch| batch.is_of_refuser),
+);
+pub const RECENT_COPY_STORED: Condition = Condition(
+    "the log has that batch, as one of its producer's last five",
+    |circumstances| is_refused(circumstances, |batch| matches!(batch.copy, Some((_, true)))),
+);
+pub const PREDECESSOR_STORED: Condition = Condition(
+    "the producer's last batch in the log ends just before that sequence number",
+    |circumstances| {
+        is_refused(circumstances, |batch| {
+            let next = batch.ends.map(|(_, last)| last.next_sequence());
+            next == Some(batch.sequence)
+        })
+    },
+);
+pub const FIRST_BATCH_OVERTAKEN: Condition = Condition(
+    "the log has later batches of that producer and epoch, but not this first one",
+    |circumstances| {
+        is_refused(circumstances, |batch| {
+            let is_missing = batch.copy.is_none() && !batch.is_shortened;
+            batch.sequence == 0 && is_missing && batch.ends.is_some()
+        })
+    },
+);
+
+// Committed offsets.
+
+pub const COMMIT_STORED: Condition =
+    Condition("the coordinator's log has the commit", |circumstances| {
+        has_commit(circumstances) == Some(true)
+    });
+pub const COMMIT_NOT_STORED: Condition =
+    Condition("the coordinator's log lacks the commit", |circumstances| {
+        has_commit(circumstances) == Some(false)
+    });
+
+// Replicas.
+
+pub const OUTSIDER_BEHIND: Condition = Condition(
+    "a replica outside the ISR responds, and its log does not end where the leader's does",
+    |circumstances| has_outsider_caught_up(circumstances) == Some(false),
+);
+pub const OUTSIDER_CAUGHT_UP: Condition = Condition(
+    "the log of a replica outside the ISR ends where the leader's does",
+    |circumstances| has_outsider_caught_up(circumstances) == Some(true),
+);
+pub const REPLICAS_DIVERGED_HERE: Condition = Condition(
+    "at the end, two replicas of the partition held records of different leader epochs at one of \
+     those offsets",
+    |circumstances| {
+        let found = circumstances.sources.findings.get(Kind::ReplicaDivergence);
+        found.iter().flat_map(|found| &found.listed).any(|finding| {
+            let epoch = |replica: usize| finding.details.get("epochs")?[replica].as_u64();
+            let differ = epoch(0)
+                .zip(epoch(1))
+                .is_some_and(|(one, other)| one != other);
+            let offset = finding.details.get("offset").and_then(|it| it.as_i64());
+            let both = offset.zip(circumstances.draft.offsets);
+            let is_here = both.is_some_and(|(at, (first, last))| (first..=last).contains(&at));
+            finding.key == circumstances.group.key && differ && is_here
+        })
+    },
+);
+
+fn transaction<'a>(circumstances: &Circumstances<'a>) -> Option<&'a Transaction<'a>> {
+    match &circumstances.inspected.stored {
+        Stored::Transaction(transaction) => Some(transaction),
+        _ => None,
+    }
+}
+
+/// Whether a partition that lacks the transaction's marker passes a test.
+fn is_unmarked(circumstances: &Circumstances, test: fn(&Transaction, &Ending) -> bool) -> bool {
+    transaction(circumstances).is_some_and(|own| {
+        let mut endings = own.endings.iter();
+        endings.any(|ending| ending.lacks_own_marker && test(own, ending))
+    })
+}
+
+fn is_refused(circumstances: &Circumstances, test: fn(&RefusedBatch) -> bool) -> bool {
+    matches!(&circumstances.inspected.stored, Stored::RefusedBatch(batch) if test(batch))
+}
+
+/// `None` if the coordinator's log cannot tell.
+fn has_commit(circumstances: &Circumstances) -> Option<bool> {
+    match &circumstances.inspected.stored {
+        Stored::Commit(commit) => Some(commit.record.is_some()),
+        _ => None,
+    }
+}
+
+fn final_phase(circumstances: &Circumstances) -> Option<TransactionPhase> {
+    let reported = circumstances.inspected.reported.as_ref()?;
+    Some(reported.transaction?.phase())
+}
+
+fn has_outsider_caught_up(circumstances: &Circumstances) -> Option<bool> {
+    let reported = circumstances.inspected.reported.as_ref()?;
+    let (leader, outsider) = reported.leader_and_outsider()?;
+    Some(leader.offset == outsider.offset)
+}

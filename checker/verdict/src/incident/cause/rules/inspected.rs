@@ -1,0 +1,139 @@
+//! The causes that the cluster's own state and logs show. They take precedence over those that are
+//! inferred from symptoms.
+
+use checker_analysis::Kind::{self, *};
+
+use super::super::Rule;
+use super::super::conditions::*;
+use super::{REWRITE, cause};
+
+const STALLS: &[Kind] = &[
+    BrokerExit,
+    BrokerUnavailable,
+    FetchStuck,
+    HangingTransaction,
+    IncompleteRead,
+    NotRecovered,
+    NotWhole,
+    ProducerStuck,
+    ReaderStuck,
+    Unseen,
+    WritesBlocked,
+];
+/// What a missing marker looks like once the producer's next transaction has ended.
+const WRONGLY_ENDED: &[Kind] = &[TornTransaction, G1a, LostWrite, LostTail, Vanished];
+const UNFINISHED: &[Kind] = &[HangingTransaction, ProducerStuck];
+const LOST_COMMIT: &[Kind] = &[StaleCommittedOffset, CommittedOffsetRegression];
+
+const FORGOT_PARTITION: &str = "The transaction coordinator lost a partition of the transaction \
+    when it changed: it had acknowledged that partition before the record was committed in its log.";
+const SKIPPED_MARKER: &str = "The transaction coordinator completed the transaction, although one \
+    partition had not stored its marker durably.";
+
+pub const RULES: &[Rule] = &[
+    cause(
+        STALLS,
+        &[SERVICE_STOPPED],
+        "The brokers cannot work without a supporting service, which has stopped or did not start \
+         again.",
+    ),
+    cause(
+        REWRITE,
+        &[REPLICAS_DIVERGED_HERE, DISK_INTACT, CLEAN_ELECTIONS],
+        "A follower did not truncate the records of an old epoch that the new leader never had \
+         (KIP-101), so what consumers get depends on which replica leads.",
+    ),
+    cause(
+        WRONGLY_ENDED,
+        &[LEFT_OUT, COORDINATOR_MOVED, LOGS_DURABLE],
+        FORGOT_PARTITION,
+    ),
+    cause(
+        &[HangingTransaction],
+        &[COMMITTED, LEFT_OUT, COORDINATOR_MOVED, LOGS_DURABLE],
+        FORGOT_PARTITION,
+    ),
+    cause(
+        WRONGLY_ENDED,
+        &[COMPLETED_WITHOUT_MARKER, NOT_COMPACTED, LOGS_DURABLE],
+        SKIPPED_MARKER,
+    ),
+    cause(
+        &[HangingTransaction],
+        &[
+            COMPLETED_WITHOUT_MARKER,
+            NOT_COMPACTED,
+            LOGS_DURABLE,
+            NO_PRODUCE_FAULT,
+        ],
+        SKIPPED_MARKER,
+    ),
+    cause(
+        UNFINISHED,
+        &[COORDINATOR_ALONE, NOT_COMPLETED, ALL_RESPONDED],
+        "The transaction coordinator cannot write, because the followers of its partition do not \
+         rejoin the ISR.",
+    ),
+    cause(
+        UNFINISHED,
+        &[STILL_PREPARED, ALL_RESPONDED, PARTITIONS_WHOLE],
+        "The transaction coordinator does not finish a transaction that it has decided, as when it \
+         does not resume the markers after a failover.",
+    ),
+    cause(
+        &[HangingTransaction],
+        &[STILL_ONGOING, ALL_RESPONDED, PARTITIONS_WHOLE],
+        "The transaction coordinator does not abort a transaction at its timeout.",
+    ),
+    cause(
+        &[G1a],
+        &[ABORTED, ABORT_MARKER_FOLLOWS, NEVER_HIDDEN, NOT_COMPACTED],
+        "The log has the transaction as aborted, but Fetch responses do not list it in \
+         aborted_transactions.",
+    ),
+    cause(
+        &[SequenceRefused],
+        &[FIRST_BATCH_OVERTAKEN, NOT_COMPACTED, NO_PRODUCE_FAULT],
+        "The broker accepts any sequence number from a producer that it does not know, so a later \
+         batch overtook the first one (KAFKA-15591).",
+    ),
+    cause(
+        &[SequenceRefused],
+        &[
+            RETRIED,
+            RECENT_COPY_STORED,
+            LOG_OF_REFUSER,
+            NO_PRODUCE_FAULT,
+        ],
+        "The leader's producer state lacks a batch that its log holds, so it does not recognise \
+         the retry.",
+    ),
+    cause(
+        &[SequenceRefused],
+        &[PREDECESSOR_STORED, LOG_OF_REFUSER, NO_PRODUCE_FAULT],
+        "The leader's producer state does not match its log, in which the producer's last batch \
+         ends just before this one.",
+    ),
+    cause(
+        LOST_COMMIT,
+        &[COMMIT_NOT_STORED, COORDINATOR_MOVED, LOGS_DURABLE],
+        "The group coordinator acknowledged or served a commit before its log had committed it, \
+         and the next coordinator did not have it.",
+    ),
+    cause(
+        LOST_COMMIT,
+        &[COMMIT_STORED, COORDINATOR_MOVED],
+        "The new group coordinator responded with offsets that lack a commit of its log, as when \
+         it has not loaded all of that log.",
+    ),
+    cause(
+        &[NotWhole],
+        &[UNDER_REPLICATED, OUTSIDER_BEHIND],
+        "A follower has stopped replicating this partition, although its broker runs.",
+    ),
+    cause(
+        &[NotWhole],
+        &[UNDER_REPLICATED, OUTSIDER_CAUGHT_UP],
+        "A follower has caught up, but the leader or the controller does not add it to the ISR.",
+    ),
+];
