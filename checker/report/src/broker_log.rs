@@ -133,7 +133,7 @@ pub(crate) fn for_each_line(
     }
 }
 
-fn is_error(line: &str) -> bool {
+pub(crate) fn is_error(line: &str) -> bool {
     let mut words = ["ERROR", "panicked at", "FATAL"].into_iter();
     words.any(|word| line.contains(word))
 }

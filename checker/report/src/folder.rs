@@ -90,7 +90,14 @@ pub fn read(dir: &Path) -> Result<Folder, RenderError> {
     }
     folder.logs = logs(dir, folder.run.as_ref())?;
     if let Some(verdict) = &mut folder.verdict {
-        crate::log_quotes::add(verdict, dir);
+        let omitted = crate::add_quotes(verdict, dir);
+        if omitted.dropped > 0 || omitted.undecodable > 0 {
+            folder.remarks.push(format!(
+                "An incident may lack some of its requests: {} lines from the middle of the run \
+                 were dropped, and {} messages could not be decoded.",
+                omitted.dropped, omitted.undecodable
+            ));
+        }
     }
     if folder
         .history

@@ -31,6 +31,7 @@ pub mod log_quotes;
 pub mod metrics;
 mod operations;
 pub mod overview;
+mod request_quotes;
 pub mod shell;
 pub mod view;
 pub mod witness;
@@ -40,6 +41,7 @@ use std::path::{Path, PathBuf};
 use checker_base::parallel;
 use checker_draw::{Scene, Theme, png};
 use checker_history::History;
+use checker_history::requests::Omitted;
 use checker_verdict::Verdict;
 
 use cause::Cause;
@@ -170,6 +172,26 @@ fn folder_beside(history: &Path) -> Result<PathBuf, RenderError> {
     }
 }
 
+/// Adds to the first incidents what a run's folder has beside the history: the requests and the log
+/// entries that concern them. Returns what the run's log of requests omits.
+pub fn add_quotes(verdict: &mut Verdict, dir: &Path) -> Omitted {
+    log_quotes::add(verdict, dir);
+    let quoted = verdict.incidents.len().min(log_quotes::INCIDENTS_MAX);
+    request_quotes::add(&mut verdict.incidents[..quoted], dir)
+}
+
+/// Writes the sequence diagram of a verdict's first incident as PNG, if that has requests.
+///
+/// # Errors
+/// If the file cannot be written.
+pub fn draw_requests(verdict: &Verdict, path: &Path) -> Result<(), RenderError> {
+    let first = verdict.incidents.first();
+    write_picture(
+        first.and_then(|it| chart::requests::picture(it, &verdict.faults)),
+        path,
+    )
+}
+
 /// Writes the picture of a verdict's first incident as PNG. Without an incident, or without times
 /// in the history, it writes nothing.
 ///
@@ -178,7 +200,14 @@ fn folder_beside(history: &Path) -> Result<PathBuf, RenderError> {
 pub fn draw_incident(verdict: &Verdict, history: &History, path: &Path) -> Result<(), RenderError> {
     let faults = data::faults::faults(Some(history), Some(verdict));
     let first = verdict.incidents.first();
-    let Some(scene) = first.and_then(|it| chart::incident::picture(it, history, &faults)) else {
+    write_picture(
+        first.and_then(|it| chart::incident::picture(it, history, &faults)),
+        path,
+    )
+}
+
+fn write_picture(scene: Option<checker_draw::Scene>, path: &Path) -> Result<(), RenderError> {
+    let Some(scene) = scene else {
         return Ok(());
     };
     png::write(&scene, Theme::Light, path).map_err(|reason| RenderError::Unwritable {

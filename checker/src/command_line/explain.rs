@@ -32,7 +32,7 @@ impl Explain {
             MISSING => return self.missing(&check_path(&self.path, &options)?),
             "" => {
                 let mut verdict = check_again(&self.path, &options)?;
-                checker_report::log_quotes::add(&mut verdict, &self.path);
+                checker_report::add_quotes(&mut verdict, &self.path);
                 if verdict.anomalies.is_empty() && !verdict.missing.is_empty() {
                     return self.missing(&verdict);
                 }

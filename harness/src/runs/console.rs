@@ -221,7 +221,7 @@ pub fn print_verdict(verdict: &Verdict, prefix: &str, folder: &Path) {
         return print_cases(verdict, prefix, folder);
     }
     let mut verdict = verdict.clone();
-    checker_report::log_quotes::add(&mut verdict, folder);
+    checker_report::add_quotes(&mut verdict, folder);
     let text = print::incidents(&verdict, print::INCIDENTS_SHOWN);
     to_stdout_raw!(
         "{prefix}{}",

@@ -12,6 +12,7 @@ pub mod lines;
 pub mod operations;
 pub mod rate;
 pub mod realtime_lag;
+pub(crate) mod requests;
 pub mod scale;
 pub mod story;
 pub mod unseen;

@@ -20,6 +20,11 @@ pub(super) struct IncidentView {
     pub log_lines: Vec<(String, String)>,
     /// SVG; empty if the history has no times.
     pub picture: String,
+    pub heading_of_log_lines: String,
+    /// The sequence diagram of its requests, as SVG; empty if it has none.
+    pub diagram: String,
+    /// The time of each of those requests, and its sentence.
+    pub requests: Vec<(String, String)>,
     /// The id and the title of each card that has some of its evidence.
     pub evidence: Vec<(String, String)>,
 }
@@ -28,11 +33,16 @@ pub(super) fn incidents(facts: &Facts<'_>, attention: &Attention) -> Vec<Inciden
     let view = |(at, incident): (usize, &Incident)| {
         let timed = |step: &Step| {
             let time = step.time.map(moment).unwrap_or_default();
-            (time, clip(&step.says, 600))
+            (time, clip(&step.says, 800))
         };
         let steps = incident.story.iter().take(STEPS_MAX).map(timed);
         let scene = chart::incident::picture(incident, facts.history, &facts.faults);
         let picture = scene.map(|scene| svg::draw(&scene, &format!("c-incident-{at}")));
+        let faults = facts.verdict.map_or(&[][..], |verdict| &verdict.faults);
+        let diagram = chart::requests::picture(incident, faults);
+        let diagram = diagram.map(|scene| svg::draw(&scene, &format!("c-requests-{at}")));
+        let requests = incident.requests.iter().take(STEPS_MAX);
+        let requests = requests.map(|request| (moment(request.time), request.sentence()));
         let cards = attention
             .cards
             .iter()
@@ -52,6 +62,9 @@ pub(super) fn incidents(facts: &Facts<'_>, attention: &Attention) -> Vec<Inciden
                 .take(STEPS_MAX * 2)
                 .map(timed)
                 .collect(),
+            heading_of_log_lines: incident.heading_of_log_lines().replace('\'', "’"),
+            diagram: diagram.unwrap_or_default(),
+            requests: requests.collect(),
             picture: picture.unwrap_or_default(),
             evidence: Vec::from_iter(cards.map(|card| (card.id.clone(), card.title.clone()))),
         }
