@@ -3,6 +3,7 @@
 //! * [`kafka`]: a small client for requests to one specific broker; [`metrics`]: its `/metrics`
 //! * [`schema`]: Kafka's definitions of its messages, and a strict codec
 //! * [`wire`]: a proxy that injects faults into single requests and responses
+//! * [`kafka::requests`]: a log of the requests that the client and that proxy have seen
 //! * [`http`]: the same for HTTP; [`in_agent`]: both proxies inside a node
 //! * [`secure`]: TLS, SASL, secrets, and cleaning up on external clusters
 

@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use anyhow::Context as _;
+use checker_history::requests;
 use harness_base::folder::Folder;
 use harness_kafka::secure::concealed;
 use harness_results::confidence::{self, Tally};
@@ -112,6 +113,9 @@ pub fn outcome(
     {
         notice!("the brokers' logs were not kept: {error:#}");
     }
+    if let Err(error) = keep_requests(outcome, &folder) {
+        notice!("{} cannot be written: {error}", requests::FILE);
+    }
     let executed = outcome.summary.executed.as_deref();
     // A run that died may have stored its execution already.
     if let Some(faults) = faults
@@ -157,13 +161,22 @@ fn keep_simulated_logs(
     let (again, logs) = harness_run::simulate_with_logs(&config, schedule)?;
     let is_same = again
         .history
+        .as_ref()
         .is_some_and(|again| again.lines == history.lines);
     anyhow::ensure!(
         is_same,
         "the seed gave another history when it was run again"
     );
     let started = file.started.as_deref().unwrap_or_default().parse()?;
-    Ok(logs.write(folder, started)?)
+    logs.write(folder, started)?;
+    Ok(keep_requests(&again, folder)?)
+}
+
+fn keep_requests(outcome: &Outcome, folder: &Folder) -> std::io::Result<()> {
+    match &outcome.summary.requests {
+        Some(all) => all.write_to(std::fs::File::create(folder.file(requests::FILE))?),
+        None => Ok(()),
+    }
 }
 
 /// Stores a run whose test bed failed, or that died without a verdict.

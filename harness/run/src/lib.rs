@@ -18,6 +18,7 @@ mod audit;
 mod backend;
 mod config;
 mod conformance;
+mod coordinators;
 mod crash;
 mod declarations;
 mod driver;

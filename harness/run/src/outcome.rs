@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
 use checker_base::Options;
 use checker_history::History;
+use checker_history::requests::Requests;
 use checker_verdict::Verdict;
 use harness_base::folder::Folder;
 use harness_base::history;
@@ -79,6 +81,8 @@ pub struct Summary {
     pub interrupted: bool,
     /// The time of day from which the times in a real run's history count.
     pub began_at: Option<jiff::Timestamp>,
+    /// The requests that clients sent. Of simulations, only [`crate::simulate_with_logs`] has them.
+    pub requests: Option<Arc<Requests>>,
     /// Measurements of each phase, for `run.json`.
     pub notes: Map<String, Json>,
 }

@@ -399,7 +399,9 @@ impl<'a> Footprint<'a> {
             None if self.is_external() => false,
             None => self.args.target_file().is_none_or(|file| file.keeps_data()),
         };
-        let mut steps = Vec::new();
+        let inspection = "ask the brokers for their coordinators, producers, transactions, groups \
+                          and quorum, as evidence for incidents";
+        let mut steps = vec![inspection.to_owned()];
         if can_restart {
             let restart = "KILL ALL BROKERS at once, and start them again (--no-restart skips it)";
             let restarts = !self.args.get(&flags::NO_RESTART);

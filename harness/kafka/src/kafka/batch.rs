@@ -38,14 +38,37 @@ impl Sequence {
     };
 }
 
+/// The length of the first batch; `None` if there is none, or it is incomplete.
+fn first_length(records: &[u8]) -> Option<usize> {
+    let length = i32::from_be_bytes(*records.get(8..)?.first_chunk()?);
+    let whole = UNCOUNTED.checked_add(usize::try_from(length).ok()?)?;
+    let sound = whole >= HEAD_BYTES && whole <= records.len() && records[16] == MAGIC;
+    sound.then_some(whole)
+}
+
 impl Batch {
     /// Splits off the first batch; `None` if there is none, or it is incomplete.
     #[must_use]
     pub fn take(records: &mut Bytes) -> Option<Self> {
-        let length = i32::from_be_bytes(*records.get(8..)?.first_chunk()?);
-        let whole = UNCOUNTED.checked_add(usize::try_from(length).ok()?)?;
-        let sound = whole >= HEAD_BYTES && whole <= records.len() && records[16] == MAGIC;
-        sound.then(|| Self(records.split_to(whole)))
+        Some(Self(records.split_to(first_length(records)?)))
+    }
+
+    /// The first and the last complete batch, each cut off after its header.
+    pub(crate) fn outer_headers(records: &[u8]) -> Option<(Self, Self)> {
+        let mut last = records;
+        let mut rest = &records[first_length(records)?..];
+        while let Some(length) = first_length(rest) {
+            last = rest;
+            rest = &rest[length..];
+        }
+        let header = |batch: &[u8]| Self(Bytes::copy_from_slice(&batch[..HEAD_BYTES]));
+        Some((header(records), header(last)))
+    }
+
+    /// The offset of its first record, which compaction may have removed.
+    #[must_use]
+    pub fn base_offset(&self) -> i64 {
+        i64::from_be_bytes(self.at(0))
     }
 
     pub(super) fn at<const N: usize>(&self, at: usize) -> [u8; N] {

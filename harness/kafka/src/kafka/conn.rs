@@ -1,6 +1,6 @@
 //! A connection to one broker: requests and responses, each under a timeout.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
@@ -11,21 +11,23 @@ use harness_base::limits::{Limits, RequestTimer};
 use harness_base::seed::mix;
 use harness_security::{Connector, Failure, Session, Stream, secrets};
 use kafka_protocol::messages::{
-    ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader,
+    ApiKey, ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader,
 };
 use kafka_protocol::protocol::{
     Decodable, Encodable, HeaderVersion, Request, StrBytes, VersionRange,
 };
+use nemesis_core::Client;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
+use super::CLIENT_ID;
 use super::request_error::RequestError;
 use super::versions::{ADVERTISED, RandomVersions, USED, VersionLimits, api_name};
+use crate::kafka::requests::{Parties, Pending, RequestLog};
 use crate::schema::Message;
 
 /// Longer responses are rejected; no legitimate one comes close.
 const FRAME_BYTES_MAX: usize = 64 << 20;
-const CLIENT_ID: &str = "harness";
 const CONNECT: &str = "an attempt to connect";
 const API_VERSIONS: i16 = 18;
 
@@ -39,8 +41,16 @@ fn endpoint(address: &str) -> Option<Endpoint> {
     })
 }
 
+fn fill_in_length(frame: &mut [u8]) {
+    let length = u32::try_from(frame.len() - 4).expect("our requests are small");
+    frame[..4].copy_from_slice(&length.to_be_bytes());
+}
+
 /// The error names the field.
-fn decode_body<R: Request>(bytes: &mut Bytes, version: i16) -> Result<R::Response, String> {
+pub(super) fn decode_body<R: Request>(
+    bytes: &mut Bytes,
+    version: i16,
+) -> Result<R::Response, String> {
     let Some([_, schema]) = Message::of(R::KEY) else {
         return R::Response::decode(bytes, version).map_err(|it| it.to_string());
     };
@@ -69,6 +79,8 @@ pub struct Conn {
     /// The throttle time of the last response to CreateTopics or DeleteTopics.
     pub(super) throttle_time: Duration,
     timer: RequestTimer,
+    /// The workload's client that uses it, for the log of requests.
+    client: Option<Client>,
 }
 
 impl Conn {
@@ -132,6 +144,7 @@ impl Conn {
             broken: false,
             throttle_time: Duration::ZERO,
             timer,
+            client: None,
         };
         // Apache Kafka disconnects on a second ApiVersions request before authentication.
         let mut response = match offered {
@@ -284,6 +297,12 @@ impl Conn {
         self.exchange(what, request, version, within).await
     }
 
+    /// Names the sender in the log of requests. Unlike a `client.id`, no broker or fault sees that.
+    #[must_use]
+    pub fn of_client(self, client: Option<Client>) -> Self {
+        Self { client, ..self }
+    }
+
     pub fn set_client_id(&mut self, id: String) {
         self.client_id = StrBytes::from_string(id);
     }
@@ -298,7 +317,7 @@ impl Conn {
     ) -> Result<(), RequestError> {
         self.broken = true;
         self.correlation = self.correlation.wrapping_add(1);
-        let frame = self.frame(request, version)?;
+        let (frame, _logged) = self.frame(request, version)?;
         let sent = timeout(within, self.send(&frame)).await;
         sent.map_err(|_| self.timed_out(what, within))??;
         self.broken = false;
@@ -324,14 +343,18 @@ impl Conn {
         let mut timer = self.timer.clone();
         let address = self.address.clone();
         let pipeline = async {
+            let mut pending = VecDeque::new();
             for request in requests {
                 self.correlation = self.correlation.wrapping_add(1);
-                let frame = self.frame(request, version)?;
+                let (frame, logged) = self.frame(request, version)?;
+                pending.push_back(logged);
                 self.send(&frame).await?;
             }
             for (_, correlation) in requests.iter().zip(first..) {
                 let response = self.receive().await?;
-                responses.push(Ok(self.decode::<R>(response, version, correlation)?));
+                let logged = pending.pop_front().flatten();
+                let decoded = self.decode::<R>(response, version, correlation, logged)?;
+                responses.push(Ok(decoded));
             }
             Ok(())
         };
@@ -354,34 +377,80 @@ impl Conn {
     ) -> Result<R::Response, RequestError> {
         self.broken = true;
         self.correlation = self.correlation.wrapping_add(1);
-        let frame = self.frame(request, version)?;
+        let (frame, logged) = self.frame(request, version)?;
         let response = self.round_trip(what, &frame, within).await?;
-        let response = self.decode::<R>(response, version, self.correlation)?;
+        let response = self.decode::<R>(response, version, self.correlation, logged)?;
         self.broken = false;
         Ok(response)
     }
 
-    fn frame<R: Request>(&self, request: &R, version: i16) -> Result<BytesMut, RequestError> {
-        USED.add(R::KEY, version..=version);
+    /// Sends an encoded body, and returns that of the response. The request is not logged, and its
+    /// version does not count as tested.
+    pub(super) async fn exchange_bodies(
+        &mut self,
+        api: ApiKey,
+        version: i16,
+        body: &[u8],
+        within: Duration,
+    ) -> Result<Bytes, RequestError> {
+        self.broken = true;
+        self.correlation = self.correlation.wrapping_add(1);
+        let mut frame =
+            self.begin_frame(api as i16, version, api.request_header_version(version))?;
+        frame.extend_from_slice(body);
+        fill_in_length(&mut frame);
+        let mut response = self.round_trip("an inspection", &frame, within).await?;
+        let header_version = api.response_header_version(version);
+        self.strip_header(&mut response, header_version, self.correlation)?;
+        self.broken = false;
+        Ok(response)
+    }
+
+    /// A frame with room for its length, and with the header of the current request.
+    fn begin_frame(
+        &self,
+        key: i16,
+        version: i16,
+        header_version: i16,
+    ) -> Result<BytesMut, RequestError> {
         let mut frame = BytesMut::from(&[0_u8; 4][..]);
         let header = RequestHeader::default()
-            .with_request_api_key(R::KEY)
+            .with_request_api_key(key)
             .with_request_api_version(version)
             .with_correlation_id(self.correlation)
             .with_client_id(Some(self.client_id.clone()));
-        let unencodable = |error| self.unencodable(R::KEY, version, &error);
-        let header_version = R::header_version(version);
-        header
-            .encode(&mut frame, header_version)
-            .map_err(unencodable)?;
+        let encoded = header.encode(&mut frame, header_version);
+        encoded.map_err(|error| self.unencodable(key, version, &error))?;
+        Ok(frame)
+    }
+
+    /// Also returns the request's entry in the log of requests, if it gets one.
+    fn frame<R: Request>(
+        &self,
+        request: &R,
+        version: i16,
+    ) -> Result<(BytesMut, Option<Pending>), RequestError> {
+        USED.add(R::KEY, version..=version);
+        let mut frame = self.begin_frame(R::KEY, version, R::header_version(version))?;
         let body_at = frame.len();
-        request.encode(&mut frame, version).map_err(unencodable)?;
+        let encoded = request.encode(&mut frame, version);
+        encoded.map_err(|error| self.unencodable(R::KEY, version, &error))?;
         if let Some([schema, _]) = Message::of(R::KEY) {
             schema.note_values(version, &frame[body_at..]);
         }
-        let length = u32::try_from(frame.len() - 4).expect("our requests are small");
-        frame[..4].copy_from_slice(&length.to_be_bytes());
-        Ok(frame)
+        fill_in_length(&mut frame);
+        let logged = self.log(R::KEY, version, &frame[body_at..]);
+        Ok((frame, logged))
+    }
+
+    fn log(&self, key: i16, version: i16, body: &[u8]) -> Option<Pending> {
+        let log = RequestLog::current()?;
+        let name = self.client.map(|client| client.to_string());
+        let parties = Parties {
+            client: name.as_deref().unwrap_or(CLIENT_ID),
+            address: &self.address,
+        };
+        log.request(parties, key, version, body)
     }
 
     async fn round_trip(
@@ -442,6 +511,7 @@ impl Conn {
         mut bytes: Bytes,
         version: i16,
         correlation: i32,
+        logged: Option<Pending>,
     ) -> Result<R::Response, RequestError> {
         // ApiVersions responses always have header version 0, so that any client can read them.
         let header_version = if R::KEY == API_VERSIONS {
@@ -449,13 +519,9 @@ impl Conn {
         } else {
             R::Response::header_version(version)
         };
-        let header = ResponseHeader::decode(&mut bytes, header_version)
-            .map_err(|e| self.malformed(format!("header: {e}")))?;
-        if header.correlation_id != correlation {
-            let (got, want) = (header.correlation_id, correlation);
-            return Err(self.protocol(format!(
-                "correlation id {got} in the response to request {want}"
-            )));
+        self.strip_header(&mut bytes, header_version, correlation)?;
+        if let Some(logged) = logged {
+            logged.response(&bytes);
         }
         let response = decode_body::<R>(&mut bytes, version).map_err(|why| {
             let error = self.malformed(format!("{} v{version}: {why}", api_name(R::KEY)));
@@ -473,6 +539,23 @@ impl Conn {
             );
         }
         Ok(response)
+    }
+
+    fn strip_header(
+        &self,
+        response: &mut Bytes,
+        header_version: i16,
+        correlation: i32,
+    ) -> Result<(), RequestError> {
+        let header = ResponseHeader::decode(response, header_version)
+            .map_err(|e| self.malformed(format!("header: {e}")))?;
+        if header.correlation_id != correlation {
+            let (got, want) = (header.correlation_id, correlation);
+            return Err(self.protocol(format!(
+                "correlation id {got} in the response to request {want}"
+            )));
+        }
+        Ok(())
     }
 
     fn timed_out(&self, what: &'static str, within: Duration) -> RequestError {

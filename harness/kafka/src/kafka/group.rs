@@ -8,6 +8,7 @@ use harness_base::limits::Limits;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{EndTxnRequest, GroupId, OffsetFetchRequest, TopicName};
 use kafka_protocol::protocol::{Request, StrBytes};
+use nemesis_core::Client;
 
 use super::arguments::Arguments;
 use super::coordinator::{CoordinatorKey, locate};
@@ -96,6 +97,7 @@ pub struct Coordinator {
     /// The API of the last request that got a response.
     last_api: &'static str,
     on_error: Option<ErrorListener>,
+    client: Option<Client>,
 }
 
 /// It is told the names of an API and of the error code in its response.
@@ -126,6 +128,7 @@ impl Coordinator {
             assignor: None,
             last_api: "",
             on_error: None,
+            client: None,
         }
     }
 
@@ -143,6 +146,12 @@ impl Coordinator {
     pub fn in_run(self, limits: &Limits) -> Self {
         let limits = limits.clone();
         Self { limits, ..self }
+    }
+
+    /// See [`Conn::of_client`].
+    #[must_use]
+    pub fn of_client(self, client: Option<Client>) -> Self {
+        Self { client, ..self }
     }
 
     /// See [`Conn::with_versions`].
@@ -250,6 +259,7 @@ impl Coordinator {
         let (versions, within) = (self.versions.as_ref(), self.within);
         let mut conn = Conn::in_run(address, None, within, &self.limits)
             .await?
+            .of_client(self.client)
             .with_versions(versions, within)
             .await?;
         // A broker without such a coordinator may report COORDINATOR_NOT_AVAILABLE forever.
@@ -268,6 +278,7 @@ impl Coordinator {
             Some(found) if found.address == *address => Ok(conn),
             Some(found) => Ok(Conn::in_run(&found.address, None, within, &self.limits)
                 .await?
+                .of_client(self.client)
                 .with_versions(versions, within)
                 .await?),
             None => Err(GroupError::NoCoordinator),

@@ -14,6 +14,7 @@ mod coordinator;
 mod errors;
 mod group;
 mod group_offsets;
+mod inspection;
 mod membership;
 mod node_ids;
 mod offsets;
@@ -25,6 +26,7 @@ mod quota;
 mod reassignments;
 mod records;
 mod request_error;
+pub mod requests;
 mod requirements;
 mod settings;
 mod topic_shapes;
@@ -43,6 +45,7 @@ pub use consumer_group::ConsumerAssignment;
 pub use coordinator::{CoordinatorKey, find_coordinator};
 pub use errors::name_of;
 pub use group::{Coordinator, GroupError, Membership};
+pub use inspection::Inspector;
 pub use membership::Assignment;
 pub use offsets::{OffsetSpec, PartitionOffsets, list_offsets, offset_at};
 pub use pool::{Brokers, most_common, newest};
@@ -63,3 +66,6 @@ pub use {
     Assignment as Share, CoordinatorKey as Coordinated,
     DescribeQuorumUnsupported as QuestionUnknown, OffsetSpec as Sought, most_common as most,
 };
+
+/// The `client.id` of this client, unless it is given another.
+pub(crate) const CLIENT_ID: &str = "harness";

@@ -126,6 +126,16 @@ impl Brokers {
         }
     }
 
+    /// Some of the brokers, with connections of their own that belong to no run. So their requests
+    /// keep their short timeouts, and no silence counts against a broker.
+    #[must_use]
+    pub fn outside_run(&self, ids: &[i32]) -> Self {
+        let chosen = self.addresses().filter(|(id, _)| ids.contains(id));
+        let pool = self.at(chosen.map(|(id, address)| (id, address.to_owned())));
+        pool.secured(self.connector.clone())
+            .in_run(&Limits::default())
+    }
+
     /// The id that a broker has in Kafka's requests.
     #[must_use]
     pub fn kafka_id(&self, id: i32) -> i32 {
@@ -542,6 +552,15 @@ impl Brokers {
             address: format!("of broker {id}"),
             why: format!("known brokers are {:?}", self.ids()),
         }
+    }
+
+    /// Locks the connection to one broker, and opens it unless it is usable.
+    pub(super) async fn connection(
+        &self,
+        id: i32,
+        within: Duration,
+    ) -> Result<MappedMutexGuard<'_, Conn>, RequestError> {
+        self.opened(self.slot(id)?, within).await
     }
 
     /// Locks the connection of `slot`, and opens it unless it is usable.

@@ -13,6 +13,7 @@ use kafka_protocol::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, ApiVersionsRequest, EndTxnRequest,
     InitProducerIdRequest, ProducerId, TransactionalId, TxnOffsetCommitRequest,
 };
+use nemesis_core::Client;
 
 use super::admin::millis;
 use super::{Conn, Coordinator, GroupError, Membership, RandomVersions, RequestError, Requirement};
@@ -113,6 +114,15 @@ impl TransactionCoordinator {
     pub fn in_run(self, limits: &Limits) -> Self {
         Self {
             inner: self.inner.in_run(limits),
+            ..self
+        }
+    }
+
+    /// See [`Conn::of_client`].
+    #[must_use]
+    pub fn of_client(self, client: Option<Client>) -> Self {
+        Self {
+            inner: self.inner.of_client(client),
             ..self
         }
     }

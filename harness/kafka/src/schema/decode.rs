@@ -36,6 +36,17 @@ impl Malformed {
     }
 }
 
+/// It is shown the values of a message in their order, each with the name of its field.
+pub(crate) trait Visitor {
+    /// A struct begins, by itself or as an element of an array.
+    fn enter(&mut self, _field: &'static str) {}
+    fn leave(&mut self, _field: &'static str) {}
+    /// An integer or a boolean.
+    fn integer(&mut self, field: &'static str, value: i64);
+    /// A string, a UUID or bytes, unless they are null.
+    fn bytes(&mut self, field: &'static str, value: &[u8]);
+}
+
 impl Message {
     /// Returns the fields that this version has, and the number of bytes that follow them.
     pub fn decode(&self, version: i16, body: &[u8]) -> Result<(Json, usize), Malformed> {
@@ -48,6 +59,18 @@ impl Message {
         self.decoder(version, body, true)
             .fields(&self.fields)
             .map(drop)
+    }
+
+    /// Shows a visitor the values, without copying any.
+    pub(crate) fn visit(
+        &self,
+        version: i16,
+        body: &[u8],
+        visitor: &mut dyn Visitor,
+    ) -> Result<(), Malformed> {
+        let mut decoder = self.decoder(version, body, true);
+        decoder.visitor = Some(visitor);
+        decoder.fields(&self.fields).map(drop)
     }
 
     /// Shows each field its value, as far as the body is well-formed.
@@ -68,6 +91,7 @@ impl Message {
             is_flexible: self.is_flexible(version),
             lengths_only,
             notes_values: false,
+            visitor: None,
         }
     }
 }
@@ -82,6 +106,7 @@ struct Decoder<'a> {
     is_flexible: bool,
     lengths_only: bool,
     notes_values: bool,
+    visitor: Option<&'a mut dyn Visitor>,
 }
 
 impl<'a> Decoder<'a> {
@@ -181,7 +206,7 @@ impl<'a> Decoder<'a> {
             Kind::Integer(size) => return Ok(self.integer_of(field, size)?.into()),
             Kind::Struct => {
                 return match if is_nullable { self.integer(1)? } else { 1 } {
-                    1 => self.fields(&field.fields),
+                    1 => self.structure(field),
                     ..=-1 => Ok(Json::Null),
                     // Clients disagree on what the others mean.
                     _ => Err(self.error("begins with neither -1 nor 1 (KIP-893)")),
@@ -193,6 +218,9 @@ impl<'a> Decoder<'a> {
         };
         let bytes = length.map(|length| self.take(length)).transpose()?;
         self.note(field, bytes);
+        if let Some((visitor, bytes)) = self.visitor.as_mut().zip(bytes) {
+            visitor.bytes(field.name, bytes);
+        }
         Ok(match bytes.filter(|_| !self.lengths_only) {
             None => Json::Null,
             Some(bytes) if field.kind == Kind::String => String::from_utf8_lossy(bytes).into(),
@@ -200,9 +228,23 @@ impl<'a> Decoder<'a> {
         })
     }
 
+    fn structure(&mut self, field: &Field) -> Result<Json, Malformed> {
+        if let Some(visitor) = &mut self.visitor {
+            visitor.enter(field.name);
+        }
+        let object = self.fields(&field.fields)?;
+        if let Some(visitor) = &mut self.visitor {
+            visitor.leave(field.name);
+        }
+        Ok(object)
+    }
+
     fn integer_of(&mut self, field: &Field, size: usize) -> Result<i64, Malformed> {
         let number = self.integer(size)?;
         self.note(field, number);
+        if let Some(visitor) = &mut self.visitor {
+            visitor.integer(field.name, number);
+        }
         Ok(number)
     }
 

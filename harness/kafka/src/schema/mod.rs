@@ -17,6 +17,7 @@ use std::sync::LazyLock;
 use std::sync::atomic::AtomicU64;
 
 pub use decode::Malformed;
+pub(crate) use decode::Visitor;
 pub use variation::unvaried_fields;
 
 /// The definition of a request or a response, in all its versions.
@@ -125,6 +126,13 @@ impl Message {
         MESSAGES[from..]
             .first_chunk()
             .filter(|[it, _]| it.key == key)
+    }
+
+    /// The API's name, such as `Produce`.
+    #[must_use]
+    pub fn api(&self) -> &'static str {
+        let of_request = self.name.strip_suffix("Request");
+        of_request.unwrap_or(self.name.trim_end_matches("Response"))
     }
 
     /// Whether this version has compact lengths and tagged fields (KIP-482).

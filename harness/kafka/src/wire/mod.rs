@@ -5,6 +5,7 @@
 //! * [`proxy`], [`pump`]: the listeners, and forwarding on one connection
 //! * [`peers`]: the same for requests between brokers; [`holds`]: which one is held
 //! * [`fetch_positions`]: what those requests say about the followers' logs
+//! * [`tap`]: what a connection adds to the log of requests
 //! * [`frame`], [`shapes`]: parsing untrusted input
 //! * [`response`], [`errors`]: synthetic responses; [`metadata_cache`]: stale metadata
 //! * [`upstream`]: TLS and SASL on behalf of clients; [`owner`]: which clients may use that
@@ -27,6 +28,7 @@ mod proxy;
 mod pump;
 mod response;
 mod shapes;
+mod tap;
 mod upstream;
 
 use std::collections::BTreeSet;
@@ -35,6 +37,7 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
+use checker_history::requests::Interference;
 use harness_base::threads::lock;
 use nemesis_core::Client;
 use nemesis_core::wire::{Request, WireFault, WireOrder, WireStatus};
@@ -100,6 +103,18 @@ enum Action {
     InjectError(Injection),
     /// Respond with stale metadata.
     Stale { tag: String, body: Bytes },
+}
+
+impl Action {
+    /// How the log of requests marks the request that is forwarded now.
+    fn interference(&self) -> Option<Interference> {
+        match self {
+            Self::Lost { .. } => Some(Interference::DroppedResponse),
+            Self::Held { .. } => Some(Interference::DelayedResponse),
+            Self::InjectError(_) => Some(Interference::InjectedError),
+            Self::Pass | Self::Twice { .. } | Self::Late { .. } | Self::Stale { .. } => None,
+        }
+    }
 }
 
 /// An error to inject into one response.

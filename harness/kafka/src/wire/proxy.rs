@@ -174,6 +174,7 @@ impl ProxyContext {
         };
         let pump = Pump::new(&self.wire, route, addresses.as_deref(), self.odd.as_deref());
         let pump = pump.failing(self.gross.as_deref());
+        let pump = pump.logging_requests_to(format!("{}:{}", behind.host, behind.port));
         self.wire.state().senders.insert(from);
         pump.run(requests, to_client, broker).await;
         self.wire.state().senders.remove(&from);

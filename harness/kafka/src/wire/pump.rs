@@ -7,6 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use broker::net::{OwnedReadHalf, OwnedWriteHalf};
 use bytes::{Buf as _, Bytes};
+use checker_history::requests::Interference;
 use harness_security::Session;
 use kafka_protocol::messages::{ApiKey, ProduceResponse};
 use nemesis_core::Client;
@@ -19,6 +20,7 @@ use super::gross::Gross;
 use super::holds::{Passing, Route};
 use super::metadata_cache::{CacheKey, MetadataCache};
 use super::odd::{Delivery, Odd, RequestInfo};
+use super::tap::Tap;
 use super::upstream::{Responses, ToBroker, Upstream};
 use super::{Action, Injection, Wire, errors, response};
 
@@ -107,6 +109,7 @@ pub struct Pump<'a> {
     gross: Option<&'a Gross>,
     /// The workload client on this connection, known after its first request.
     caller: OnceLock<Client>,
+    tap: Tap,
 }
 
 impl<'a> Pump<'a> {
@@ -123,11 +126,18 @@ impl<'a> Pump<'a> {
             odd,
             gross: None,
             caller: OnceLock::new(),
+            tap: Tap::default(),
         }
     }
 
     pub(super) fn failing(self, gross: Option<&'a Gross>) -> Self {
         Self { gross, ..self }
+    }
+
+    /// The requests between brokers are too many to be logged.
+    pub(super) fn logging_requests_to(self, address: String) -> Self {
+        let tap = Tap::to((!self.wire.between_brokers).then_some(address));
+        Self { tap, ..self }
     }
 
     /// Runs until the connection ends.
@@ -216,6 +226,8 @@ impl<'a> Pump<'a> {
             if let Action::Late { tag, delay } = action {
                 return Ending::Late(frame, tag, delay);
             }
+            self.tap
+                .request(&frame, action.interference(), has_response);
             if let Action::Twice { tag, behind } = &action {
                 copies.push(Copy::of(head.key, &frame, tag, *behind, has_response));
             }
@@ -245,8 +257,7 @@ impl<'a> Pump<'a> {
                 if copy.has_response && expect.send((Expected::Surplus, None)).await.is_err() {
                     return Ending::Closed;
                 }
-                push(&mut bytes, &copy.frame);
-                self.wire.hit(&copy.tag);
+                self.push_copy(&mut bytes, &copy);
             }
             if broker.send(&bytes).await.is_err() {
                 // The response side finds out why.
@@ -265,9 +276,15 @@ impl<'a> Pump<'a> {
             return false;
         }
         let mut bytes = Vec::new();
-        push(&mut bytes, &copy.frame);
-        self.wire.hit(&copy.tag);
+        self.push_copy(&mut bytes, &copy);
         broker.send(&bytes).await.is_ok()
+    }
+
+    fn push_copy(&self, bytes: &mut Vec<u8>, copy: &Copy) {
+        push(bytes, &copy.frame);
+        self.wire.hit(&copy.tag);
+        let duplicate = Some(Interference::Duplicate);
+        self.tap.request(&copy.frame, duplicate, copy.has_response);
     }
 
     /// Returns the response to expect, and the part of the request to forward.
@@ -365,9 +382,15 @@ impl<'a> Pump<'a> {
             };
             let delivery = match next {
                 None => return Ending::Closed,
-                Some((Expected::Instead(response), _)) => Delivery::plain(response),
+                Some((Expected::Instead(response), _)) => {
+                    self.tap.response(&response);
+                    Delivery::plain(response)
+                }
                 Some((Expected::Surplus, _)) => match responses.next().await {
-                    Ok(Some(_)) => continue,
+                    Ok(Some(response)) => {
+                        self.tap.response(&response);
+                        continue;
+                    }
                     Ok(None) => return Ending::Closed,
                     Err(_) => return Ending::Reset,
                 },
@@ -388,7 +411,8 @@ impl<'a> Pump<'a> {
                     };
                     if let Then::Lose(tag, linger) = then {
                         self.wire.hit(&tag);
-                        let losing = lose_all(responses, expected);
+                        self.tap.lost_response(&response);
+                        let losing = lose_all(responses, expected, &self.tap);
                         // Until `linger` has elapsed, or the broker has closed.
                         let _ = timeout(linger, losing).await;
                         return Ending::Reset;
@@ -402,6 +426,7 @@ impl<'a> Pump<'a> {
                     let response =
                         response::with_version_limits(head, &response).unwrap_or(response);
                     let response = self.treated(head, response, then).await;
+                    self.tap.response(&response);
                     match self.odd {
                         Some(odd) => odd.on_response(head, info, response),
                         None => Delivery::plain(response),
@@ -519,6 +544,8 @@ impl<'a> Pump<'a> {
         self.while_active(&late.tag, late.delay).await;
         let mut bytes = Vec::new();
         push(&mut bytes, &late.frame);
+        let delayed = Some(Interference::DelayedRequest);
+        self.tap.request(&late.frame, delayed, true);
         if broker.send(&bytes).await.is_err() {
             return;
         }
@@ -528,11 +555,13 @@ impl<'a> Pump<'a> {
             left += usize::from(!matches!(expected, Expected::Instead(_)));
         }
         let listening = async {
-            while left > 0 && matches!(responses.next().await, Ok(Some(_))) {
+            while left > 0
+                && let Ok(Some(response)) = responses.next().await
+            {
+                self.tap.lost_response(&response);
                 left -= 1;
             }
         };
-        // The response itself does not matter.
         let _ = timeout(LATE_RESPONSE_WITHIN, listening).await;
     }
 }
@@ -580,18 +609,21 @@ async fn write_response(delivery: Delivery, client: &mut OwnedWriteHalf) -> Opti
 }
 
 /// Discards every response until the broker closes the connection.
-async fn lose_all(responses: &mut Responses, expected: &mut mpsc::Receiver<Due>) {
+async fn lose_all(responses: &mut Responses, expected: &mut mpsc::Receiver<Due>, tap: &Tap) {
     loop {
         tokio::select! {
             response = responses.next() => {
-                if !matches!(response, Ok(Some(_))) {
+                let Ok(Some(response)) = response else {
                     return;
-                }
+                };
+                tap.lost_response(&response);
             }
             next = expected.recv() => {
                 if next.is_none() {
                     // The client sends no more, but its earlier requests are still executed.
-                    while matches!(responses.next().await, Ok(Some(_))) {}
+                    while let Ok(Some(response)) = responses.next().await {
+                        tap.lost_response(&response);
+                    }
                     return;
                 }
             }

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use checker_history::observation::REPLICA_FETCHES;
 use futures_util::future::join_all;
-use harness_workload::traffic::Clients;
+use harness_base::history::Recorder;
 use nemesis_core::agent::fetches::{FetchPosition, Fetches, FollowerFetches};
 use nemesis_core::{Cluster, NodeId};
 use serde_json::json;
 
 use super::Run;
+use crate::coordinators;
 
 const METADATA_WITHIN: Duration = Duration::from_secs(1);
 
@@ -20,22 +21,31 @@ impl Run<'_> {
         let Some(cluster) = self.backend.cluster().filter(|_| has_proxies) else {
             return;
         };
-        for clients in &self.topics {
-            let views = (self.testbed.direct).views(Some(&clients.topic), METADATA_WITHIN);
+        let own = self.topics.iter().map(|clients| &*clients.topic);
+        let internal = coordinators::topics_of(&self.workload);
+        let recorder = &self.session.recorder;
+        for topic in own.chain(internal.iter().copied()) {
+            let views = (self.testbed.direct).views(Some(topic), METADATA_WITHIN);
             let id = views.await.values().find_map(|view| view.topic_id);
-            let mut names = vec![clients.topic.to_string()];
+            let mut names = vec![topic.to_owned()];
             names.extend(id.map(|id| id.to_string()));
             let request = Fetches::new(names);
             let nodes = cluster.nodes().into_iter();
-            join_all(nodes.map(|leader| record(&*cluster, leader, &request, clients))).await;
+            let of_leader = |leader| record(&*cluster, leader, (topic, &request), recorder);
+            join_all(nodes.map(of_leader)).await;
         }
     }
 }
 
-async fn record(cluster: &dyn Cluster, leader: NodeId, request: &Fetches, clients: &Clients) {
+async fn record(
+    cluster: &dyn Cluster,
+    leader: NodeId,
+    (topic, request): (&str, &Fetches),
+    recorder: &Recorder,
+) {
     // A node that cannot tell leaves a gap in the evidence, and no more.
     let seen = cluster.fetches(leader, request).await.unwrap_or_default();
-    let now = clients.recorder.elapsed();
+    let now = recorder.elapsed();
     let dated = |position: &FetchPosition| {
         let time = now.saturating_sub(Duration::from_millis(position.age));
         json!([time.as_nanos() as u64, position.offset, position.epoch])
@@ -47,13 +57,18 @@ async fn record(cluster: &dyn Cluster, leader: NodeId, request: &Fetches, client
         ..
     } in seen
     {
+        // Most partitions of the internal topics stay empty.
+        let is_empty = positions.iter().all(|position| position.offset == 0);
+        if is_empty && topic.starts_with("__") {
+            continue;
+        }
         let details = json!({
-            "key": clients.key(partition),
+            "key": format!("{topic}-{partition}"),
             "leader": leader.0,
             "follower": follower,
             "positions": Vec::from_iter(positions.iter().map(dated)),
         });
         let message = format!("broker {follower} fetched from {leader:#}");
-        (clients.recorder).observe_with(REPLICA_FETCHES, message, details);
+        recorder.observe_with(REPLICA_FETCHES, message, details);
     }
 }

@@ -18,6 +18,7 @@ use tokio::time::{Instant, timeout};
 
 use super::Run;
 use super::failures::NOT_RECOVERED;
+use super::inspection::Occasion;
 use crate::audit::{self, Topics};
 use crate::config::NO_RESTART;
 use crate::declarations::VISIBILITY_DELAY;
@@ -37,9 +38,11 @@ const METADATA_WITHIN: Duration = Duration::from_secs(2);
 impl Run<'_> {
     pub(super) async fn final_reads(&mut self, workload: &Context) -> anyhow::Result<()> {
         if self.is_aborted() || self.nothing_to_read {
+            self.inspect(Occasion::BeforeRestart).await;
             return Ok(());
         }
         self.drain("drain", workload).await?;
+        self.inspect(Occasion::BeforeRestart).await;
         let restarts = !self.config.workload.flags.get(&NO_RESTART);
         if restarts && self.backend.can_restart() && self.is_healthy() {
             self.session.sharing.await_secondaries().await;
@@ -50,6 +53,7 @@ impl Run<'_> {
             if !self.nothing_to_read {
                 self.drain("drain-again", workload).await?;
             }
+            self.inspect(Occasion::AfterRestart).await;
         }
         Ok(())
     }

@@ -14,6 +14,7 @@ mod failures;
 mod faults;
 mod fetches;
 mod final_reads;
+mod inspection;
 mod main_phase;
 mod manual;
 mod protocols;
@@ -30,6 +31,7 @@ use checker_history::limits::LIMITS;
 use checker_history::observation::NOTE;
 use harness_base::history::Recorder;
 use harness_base::limits::{InterruptCheck, Limit, Limits, Wait};
+use harness_kafka::kafka::requests::RequestLog;
 use harness_workload::clients::ProtocolViolations;
 use harness_workload::sampler::{Ends, Sampler};
 use harness_workload::traffic::Clients;
@@ -103,6 +105,11 @@ impl Session<'_> {
     /// Runs all phases on a cluster that began to start at `began`. Failures are recorded.
     pub async fn run(&self, testbed: &Testbed, backend: &dyn Backend, began: Instant) -> Summary {
         let shutdown = &self.shutdown;
+        // A simulation that fails is run again for its logs, so the others need not pay for them.
+        let requests = match self.config.is_simulated() {
+            true => RequestLog::current(),
+            false => Some(RequestLog::of_process()),
+        };
         let mut run = Run {
             session: self,
             interrupt_check: &|| shutdown.is_requested(),
@@ -160,6 +167,7 @@ impl Session<'_> {
             run.testbed_failed(why);
         }
         run.record_crashes();
+        run.summary.requests = requests.map(|log| run.requests_in(&log));
         let mut summary = run.summary;
         summary.violations.extend(run.violations.take());
         let topics = run.topics.iter().map(|clients| clients.topic.to_string());
@@ -240,8 +248,10 @@ impl<'a> Run<'a> {
             true => self.sampler(0).spawn_searching(stopped),
             false => self.sampler(0).spawn(stopped),
         };
+        let coordinators = self.follow_coordinators();
         // Without optimisation, every caller would keep several copies of this future on its stack.
         let result = Box::pin(self.test(&workload)).await;
+        drop(coordinators);
         stop.send_replace(true);
         sampler.await?;
         background.await?;

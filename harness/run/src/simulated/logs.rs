@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use harness_base::folder::Folder;
 use harness_base::threads::lock;
+use harness_kafka::kafka::requests::RequestLog;
 use nemesis_core::Schedule;
 use tokio::time::Instant;
 use tracing::field::Field;
@@ -94,7 +95,8 @@ impl<S: tracing::Subscriber> Layer<S> for Collector {
     }
 }
 
-/// Runs a simulation on this thread, and returns its brokers' logs too.
+/// Runs a simulation on this thread, and returns its brokers' logs too. Its summary has the
+/// clients' requests.
 ///
 /// # Errors
 /// As [`crate::run`].
@@ -111,6 +113,7 @@ pub fn simulate_with_logs(config: &Config, schedule: &Schedule) -> anyhow::Resul
             logs.main_phase = Some(logs.now());
         }
     });
+    let _requests = RequestLog::of_simulation();
     let run = || crate::run(config, schedule, observer);
     let outcome = tracing::subscriber::with_default(subscriber, run)?;
     let logs = std::mem::take(&mut *lock(&collector.0));

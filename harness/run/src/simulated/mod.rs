@@ -2,6 +2,7 @@
 
 mod ambush;
 mod churn;
+mod coordinators;
 mod disks;
 mod elections;
 mod full_disk;
@@ -96,6 +97,8 @@ pub fn run(config: &Config, schedule: &Schedule, observer: Observer) -> anyhow::
         let simulation = Simulation::start(config, schedule, cluster, links)?;
         let began = Instant::now();
         let work = Box::pin(session.run(&simulation.testbed, &simulation, began));
+        let recorder = session.recorder.clone();
+        let work = coordinators::followed_during(&simulation.cluster, recorder, work);
         let mut summary = session.supervise(work, || memory.violation()).await;
         summary.elapsed = began.elapsed();
         summary.elections = simulation.elections.load(Ordering::Relaxed);

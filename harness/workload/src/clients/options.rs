@@ -129,6 +129,11 @@ impl ProtocolViolations {
         }
     }
 
+    #[must_use]
+    pub fn has_any(&self) -> bool {
+        !self.list().is_empty()
+    }
+
     /// Removes and returns the violations so far, in order.
     #[must_use]
     pub fn take(&self) -> Vec<ProtocolViolation> {

@@ -78,7 +78,7 @@ harness_base::flags! {
             .in_hunts(InHunts::CommandLine);
 
     /// Connect the command's and all other clients through the harness's Kafka proxy, so that
-    /// `harness fault` can order request faults.
+    /// `harness fault` can order request faults, and incidents can show their requests.
     PROXY: Flag<bool> = Flag::switch("proxy").shrunk(Shrink::Keep).in_hunts(InHunts::CommandLine);
 }
 

@@ -76,6 +76,7 @@ impl OwnMember {
             coordinator: coordinator
                 .on_error(errors.into_listener())
                 .in_run(&settings.manners.limits)
+                .of_client(settings.who.client)
                 .requiring_stable(true)
                 .with_versions(settings.versions())
                 .with_arguments(settings.arguments())

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use harness_base::limits::Limits;
 use harness_kafka::kafka::{Conn, RandomVersions, describe_cluster};
+use nemesis_core::Client;
 use uuid::Uuid;
 
 use crate::clients::ClientSettings;
@@ -36,6 +37,7 @@ pub struct ClusterMetadata {
     stale: bool,
     versions: Option<RandomVersions>,
     limits: Limits,
+    client: Option<Client>,
     /// The id by which the newest versions of Produce and Fetch name the topic.
     pub topic_id: Option<Uuid>,
 }
@@ -49,6 +51,7 @@ impl ClusterMetadata {
             uses_any_broker,
             versions: settings.versions(),
             limits: settings.manners.limits.clone(),
+            client: settings.who.client,
             topic_id: None,
             bootstrap: settings.bootstrap.split(',').map(str::to_owned).collect(),
             topic: topic.to_owned(),
@@ -61,6 +64,10 @@ impl ClusterMetadata {
             },
             stale: true,
         }
+    }
+
+    pub fn topic(&self) -> &str {
+        &self.topic
     }
 
     pub fn mark_stale(&mut self) {
@@ -131,6 +138,7 @@ impl ClusterMetadata {
             address,
             versions,
             limits: self.limits.clone(),
+            client: self.client,
         })
     }
 
@@ -171,6 +179,7 @@ pub struct Checkout {
     address: String,
     versions: Option<RandomVersions>,
     limits: Limits,
+    client: Option<Client>,
 }
 
 impl Checkout {
@@ -182,7 +191,8 @@ impl Checkout {
                 let conn = Conn::in_run(&self.address, None, METADATA_TIMEOUT, &self.limits)
                     .await
                     .ok()?;
-                conn.with_versions(self.versions.as_ref(), METADATA_TIMEOUT)
+                conn.of_client(self.client)
+                    .with_versions(self.versions.as_ref(), METADATA_TIMEOUT)
                     .await
                     .ok()
             }

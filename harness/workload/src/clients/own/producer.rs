@@ -222,10 +222,28 @@ impl OwnProducer {
                 continue;
             }
             let when = if refusal.is_retry { " in a retry" } else { "" };
-            let what = format!(
+            let mut what = format!(
                 "partition {partition}: the broker rejected a valid producer sequence number{when}"
             );
-            let fields = json!({"partition": partition, "retry": refusal.is_retry});
+            let mut fields = json!({
+                "partition": partition,
+                "key": format!("{}-{partition}", metadata.topic()),
+                "retry": refusal.is_retry,
+                "broker": refusal.broker,
+            });
+            if let Some(Sequence {
+                producer,
+                epoch,
+                first,
+            }) = refusal.sequence
+            {
+                what += &format!(
+                    " (broker {}, producer id {producer}, epoch {epoch}, sequence number {first})",
+                    refusal.broker
+                );
+                fields["producer"] = json!([producer, epoch]);
+                fields["sequence"] = json!(first);
+            }
             let violations = &self.settings.manners.breaches;
             violations.note_with("sequence-refused", what, fields);
         }

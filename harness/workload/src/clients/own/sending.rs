@@ -15,7 +15,7 @@ use super::classify::{self, Meaning, Next};
 use super::error_log::ErrorLog;
 use super::metadata::ClusterMetadata;
 use crate::clients::{BatchOutcome, DeliveryOutcome, Responders, conclude};
-use harness_kafka::kafka::{Conn, name_of};
+use harness_kafka::kafka::{Batch, Conn, Sequence, name_of};
 
 /// The messages of one partition that form one record batch.
 pub(super) struct Chunk {
@@ -34,6 +34,7 @@ pub(super) struct Chunk {
 pub(super) struct RefusedSequence {
     pub broker: i32,
     pub is_retry: bool,
+    pub sequence: Option<Sequence>,
 }
 
 /// The state of a send: the remaining chunks, and the outcomes so far.
@@ -180,10 +181,13 @@ impl Sending {
                 // Its predecessor was not stored; it will be in sequence once that is retried.
                 meaning.next = Next::Retry;
             } else {
-                let is_retry = self.queues[&partition]
-                    .front()
-                    .is_some_and(|it| it.last_error.is_some());
-                let refusal = RefusedSequence { broker, is_retry };
+                let chunk = self.queues[&partition].front();
+                let batch = chunk.and_then(|chunk| Batch::take(&mut chunk.records.clone()));
+                let refusal = RefusedSequence {
+                    broker,
+                    is_retry: chunk.is_some_and(|chunk| chunk.last_error.is_some()),
+                    sequence: batch.map(|batch| batch.sequence()),
+                };
                 self.refusals.insert(partition, refusal);
             }
         }

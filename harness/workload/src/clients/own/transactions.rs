@@ -116,6 +116,7 @@ impl OwnTransactions {
             coordinator: TransactionCoordinator::new(&settings.bootstrap, id, topic, within)
                 .on_error(errors.into_listener())
                 .in_run(&settings.manners.limits)
+                .of_client(settings.who.client)
                 .with_versions(settings.versions()),
             identity: (-1, -1),
             transaction_timeout: settings.transaction_timeout(),
