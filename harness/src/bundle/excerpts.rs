@@ -4,11 +4,13 @@
 //! also masked by the names of settings.
 
 use std::collections::VecDeque;
-use std::io::BufRead as _;
+use std::io::{BufRead as _, BufReader};
+use std::ops::RangeInclusive;
 use std::path::Path;
 
 use anyhow::Context as _;
 use checker_base::text::clip;
+use checker_history::requests::{self, Request, Requests};
 use checker_report::broker_log::time_of;
 use checker_verdict::Incident;
 use harness_security::secrets::{HIDDEN, hide, is_secret, masked};
@@ -16,10 +18,48 @@ use serde_json::Value as Json;
 
 /// How much of a log is kept before an incident's first step and after its last.
 const MARGIN_NS: i64 = 5_000_000_000;
-/// The most lines of one log. Later ones are preferred, since they are closer to the failure.
 pub(super) const APPLICATION_LOG: &str = "application.log";
+/// The most lines of one log. Later ones are preferred, since they are closer to the failure.
 const LINES_MAX: usize = 3_000;
 const LINE_CHARS_MAX: usize = 1_000;
+
+/// The time around an incident, if it has times.
+fn window(incident: &Incident) -> Option<RangeInclusive<i64>> {
+    let of_story = incident.story.iter().filter_map(|step| step.time);
+    let times = of_story.chain(incident.stuck_since);
+    let (first, last) = times.clone().min().zip(times.max())?;
+    Some(first - MARGIN_NS..=last.saturating_add(MARGIN_NS))
+}
+
+/// The file of the requests that were sent around an incident, and name one of its subjects.
+pub(super) fn of_requests(
+    dir: &Path,
+    incident: &Incident,
+) -> anyhow::Result<Option<(String, Vec<u8>)>> {
+    let file = std::fs::File::open(dir.join(requests::FILE)).ok();
+    let Some((file, window)) = file.zip(window(incident)) else {
+        return Ok(None);
+    };
+    let is_wanted = |request: &Request| {
+        let names = [&request.key, &request.group, &request.transactional_id];
+        let mut names = names.into_iter().flatten();
+        let subjects = &incident.subjects;
+        let is_named = subjects.is_empty() || names.any(|name| subjects.contains(name));
+        is_named && window.contains(&request.time) || incident.requests.contains(request)
+    };
+    let mut near = Requests::read_from(BufReader::new(file), is_wanted);
+    let mut bytes = Vec::new();
+    near.omitted.dropped += drop_middle(&mut near.lines);
+    near.write_to(&mut bytes)?;
+    Ok(Some((requests::FILE.to_owned(), bytes)))
+}
+
+/// Keeps the beginning and the end of a long incident, and returns how many lines it has dropped.
+fn drop_middle(lines: &mut Vec<Request>) -> u64 {
+    let surplus = lines.len().saturating_sub(LINES_MAX);
+    let start = lines.len().min(LINES_MAX / 2);
+    lines.drain(start..start + surplus).len() as u64
+}
 
 /// Each log's name and its lines around the incident. Of a log without timestamps, its end.
 pub(super) fn of_logs(
@@ -27,9 +67,7 @@ pub(super) fn of_logs(
     incident: &Incident,
     start: Option<i128>,
 ) -> anyhow::Result<Vec<(String, String)>> {
-    let times = incident.story.iter().filter_map(|step| step.time);
-    let span = times.clone().min().zip(times.max());
-    let window = span.map(|(first, last)| first - MARGIN_NS..=last.saturating_add(MARGIN_NS));
+    let window = window(incident);
     let logs = std::fs::read_dir(dir.join("brokers")).into_iter().flatten();
     let mut logs = Vec::from_iter(logs.flatten().map(|it| it.path()));
     logs.retain(|path| path.is_file() && path.extension().is_some_and(|it| it == "log"));

@@ -54,7 +54,12 @@ pub(crate) fn main(args: &BundleArgs) -> Result<(), (Exit, String)> {
     let (dir, shown) = (&args.dir, args.dir.display());
     let shrunk = ShrinkFile::read(dir).filter(|_| dir.join(SHRUNK).is_dir());
     let smallest = shrunk.as_ref().map_or(dir.clone(), |_| dir.join(SHRUNK));
-    let verdict = failed_verdict(&smallest)?;
+    let mut verdict = failed_verdict(&smallest)?;
+    checker_report::add_quotes(&mut verdict, &smallest);
+    // A quote may end in the middle of a secret, which is then no longer recognised.
+    for incident in &mut verdict.incidents {
+        incident.log_lines.clear();
+    }
     let output = args.output.clone();
     let output = output.unwrap_or_else(|| dir.join(format!("{NAME}.tar.gz")));
     let files = collect(
@@ -164,6 +169,7 @@ fn collect(
     let failures = Vec::from_iter(verdict.cases.iter().filter(|case| case.is_failure()));
     if failures.is_empty() {
         files.extend(explained(dir, verdict, &of_brokers)?);
+        files.extend(excerpts::of_requests(dir, &verdict.incidents[0])?);
     }
     for (_, bytes) in files.iter_mut().filter(|(name, _)| !name.ends_with(".png")) {
         secrets::hide(bytes);
@@ -225,10 +231,14 @@ fn explained(dir: &Path, verdict: &Verdict, of_brokers: &BrokerSettings) -> anyh
     let text = explain.run()?;
     let history = checker_history::read::read_path(dir)?;
     checker_report::draw_incident(verdict, &history, &path("incident.png"))?;
+    checker_report::draw_requests(verdict, &path("requests.png"))?;
     let mut files = vec![("finding.txt".to_owned(), redacted(&text).into_bytes())];
-    // The second picture quotes the same messages as the text, and cannot be masked.
-    let pictures = if redacted(&text) == text { 2 } else { 1 };
-    for name in ["incident.png", "finding.png"].into_iter().take(pictures) {
+    // The picture of the finding quotes the same messages as the text, and cannot be masked.
+    let of_finding = (redacted(&text) == text).then_some("finding.png");
+    for name in ["incident.png", "requests.png"]
+        .into_iter()
+        .chain(of_finding)
+    {
         files.extend(std::fs::read(path(name)).map(|bytes| (name.to_owned(), bytes)));
     }
     let witness = std::fs::read_to_string(path("witness.jsonl"))?;

@@ -37,7 +37,7 @@ const SETTINGS: [&str; 18] = [
     "seeded-bug",
 ];
 
-const CONTENTS: [(&str, &str); 10] = [
+const CONTENTS: [(&str, &str); 12] = [
     (
         "cases.txt",
         "each conformance case that fails, with its requests and responses",
@@ -47,6 +47,11 @@ const CONTENTS: [(&str, &str); 10] = [
         "for most of them, a Python script that shows the failure without the harness",
     ),
     ("incident.png", "the steps above, on a time axis"),
+    ("requests.png", "the requests above, as a sequence diagram"),
+    (
+        "requests.jsonl",
+        "all requests around the incident, without payloads",
+    ),
     ("finding.txt", "the first finding, operation by operation"),
     ("finding.png", "the same as a picture"),
     (

@@ -76,6 +76,20 @@ fn an_incident_shows_the_replicas_and_quotes_the_logs_of_a_second_run() {
 }
 
 #[test]
+fn an_incident_shows_the_write_that_was_lost_and_a_folder_without_requests_still_opens() {
+    let (dir, printed) = failed_run();
+    let dir = dir.path();
+    let (_, requests) = printed.split_once("Requests:").expect(&printed);
+    assert!(requests.contains("Produce v"), "{printed}");
+    assert!(read(dir, "results/latest/report.html").contains("<figure class=\"requests\">"));
+
+    std::fs::remove_file(dir.join("results/latest/requests.jsonl")).unwrap();
+    let (code, explained) = text_of(dir, "explain");
+    assert_eq!(code, Some(0), "{explained}");
+    assert!(!explained.contains("Requests:"), "{explained}");
+}
+
+#[test]
 fn a_stall_says_what_is_stuck_on_which_broker_since_when_and_with_which_response() {
     let dir = tempfile::tempdir().expect("a folder");
     let plan = ZOMBIE
@@ -180,6 +194,8 @@ fn a_bundle_is_small_reproduces_the_failure_and_has_no_secret() {
     assert!(
         files["incident.png"].starts_with(b"\x89PNG") && text("settings.json").contains("acks")
     );
+    assert!(files["requests.png"].starts_with(b"\x89PNG"));
+    assert!(text("requests.jsonl").contains(r#""api":"Produce""#));
     let log = text("brokers/1.log");
     assert!(
         log.contains("near") && log.contains("stack trace") && !log.contains("long"),
