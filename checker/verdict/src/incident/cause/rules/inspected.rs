@@ -96,7 +96,8 @@ pub const RULES: &[Rule] = &[
         &[FIRST_BATCH_OVERTAKEN, NOT_COMPACTED, NO_PRODUCE_FAULT],
         "The broker accepts any sequence number from a producer that it does not know, so a later \
          batch overtook the first one (KAFKA-15591).",
-    ),
+    )
+    .published_as("KAFKA-15591"),
     cause(
         &[SequenceRefused],
         &[
