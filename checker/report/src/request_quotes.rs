@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 use std::io::BufReader;
 use std::path::Path;
 
-use checker_history::requests::{FILE, Omitted, Request, Requests};
+use checker_history::requests::{FILE, Interference, Omitted, Request, Requests};
 use checker_verdict::Incident;
 
 const REQUESTS_MAX: usize = 7;
 /// The file is untrusted. The harness writes fewer lines than this.
 const LINES_MAX: usize = 200_000;
+/// A proxy logs a request at most so many lines after the client that has sent it.
+const IN_FLIGHT_MAX: usize = 200;
 /// A request that was sent longer than this before an incident began has no part in it.
 const MARGIN_NS: i64 = 2_000_000_000;
 
@@ -24,8 +26,9 @@ pub(crate) fn add(incidents: &mut [Incident], dir: &Path) -> Omitted {
         let is_wanted = incidents.iter().any(|incident| concerns(incident, request));
         is_wanted && room.next().is_some()
     });
+    let lines = merge_injected_errors(all.lines);
     for incident in incidents {
-        incident.requests = choose(incident, &all.lines);
+        incident.requests = choose(incident, &lines);
     }
     all.omitted
 }
@@ -92,6 +95,28 @@ fn choose(incident: &Incident, lines: &[Request]) -> Vec<Request> {
     chosen.into_iter().cloned().collect()
 }
 
+/// Our own client and a proxy both log a request whose error the proxy has injected. The client's
+/// line is kept, because it has the client's name.
+fn merge_injected_errors(lines: Vec<Request>) -> Vec<Request> {
+    let mut merged: Vec<Request> = Vec::with_capacity(lines.len());
+    for line in lines {
+        let is_injected = line.interference == Some(Interference::InjectedError);
+        let is_same = |own: &&mut Request| {
+            own.interference.is_none()
+                && own.responded >= Some(line.time)
+                && (&own.api, &own.key, own.broker) == (&line.api, &line.key, line.broker)
+                && (&own.group, &own.transactional_id) == (&line.group, &line.transactional_id)
+                && (&own.request, &own.response) == (&line.request, &line.response)
+        };
+        let mut recent = merged.iter_mut().rev().take(IN_FLIGHT_MAX);
+        match is_injected.then(|| recent.find(is_same)).flatten() {
+            Some(own) => own.interference = line.interference,
+            None => merged.push(line),
+        }
+    }
+    merged
+}
+
 /// Whether a response says that its records include this offset.
 fn covers(request: &Request, offset: i64) -> bool {
     let Some(first) = request.response.offset else {
@@ -116,6 +141,12 @@ impl<'a> Candidates<'a> {
 
     fn is_in_time(&self, request: &Request) -> bool {
         (self.from.saturating_sub(MARGIN_NS)..=self.to).contains(&request.time)
+    }
+
+    /// Whether it is of another producer than the incident's.
+    fn is_foreign(&self, request: &Request) -> bool {
+        let both = self.incident.producer_id.zip(request.request.producer_id);
+        both.is_some_and(|(own, other)| own != other)
     }
 
     fn covers_offset(&self, request: &Request) -> bool {
@@ -144,11 +175,7 @@ impl<'a> Candidates<'a> {
             let fields = &write.request;
             (&write.key, fields.producer_id, fields.producer_epoch)
         };
-        let is_of_producer = |write: &&Request| {
-            let own = self.incident.producer_id;
-            own.is_none() || own == write.request.producer_id
-        };
-        let writes = self.of_api("Produce").filter(is_of_producer);
+        let writes = self.of_api("Produce").filter(|it| !self.is_foreign(it));
         let writes = writes.filter(|write| write.request.sequence >= Some(0));
         let (failed, stored): (Vec<_>, Vec<_>) = writes.partition(|write| write.has_failed());
         let batch_of = |write: &'a Request| (producer_of(write), write.request.sequence);
@@ -225,7 +252,7 @@ impl<'a> Candidates<'a> {
     }
 
     fn failures(&self) -> Vec<&'a Request> {
-        let all = self.all.iter().copied();
+        let all = self.all.iter().copied().filter(|it| !self.is_foreign(it));
         first_and_last(all.filter(|request| request.has_failed() && self.is_in_time(request)))
     }
 }
@@ -292,6 +319,22 @@ mod tests {
         ];
         let incident = json!({"key": "t-0", "subjects": ["t-0"], "from": 0, "to": 9});
         assert_eq!(times(incident, &lines), [1, 4, 5, 6]);
+    }
+
+    #[test]
+    fn an_injected_error_is_shown_once_and_with_the_clients_name() {
+        let refused = json!({"client": "producer-0", "response": {"error": "ANY"}});
+        let mut own = request(1, "Produce", refused);
+        own.responded = Some(3);
+        let mut of_proxy = own.clone();
+        (of_proxy.time, of_proxy.interference) = (2, Some(Interference::InjectedError));
+        of_proxy.client = "harness".to_owned();
+        let mut later = of_proxy.clone();
+        later.time = 4;
+
+        let merged = merge_injected_errors(vec![own.clone(), of_proxy, later.clone()]);
+        own.interference = Some(Interference::InjectedError);
+        assert_eq!(merged, [own, later]);
     }
 
     #[test]
