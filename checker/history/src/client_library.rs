@@ -12,6 +12,8 @@ pub const TRUSTED_BROKERS: &str = "trusted-brokers";
 pub const LIBRARY_NAME: &str = "library-name";
 /// The observation that a `process` is a client of the library.
 pub const LIBRARY_PROCESS: &str = "library-process";
+/// A `client` of the library reported an error with this `code` as fatal, and was replaced.
+pub const LIBRARY_FATAL_ERROR: &str = "library-fatal-error";
 /// A `client` of the library exited by itself.
 pub const CLIENT_FAILED: &str = "client-failed";
 /// A `client` of the library, or its group, did not work again after the faults.

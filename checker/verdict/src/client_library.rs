@@ -1,9 +1,11 @@
 //! The part of a verdict's sentence that concerns a client library under test.
 
+use std::collections::BTreeMap;
+
 use checker_analysis::facts::{Facts, acknowledged};
-use checker_base::text::clip;
-use checker_history::RunKind;
-use checker_history::client_library::{LIBRARY_NAME, LibraryProcesses};
+use checker_base::text::{clip, plural, visible};
+use checker_history::client_library::{LIBRARY_FATAL_ERROR, LIBRARY_NAME, LibraryProcesses};
+use checker_history::{History, RunKind};
 
 use crate::phrase::grouped;
 use crate::{Blame, Conclusion, Incident};
@@ -47,6 +49,27 @@ pub(super) fn amend(
         (false, false) => return sentence,
     };
     format!("{sentence} {addition}")
+}
+
+/// How many of the library's clients ended with a fatal error, by its code.
+pub(super) fn fatal_errors(history: &History) -> BTreeMap<String, u64> {
+    let mut counts = BTreeMap::new();
+    for error in history.observed(LIBRARY_FATAL_ERROR) {
+        let code = error.value["code"].as_str().unwrap_or("no code");
+        *counts.entry(visible(&clip(code, 60))).or_default() += 1;
+    }
+    counts
+}
+
+/// A library that ends its client breaks no promise about records, but would end an application.
+pub(super) fn sentence_of_fatal_errors(history: &History) -> Option<String> {
+    let counts = fatal_errors(history);
+    let all = plural(counts.values().sum(), "fatal error", "fatal errors");
+    let each = counts
+        .iter()
+        .map(|(code, count)| format!("{code}: {count}"));
+    let each = Vec::from_iter(each).join(", ");
+    (!counts.is_empty()).then(|| format!("The client library reported {all} ({each})."))
 }
 
 fn work(facts: &Facts, processes: &LibraryProcesses) -> String {
@@ -117,6 +140,23 @@ mod tests {
                 .sentence
                 .ends_with("sent 1 of the messages, and polled none.")
         );
+    }
+
+    #[test]
+    fn fatal_errors_are_counted_by_code_and_fail_no_run() {
+        let codes = [
+            json!("Fenced"),
+            json!("OutOfOrder"),
+            json!("Fenced"),
+            json!(null),
+        ];
+        let error = |code| observed(json!({"kind": "library-fatal-error", "code": code}));
+        let errors = codes.map(error).join("\n");
+        let verdict = judged(&format!("7 ok send x=1@0\n1 ok poll x:1@0\n{errors}"));
+        assert_eq!(verdict.verdict, Conclusion::Valid);
+        assert_eq!(verdict.library_fatal_errors["Fenced"], 2);
+        let counts = "reported 4 fatal errors (Fenced: 2, OutOfOrder: 1, no code: 1).";
+        assert!(verdict.sentence.ends_with(counts), "{}", verdict.sentence);
     }
 
     #[test]

@@ -72,6 +72,7 @@ pub fn conclude(
         explained: Explained::list(history, findings),
         worst_realtime_lag: Some(counts::worst_lag(history, evidence)),
         info_txn_causes: info_txn_causes(history),
+        library_fatal_errors: client_library::fatal_errors(history),
         profile: profile.profile.name.to_owned(),
         clauses: listings::clauses(profile, findings),
         stories: story::stories(facts, findings, evidence, &checked.faults, options.stories),
@@ -145,6 +146,7 @@ impl CheckedHistory<'_> {
     /// It ends with the warnings, because a run prints no notes.
     fn sentence(&self, decision: &Decision, incidents: &[Incident]) -> String {
         let mut sentences = vec![self.conclusion_in_words(decision, incidents)];
+        sentences.extend(client_library::sentence_of_fatal_errors(self.history()));
         sentences.extend(self.warnings());
         sentences.join(" ")
     }

@@ -313,6 +313,9 @@ pub struct Verdict {
     /// The first few distinct errors of indeterminate data operations.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub info_txn_causes: Vec<Json>,
+    /// How many clients of the library under test ended with a fatal error, by its code.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub library_fatal_errors: BTreeMap<String, u64>,
     /// The profile's name.
     #[serde(default)]
     pub profile: String,

@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 
 use checker_base::text::{clip, visible};
 use checker_history::client_library::{
-    CLIENT_FAILED, CLUSTER_WORKED, LAST_SUCCESS, LIBRARY_NAME, LIBRARY_PROCESS, USES_COORDINATOR,
+    CLIENT_FAILED, CLUSTER_WORKED, LAST_SUCCESS, LIBRARY_FATAL_ERROR, LIBRARY_NAME,
+    LIBRARY_PROCESS, USES_COORDINATOR,
 };
 use checker_history::observation::{NOTE, TESTBED_FAILURE};
 use harness_base::history::{Recorder, Stall};
@@ -88,6 +89,14 @@ impl LibraryClient {
         let details = json!({"process": number});
         self.recorder
             .observe_with(LIBRARY_PROCESS, self.name, details);
+    }
+
+    /// Records an error after which the library demands a new client.
+    pub fn record_fatal_error(&self, code: Option<&str>, message: &str) {
+        let details = json!({"client": self.name.to_string(), "code": code});
+        let message = visible(&clip(message, 200));
+        self.recorder
+            .observe_with(LIBRARY_FATAL_ERROR, message, details);
     }
 
     /// Ends it without a finding.

@@ -352,7 +352,12 @@ impl SubprocessClient {
         if let Some(failure) = response.failures().next() {
             self.update_health(|health| health.failed(failure.code.as_deref(), &failure.message));
         }
-        self.had_fatal_error |= response.failures().any(|failure| failure.fatal);
+        if let Some(fatal) = response.failures().find(|failure| failure.fatal)
+            && !std::mem::replace(&mut self.had_fatal_error, true)
+            && let Some(library) = self.slot.library()
+        {
+            library.record_fatal_error(fatal.code.as_deref(), &fatal.message);
+        }
         if command.is_operation() && response.is_success() {
             self.slot.succeeded(&self.connection.work);
         }
