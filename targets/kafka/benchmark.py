@@ -46,7 +46,7 @@ def run_hunt(arguments: argparse.Namespace, release: str, seed: int, folder: Pat
     folder.mkdir(parents=True)
     command = [arguments.harness, "hunt", "--target=kafka", f"--image=harness-kafka:{release}"]
     command += [f"--for={arguments.time}", f"--seed={seed}", f"--accepted={KNOWN_BUGS}"]
-    command += ["--no-shrink", "--json", f"--out={folder}"]
+    command += ["--keep-accepted", "--no-shrink", "--json", f"--out={folder}"]
     began = datetime.now().astimezone()
     process = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False)
     if process.returncode not in RESULTS:

@@ -113,6 +113,7 @@ pub(super) fn of(
         },
         shard,
         accepted: accepted.unwrap_or_default(),
+        keeps_accepted_runs: args.keep_accepted,
         out,
     })
 }

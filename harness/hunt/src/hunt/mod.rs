@@ -58,6 +58,8 @@ pub struct Setup {
     pub limits: Limits,
     pub shard: Shard,
     pub accepted: Accepted,
+    /// Whether the first run with each of those is stored.
+    pub keeps_accepted_runs: bool,
     /// Bugs that a finding is compared with. They fail the hunt like any other.
     pub known_bugs: Accepted,
     /// Where the ledger of points is written.

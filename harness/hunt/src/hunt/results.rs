@@ -1,6 +1,8 @@
 //! What a hunt does with a run that has ended: it learns from it, counts it, groups its failure,
 //! and stores it if it is the first of its group, or shows why the hunt cannot go on.
 
+use std::path::Path;
+
 use anyhow::Context as _;
 use checker_analysis::Kind;
 use checker_report::digest::{Digest, Excused};
@@ -8,7 +10,7 @@ use checker_verdict::{Conclusion, Verdict, needs_whole_run};
 use harness_base::folder::Folder;
 use harness_options::flags;
 use harness_options::store::Stored;
-use harness_results::stored::Suspicion;
+use harness_results::stored::{ACCEPTED_RUNS, Suspicion};
 use harness_run::Summary;
 use nemesis_core::FaultKind;
 
@@ -145,6 +147,7 @@ impl Hunt {
         entry.digest.resembles = resemblance.reasons;
         let new_suspicions =
             suspicions::count(&mut self.summary.suspicions, &known.open_suspicions);
+        let finding_to_keep = self.first_accepted_finding(&ran);
         self.summary.count(&ran, &known, &self.situations_of(&ran));
 
         let symptoms = Symptoms::of(&entry.digest);
@@ -166,7 +169,7 @@ impl Hunt {
             && self.summary.of(conclusion) <= TESTBED_FAILURES_STORED;
         let is_news = new_symptoms.is_some() || !new_suspicions.is_empty();
         if is_news || is_hopeless || is_early_testbed_failure {
-            let stored = self.store(&mut ran)?;
+            let stored = self.store_in(&self.setup.out, &mut ran)?;
             entry.set_folder(&stored);
             self.add_suspicions(new_suspicions, ran.trial.seed, &stored);
             if let Some(symptoms) = new_symptoms {
@@ -174,6 +177,9 @@ impl Hunt {
                 group.unexplained = resemblance.unexplained;
                 self.begin_group(group, &stored)?;
             }
+        } else if let Some(finding) = finding_to_keep {
+            let stored = self.store_in(&self.setup.out.join(ACCEPTED_RUNS), &mut ran)?;
+            finding.store(&stored.folder)?;
         }
 
         self.report(Event::RunEnded {
@@ -254,8 +260,21 @@ impl Hunt {
         situations::reached(executed, &facts, self.capabilities.speed.failover_ms)
     }
 
-    fn store(&self, ran: &mut Ran) -> anyhow::Result<Stored> {
-        let folder = Folder::create(&self.setup.out, ran.trial.seed)?;
+    /// An accepted finding that no earlier run had, if the user wants the runs of those.
+    fn first_accepted_finding(&self, ran: &Ran) -> Option<Finding> {
+        if !self.setup.keeps_accepted_runs {
+            return None;
+        }
+        let is_first = |reason: &String| self.summary.accepted.get(reason) == Some(&0);
+        let mut incidents = ran.outcome.verdict.incidents.iter();
+        let incident = incidents.find(|incident| incident.accepted.iter().any(is_first))?;
+        let fingerprint = incident.fingerprint.as_ref()?;
+        let fingerprints = std::slice::from_ref(fingerprint);
+        Some(Finding::reported(&fingerprint.anomaly, fingerprints))
+    }
+
+    fn store_in(&self, parent: &Path, ran: &mut Ran) -> anyhow::Result<Stored> {
+        let folder = Folder::create(parent, ran.trial.seed)?;
         let stored = ran.store(folder.path())?;
         self.report(Event::Stored {
             verdict: &ran.outcome.verdict,

@@ -29,6 +29,9 @@ pub const ACCEPTED: &str = "Accepted";
 pub const SHRUNK: &str = "shrunk";
 /// The folder of the runs that a hunt has stopped. They have no verdict, and no index counts them.
 pub const INTERRUPTED: &str = "interrupted-runs";
+/// The folder of the runs that a hunt keeps although their findings are accepted. No index counts
+/// them a second time.
+pub const ACCEPTED_RUNS: &str = "accepted-runs";
 
 /// The runs of a folder, and of folders up to `depth` levels below it.
 #[must_use]
@@ -49,7 +52,7 @@ impl Found {
                 series::FOLDER => self.records(&path, &mut recorded),
                 // Other tools also have folders of this name, but no records beside them.
                 coverage::FOLDER if dir.join(series::FOLDER).is_dir() => self.coverage_in(&path),
-                INTERRUPTED => continue,
+                INTERRUPTED | ACCEPTED_RUNS => continue,
                 _ => {}
             }
             match Run::read(&path, &mut self.setups) {

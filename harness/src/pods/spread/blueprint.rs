@@ -124,6 +124,11 @@ fn divided_hunt(pods: u64, args: &HuntArgs, given: &Settings) -> Result<DividedH
             "--runs counts the plans of all pods together, so it must be at least --pods",
         ));
     }
+    if args.keep_accepted {
+        return Err(usage(
+            "--keep-accepted would leave its runs in the pods; hunt without it or without --pods",
+        ));
+    }
     let mut command = program_name();
     for word in std::env::args_os().skip(1) {
         command += &format!(" {}", quoted(&concealed::word(&word.to_string_lossy())));
