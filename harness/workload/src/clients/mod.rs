@@ -10,6 +10,7 @@
 //! [`Reader`] and [`Member`] are either these, or the same in a [`subprocess`] that can be killed
 //! and paused, or our [`own`] clients.
 
+mod blocking_calls;
 pub mod crash;
 mod features;
 mod group;
@@ -36,6 +37,7 @@ mod transaction_log;
 mod transaction_outcome;
 mod transactional;
 
+pub use blocking_calls::BlockingCalls;
 pub use features::{Feature, Features};
 pub use group::{GroupReader, NotCommitted};
 pub use library::{Member, Producer, Reader, expect_ready, run_concurrently};

@@ -8,6 +8,7 @@ use std::time::Duration;
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
+use super::blocking_calls::BlockingCalls;
 use harness_base::history::Recorder;
 use harness_base::limits::Limits;
 use harness_base::record::Described;
@@ -53,6 +54,9 @@ pub struct ClientOptions {
     /// The limits of the run. A client in a subprocess does not have them.
     #[serde(skip)]
     pub limits: Limits,
+    /// Likewise the calls of librdkafka that they are in.
+    #[serde(skip)]
+    pub blocking_calls: BlockingCalls,
     /// The least time that librdkafka waits for a response.
     #[serde(default, skip_serializing_if = "Duration::is_zero")]
     pub least_timeout: Duration,
@@ -73,6 +77,7 @@ impl Default for ClientOptions {
             uses_any_broker: false,
             first_turn: Arc::default(),
             breaches: ProtocolViolations::default(),
+            blocking_calls: BlockingCalls::default(),
             records: None,
             limits: Limits::default(),
             least_timeout: Duration::ZERO,

@@ -2,7 +2,7 @@
 //!
 //! A consumer of librdkafka 2.12 can deadlock during a leader election
 //! (<https://github.com/confluentinc/librdkafka/issues/5476>). Its thread then never ends, and
-//! cannot be killed.
+//! cannot be killed. A transactional producer has been seen to hang too, after AddOffsetsToTxn.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -32,7 +32,14 @@ impl Clients {
         }
         let operation_time = settings.delivery_timeout + settings.transaction_timeout();
         let operation_time = operation_time.max(MIN_OPERATION_TIME);
-        await_or_abandon(ended, operation_time, || self.abandon()).await
+        tokio::select! {
+            biased;
+            result = await_or_abandon(ended, operation_time, || self.abandon()) => result,
+            stuck = settings.manners.blocking_calls.until_overdue() => {
+                self.abandon();
+                Err(anyhow!(stuck))
+            }
+        }
     }
 
     /// Runs a consumer that ends by itself. It may take any time while these clients record polls.

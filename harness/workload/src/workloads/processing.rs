@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use async_trait::async_trait;
+use checker_history::observation::TESTBED_FAILURE;
 use harness_base::history::Proof;
 use harness_base::limits::Limit;
 use harness_base::seed::{self, Use};
@@ -133,6 +134,11 @@ impl Processing {
             && !context.has_library_failed()
             && !self.is_overtaken.load(Ordering::Relaxed)
         {
+            // The cluster is not to blame for the input that such a processor leaves.
+            if let Some(stuck) = input.settings.manners.blocking_calls.overdue() {
+                input.recorder.observe(TESTBED_FAILURE, stuck);
+                return None;
+            }
             if let Ok(now) = committed::peek(input).await
                 && now != committed
             {
