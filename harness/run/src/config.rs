@@ -114,6 +114,10 @@ pub struct Config {
     #[serde(skip)]
     pub baseline: Vec<conformance::CaseResult>,
     pub fail_fast: bool,
+    /// Whether the faults end once the cluster has stalled, so that the next run begins sooner. The
+    /// cluster still gets its whole recovery limit afterwards.
+    #[serde(skip)]
+    pub(crate) ends_faults_at_stall: bool,
     /// Which of `brokers`, `partitions`, `replication-factor`, `min-insync-replicas` and
     /// `durability` the user set. A default adapts to an external cluster, and an explicit value
     /// does not.

@@ -238,6 +238,7 @@ impl ReusedCluster {
         let mut all = all.to_vec();
         for (config, _) in &mut all {
             config.folder = Some(Folder::create(&runs, config.seed)?.path().to_owned());
+            config.ends_faults_at_stall = true;
         }
         let mut logs = log_lengths(&running.folder);
         running.cluster.testbed.renew_claim(&config.clients)?;

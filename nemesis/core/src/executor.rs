@@ -211,6 +211,7 @@ pub struct Executor {
     /// Records active faults on disk.
     pub journal: Arc<Journal>,
     is_interrupted: InterruptCheck,
+    longest_wait_for_isrs: Option<Duration>,
 }
 
 impl Executor {
@@ -228,7 +229,16 @@ impl Executor {
             observer,
             journal,
             is_interrupted: Arc::new(|| false),
+            longest_wait_for_isrs: None,
         }
+    }
+
+    /// Makes a chain wait at most this long for complete ISRs, even if the cluster's healing limit
+    /// is longer. A chain that has waited in vain is skipped.
+    #[must_use]
+    pub fn with_longest_wait_for_isrs(mut self, time: Duration) -> Self {
+        self.longest_wait_for_isrs = Some(time);
+        self
     }
 
     /// Makes faults call `is_interrupted` just before each step that cannot be undone, and leave
@@ -284,7 +294,7 @@ impl Executor {
         let (halt, halted) = watch::channel(false);
         let halt = Arc::new(halt);
         let marks = Arc::new(watch::Sender::new(BTreeSet::new()));
-        let recovery = Arc::new(Recovery::default());
+        let recovery = Arc::new(Recovery::new(self.longest_wait_for_isrs));
         let task = |fault: &Fault| {
             let halt = Halt {
                 asked: stop.clone(),

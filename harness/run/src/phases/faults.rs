@@ -248,7 +248,10 @@ impl Run<'_> {
             exits: self.exits.clone(),
             limits: self.limits().clone(),
         };
-        let executor = self.executor(clients, of_others, Arc::new(steps));
+        let mut executor = self.executor(clients, of_others, Arc::new(steps));
+        if self.config.ends_faults_at_stall {
+            executor = executor.with_longest_wait_for_isrs(self.limits().recovery().time() / 2);
+        }
         let (stop, stopped) = watch::channel(false);
         let (schedule, stopping) = (session.schedule.clone(), stopped.clone());
         let (chains, foreign) = (

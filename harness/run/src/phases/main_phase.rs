@@ -191,6 +191,12 @@ impl Run<'_> {
             .find_map(|activity| activity.application());
         let faults_end_with_schedule =
             self.config.has_only_scheduled_faults() && !self.config.keeps_short_timeouts();
+        // The outages of a library or an application may be longer than the recovery limit.
+        let may_end_faults = self.config.ends_faults_at_stall
+            && self.session.sharing.is_primary()
+            && !spec.has_client_library()
+            && application.is_none();
+        let mut stall = may_end_faults.then(|| self.wait(self.limits().recovery()));
         let mut branch = self.config.branch;
         let due = |branch: &Branch| start + Duration::from_millis(branch.at_ms);
         loop {
@@ -201,6 +207,18 @@ impl Run<'_> {
                 }
             }
             let (acknowledged, healed) = (count(&clients.stats.acknowledged), nemesis.is_over());
+            if let Some(stall) = stall.as_mut().filter(|_| acknowledged > known) {
+                stall.restart();
+            }
+            let is_waiting = !healed && count(&clients.stats.invoked) > acknowledged;
+            if let Some(stall) = stall.take_if(|stall| is_waiting && stall.is_over()) {
+                let seconds = stall.limit().time().as_secs();
+                let note = format!(
+                    "The faults ended early, because nothing was acknowledged for {seconds} s."
+                );
+                self.session.recorder.observe(NOTE, note);
+                nemesis.stop();
+            }
             if acknowledged > known || !healed {
                 known = acknowledged;
                 next_acknowledgement.restart();

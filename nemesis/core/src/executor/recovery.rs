@@ -18,13 +18,23 @@ const LATER_WAITS: u32 = 20;
 /// What the chains of one schedule know of the cluster's recovery.
 #[derive(Default)]
 pub(super) struct Recovery {
+    /// The longest wait, if it is to be shorter than the cluster's healing limit.
+    longest_wait: Option<Duration>,
     was_last_wait_in_vain: AtomicBool,
 }
 
 impl Recovery {
+    pub fn new(longest_wait: Option<Duration>) -> Self {
+        Self {
+            longest_wait,
+            ..Self::default()
+        }
+    }
+
     /// Returns false if the time is up or the run is ending.
     pub async fn until_isrs_are_complete(&self, context: &Context) -> bool {
-        let mut limit = context.cluster.healing_limit();
+        let healing_limit = context.cluster.healing_limit();
+        let mut limit = healing_limit.min(self.longest_wait.unwrap_or(Duration::MAX));
         if self.was_last_wait_in_vain.load(Ordering::Relaxed) {
             limit = (limit / LATER_WAITS).max(RECOVERY_POLL * 2);
         }
