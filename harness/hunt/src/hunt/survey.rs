@@ -280,7 +280,7 @@ fn is_met(need: Need, args: &RunOptions, features: Option<Features>) -> bool {
 
 /// A plan that kills a leader until there is another, and cuts a follower off until the ISR has
 /// shrunk, as far as the cluster has these faults. Chains do not measure their faults, so it ends
-/// with a partition that is measured.
+/// with a partition that is measured. An HTTP fault shows whether any service speaks that protocol.
 pub fn calibration(cluster: &Capabilities, brokers: u32, seed: u64) -> Trial {
     let mut plan = Plan::default();
     // A library gets at least as many partitions in every plan.
@@ -334,6 +334,10 @@ pub fn calibration(cluster: &Capabilities, brokers: u32, seed: u64) -> Trial {
         };
         let cut = isolation(target, Vec::new());
         plan.push(1_000, 300, cut);
+    }
+    let http_kind = cluster.kinds.iter().find(|kind| kind.is_of_http());
+    if let Some(kind) = http_kind.filter(|_| !cluster.services.is_empty()) {
+        plan.push(1_500, 300, kind.draw_action(seed, brokers, 1));
     }
     Trial::new(plan, seed)
 }
