@@ -12,6 +12,8 @@ use crate::Plan;
 pub struct Facts {
     pub brokers: u32,
     pub partitions: u32,
+    /// How many of the last partitions get no writes during the faults.
+    pub idle_partitions: u32,
     pub replicas: u32,
     /// The lowest `min.insync.replicas` that the topic has at any time.
     pub min_isr: u32,
@@ -33,6 +35,8 @@ pub struct Facts {
     pub is_started_here: bool,
     pub has_group: bool,
     pub transactions: bool,
+    /// The longest of the clients' timeouts.
+    pub delivery_timeout_ms: u64,
     /// The requests that its clients and brokers send throughout a run.
     pub requests: Vec<Request>,
 }

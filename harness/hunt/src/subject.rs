@@ -138,6 +138,8 @@ impl Subject {
         Facts {
             brokers: args.get(&flags::BROKERS),
             partitions: args.partitions().unsigned_abs(),
+            idle_partitions: args.get(&flags::IDLE_PARTITIONS).unsigned_abs(),
+            delivery_timeout_ms: args.get(&flags::DELIVERY_TIMEOUT).as_millis() as u64,
             replicas: u32::from(args.replication_factor().unsigned_abs())
                 .min(self.replicas_max.unwrap_or(u32::MAX)),
             changes_min_isr,

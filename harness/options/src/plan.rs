@@ -46,6 +46,11 @@ impl Step {
         self
     }
 
+    /// Gives it another duration.
+    pub fn set_duration(&mut self, for_ms: u64) {
+        self.for_ms = for_ms.max(1);
+    }
+
     /// Makes its duration count from an event.
     #[must_use]
     pub fn until(mut self, trigger: Trigger) -> Self {
@@ -142,12 +147,13 @@ impl Plan {
         plan.faults.retain(|fault| !ids.contains(&fault.id));
         plan.renumber();
         for chain in &mut plan.chains {
-            // The first fault would be healed only after the one that waits for that.
-            if let [first, second, ..] = &mut chain.faults[..]
-                && first.until == Some(Trigger::Recovered)
-                && second.when == Trigger::PreviousHealed
-            {
-                second.when = Trigger::PreviousFault;
+            for position in 1..chain.faults.len() {
+                // The previous fault would be healed only after the one that waits for that.
+                let previous_end = chain.faults[position - 1].until;
+                let start = &mut chain.faults[position].when;
+                if previous_end == Some(Trigger::Recovered) && *start == Trigger::PreviousHealed {
+                    *start = Trigger::PreviousFault;
+                }
             }
         }
         plan

@@ -160,7 +160,8 @@ impl Chain {
 
 impl Action {
     /// Whether healing one of the two on a node would undo the other.
-    pub(crate) fn excludes(&self, other: &Self) -> bool {
+    #[must_use]
+    pub fn excludes(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::SlowDisk { .. }, Self::SlowDisk { .. })
             | (

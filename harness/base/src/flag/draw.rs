@@ -139,6 +139,10 @@ impl Speed {
 #[derive(Clone)]
 pub struct Draw<'a> {
     pub theme: Theme,
+    /// It has as much as possible under way when its faults strike.
+    pub is_dense: bool,
+    /// It has an outage that is longer than a timeout of the library under test.
+    pub outlasts_clients: bool,
     pub is_simulated: bool,
     /// It shares the cluster and the faults of another workload, and so must be light.
     pub is_secondary: bool,
@@ -183,8 +187,16 @@ impl Draw<'_> {
     pub fn share_of_disk_work(&self, usual_percent: u32) -> u32 {
         match self.theme {
             Theme::DiskPoints | Theme::CrashRecovery => usual_percent.max(40),
-            _ => usual_percent,
+            _ => self.share_after_draws(usual_percent, 3),
         }
+    }
+
+    /// The share of plans that get a setting for which a dense plan has up to so many draws.
+    #[must_use]
+    pub fn share_after_draws(&self, usual_percent: u32, draws: u32) -> u32 {
+        let draws = if self.is_dense { draws } else { 1 };
+        let missed = (0..draws).fold(100, |missed, _| missed * (100 - usual_percent) / 100);
+        100 - missed
     }
 
     #[must_use]

@@ -4,13 +4,15 @@
 //! had, or when its process ends between two steps. Runs are few, so each plan has some of all
 //! that, and consecutive seeds take the likeliest episodes in turn.
 //!
-//! A plan leaves no time for a session to expire, because the nemesis waits until output resumes.
+//! After a kill, a plan leaves no time for a session to expire, because the nemesis waits until
+//! output resumes.
 
 use harness_base::rng::Rng;
 use nemesis_core::wire::{InjectedError, Request};
 use nemesis_core::{Action, Chain, FaultKind, Shape, Target, Trigger, WireFault};
 use rand::Rng as _;
 
+use super::chains::pause_of_all_brokers;
 use crate::{Facts, Plan, Step};
 
 const LEAD_IN_MS: u64 = 1_000;
@@ -33,6 +35,11 @@ const CHAIN_MS: u64 = 6_000;
 const DOWN_MS: u64 = 200;
 const SHORTEST_REFUSAL_MS: u64 = 6_000;
 const LONGEST_REFUSAL_MS: u64 = 18_000;
+/// One in this many plans ends with an outage that outlasts timeouts of the application's clients.
+const PLANS_PER_OUTAGE: u64 = 4;
+/// The lengths of those outages, which take turns. By default, Kafka's request timeout is 30 s, its
+/// session timeout 45 s, and its delivery timeout 120 s.
+const OUTAGES_MS: [u64; 2] = [50_000, 125_000];
 
 /// The kinds that a hunt draws for an application, unless the user names others.
 pub const KINDS: [FaultKind; 13] = [
@@ -128,6 +135,10 @@ pub(super) fn draw(
     } else {
         episodes.end_application_at_work(seed);
     }
+    if seed.is_multiple_of(PLANS_PER_OUTAGE) {
+        let turn = (seed / PLANS_PER_OUTAGE) as usize % OUTAGES_MS.len();
+        episodes.outlast_timeouts(OUTAGES_MS[turn]);
+    }
     episodes.plan.fit_time();
     episodes.plan
 }
@@ -191,6 +202,20 @@ impl Episodes<'_> {
             let at_ms = self.next_ms();
             let action = kind.draw_action(0, self.facts.brokers, 1);
             self.plan.push(at_ms, DOWN_MS, action);
+        }
+    }
+
+    /// Lets no broker respond, or else refuses every write.
+    fn outlast_timeouts(&mut self, for_ms: u64) {
+        if self.offers(FaultKind::Pause) {
+            let pauses = pause_of_all_brokers(self.facts.brokers, for_ms);
+            let first = self.plan.faults.len();
+            let at_ms = self.next_ms();
+            self.plan
+                .push_chain(at_ms, Chain::new(0, ELECTION_MS), pauses);
+            self.aim(first, &self.application.topics);
+        } else if self.offers(FaultKind::ErrorCode) && self.application.produces {
+            self.refuse(Request::Produce, for_ms);
         }
     }
 

@@ -8,27 +8,34 @@ mod coordinators;
 mod crash_recovery;
 mod elections;
 mod holds;
+mod lag;
 mod lost_disk;
 mod moves;
+mod mutations;
 mod one_broker;
+mod outages;
 mod points;
 mod replication;
+mod requests;
+mod scripts;
 mod stale_leader;
 
+pub(super) use outages::pause_of_all_brokers;
 pub(super) use points::{CHAINS_WITH_CRASHES, ROUNDS};
 
 use harness_base::flag::Speed;
 use harness_base::rng::Rng;
 use nemesis_core::Trigger::{
     Acknowledgement, BrokerBack, IsrExpanded, IsrShrunk, LastFault, NewLeader, NextFault,
-    PreviousFault, PreviousHealed,
+    PreviousFault, PreviousHealed, Recovered,
 };
 use nemesis_core::{
     Action, Capability, FaultKind, Listener, NodeId, Replica, Shape, Target, Trigger,
 };
 use rand::Rng as _;
 
-use super::{Capabilities, is_aimed};
+use super::Capabilities;
+use super::style::is_aimed;
 use crate::{Facts, Step};
 
 type Draw<'a> = fn(&mut Chains<'a>) -> Vec<Step>;
@@ -90,7 +97,9 @@ impl<'a> Chains<'a> {
     }
 
     pub fn next_chain(&mut self) {
-        self.partition = self.rng.0.random_range(0..self.facts.partitions.max(1));
+        // Triggers such as an acknowledgement never come in an idle partition.
+        let busy = (self.facts.partitions).saturating_sub(self.facts.idle_partitions);
+        self.partition = self.rng.0.random_range(0..busy.max(1));
         self.drawn.clear();
     }
 
@@ -292,27 +301,35 @@ impl<'a> Chains<'a> {
             let Some(action) = self.aimed(kind, &target) else {
                 continue;
             };
-            let later = u32::from(position > 0);
-            let when = self.rng.weighted(&[
-                (6, PreviousFault),
-                (1, Acknowledgement),
-                (2 * later, PreviousHealed),
-                (2 * later, NewLeader),
-                (2 * later, IsrShrunk),
-                (later, IsrExpanded),
-                (later, BrokerBack),
-            ]);
-            let for_ms = self.rng.log_uniform(10, self.speed.failover_ms * 3);
-            let step = Step::new(action, for_ms).when(when, self.short_delay_ms());
-            let until = self
-                .rng
-                .pick(&[None, None, Some(NextFault), Some(LastFault)]);
-            steps.push(match until {
-                Some(until) => step.until(until),
-                None => step,
-            });
+            let when = self.any_start(position > 0);
+            let for_ms = self.any_duration_ms();
+            let mut step = Step::new(action, for_ms).when(when, self.short_delay_ms());
+            step.timing.until = self.any_end();
+            steps.push(step);
         }
         steps
+    }
+
+    fn any_start(&mut self, has_past: bool) -> Trigger {
+        let later = u32::from(has_past);
+        self.rng.weighted(&[
+            (6, PreviousFault),
+            (1, Acknowledgement),
+            (2 * later, PreviousHealed),
+            (2 * later, NewLeader),
+            (2 * later, IsrShrunk),
+            (later, IsrExpanded),
+            (later, BrokerBack),
+        ])
+    }
+
+    fn any_duration_ms(&mut self) -> u64 {
+        self.rng.log_uniform(10, self.speed.failover_ms * 3)
+    }
+
+    fn any_end(&mut self) -> Option<Trigger> {
+        let ends = [None, None, Some(NextFault), Some(LastFault)];
+        self.rng.pick(&ends)
     }
 
     fn any_target(&mut self, kind: FaultKind, has_past: bool) -> Target {
@@ -338,21 +355,28 @@ impl<'a> Chains<'a> {
         targets.extend(services.map(|service| (1, service.target())));
         self.rng.weighted(&targets)
     }
-
-    /// One broker is away for a long time.
-    pub fn outage(&mut self, for_ms: u64) -> Vec<Step> {
-        let leader = self.leader();
-        let follower = self.follower();
-        let cut = self.usually(60, self.cut_replication(&follower));
-        let cut = cut.filter(|_| self.capabilities.has_followers());
-        let target = self.rng.pick(&[leader, follower]);
-        let action = cut.or_else(|| self.aimed(FaultKind::Kill, &target));
-        Vec::from_iter(action.map(|it| Step::new(it, for_ms)))
-    }
 }
 
 /// Whether a random chain may have faults of this kind. A disk may be replaced only while the ISRs
 /// are known, and a broker that other faults have cut off reports stale ones.
 pub(super) fn fits_any_chain(kind: FaultKind) -> bool {
     kind.can_be_chained() && kind != FaultKind::NewDisk
+}
+
+/// Whether one of two faults would be skipped if both hit a broker at once. That is no reason to
+/// keep two outages apart, since their roles are usually those of different brokers.
+fn collide(one: &Action, other: &Action) -> bool {
+    one.excludes(other) && !one.kind().stops_brokers()
+}
+
+/// Lets no fault wait for the end of one that in turn waits for a later fault.
+fn untangle(steps: &mut [Step]) {
+    for position in 1..steps.len() {
+        let previous_end = steps[position - 1].timing.until;
+        let waits_for_later = matches!(previous_end, Some(NextFault | LastFault | Recovered));
+        let start = &mut steps[position].timing.when;
+        if waits_for_later && *start == PreviousHealed {
+            *start = PreviousFault;
+        }
+    }
 }

@@ -2,19 +2,22 @@
 
 use harness_base::flag::{Speed, Theme};
 use harness_base::rng::Rng;
-use nemesis_core::wire::{InjectedError, Request};
-use nemesis_core::{Action, Chain, FaultKind, Trigger, WireFault};
-use rand::Rng as _;
-use rand::seq::SliceRandom as _;
+use nemesis_core::wire::Request;
+use nemesis_core::{Action, Chain, FaultKind, Trigger};
 
 use super::chains::{CHAINS_WITH_CRASHES, Chains, ROUNDS, fits_any_chain};
+use super::style::Style;
 use super::{Capabilities, services};
 use crate::{Facts, Plan, Step};
 
 /// Some writes are acknowledged before the first fault.
 const LEAD_IN_MS: u64 = 700;
-/// The most request faults of one plan.
-const REQUEST_FAULTS: usize = 8;
+/// A real hunt has few plans, so a dense one has this many chains, from the scripts of all themes.
+const REAL_DENSE_CHAINS: usize = 7;
+/// The share of those chains that have elections beside them.
+const DENSE_ELECTIONS_PERCENT: u32 = 60;
+/// The share of the chains that are mutated, in a plan that has such chains.
+const MUTATED_PERCENT: u32 = 50;
 /// On a real cluster, this many chains that restart no broker precede the others. They cost a
 /// fraction of the time.
 const CHAINS_WITHOUT_RESTART: usize = 4;
@@ -37,6 +40,7 @@ struct Draft<'a> {
     plan: Plan,
     chains: Chains<'a>,
     capabilities: &'a Capabilities,
+    style: Style,
     speed: Speed,
     /// Whether leaders are changed beside each chain that allows it.
     has_elections: bool,
@@ -50,12 +54,13 @@ pub(super) fn draw(
     rng: Rng,
     capabilities: &Capabilities,
     facts: &Facts,
-    theme: Theme,
+    style: Style,
     speed: Speed,
 ) -> Plan {
+    let theme = style.theme;
     let mut chains = Chains::new(rng, capabilities, facts, speed);
-    if theme != Theme::Reassignment {
-        // The topics of the other themes have no broker to spare.
+    let has_spare_broker = facts.brokers > facts.replicas;
+    if theme != Theme::Reassignment && !(style.is_dense && has_spare_broker) {
         chains.offered.retain(|kind| *kind != FaultKind::Reassign);
     }
     let has_elections = match theme {
@@ -80,9 +85,12 @@ pub(super) fn draw(
         plan,
         chains,
         capabilities,
+        style,
         speed,
     };
     match theme {
+        _ if style.outlasts_clients => draft.add_outage_beyond_timeouts(),
+        _ if style.is_dense && !capabilities.is_simulated => draft.add_chains_of_all_themes(),
         Theme::Calm => {}
         Theme::Replication => {
             draft.add_chains_without_restart(Chains::around_replication);
@@ -102,11 +110,17 @@ pub(super) fn draw(
         Theme::Services => draft.add_service_faults(),
         Theme::Outage => draft.add_outage(),
     }
+    if style.is_dense && capabilities.is_simulated {
+        draft.add_chain_of_any_theme();
+    }
     draft.finish()
 }
 
 impl<'a> Draft<'a> {
     fn add_chain(&mut self, mut steps: Vec<Step>) {
+        if self.style.is_mutated && self.chains.rng.percent(MUTATED_PERCENT) {
+            steps = self.chains.mutated(steps);
+        }
         if !self.capabilities.is_simulated {
             steps
                 .iter_mut()
@@ -118,6 +132,17 @@ impl<'a> Draft<'a> {
         if self.has_elections {
             steps = self.chains.with_elections(steps);
         }
+        if !self.style.is_dense || steps.is_empty() {
+            return self.push_chain(steps);
+        }
+        let steps = self.chains.with_standing_delay(steps);
+        self.push_chain(steps);
+        // A chain of their own lets them wait until every replica is in sync.
+        let elections = self.chains.elections_of_all_replicas();
+        self.push_chain(elections);
+    }
+
+    fn push_chain(&mut self, steps: Vec<Step>) {
         let patience_ms = self.speed.slowest_ms() * 3 / 2 + 1_500;
         let at_ms = self.plan.end_ms().max(LEAD_IN_MS) + 100;
         let chain = Chain::new(self.chains.partition, patience_ms);
@@ -152,6 +177,30 @@ impl<'a> Draft<'a> {
             let steps = draw_chain(&mut self.chains);
             self.add_chain(steps);
         }
+    }
+
+    fn add_chains_of_all_themes(&mut self) {
+        for script in self.chains.some_scripts(REAL_DENSE_CHAINS) {
+            self.has_elections =
+                self.chains.can_elect() && self.chains.rng.percent(DENSE_ELECTIONS_PERCENT);
+            let steps = script(&mut self.chains);
+            self.add_chain(steps);
+        }
+    }
+
+    fn add_chain_of_any_theme(&mut self) {
+        for script in self.chains.some_scripts(1) {
+            let steps = script(&mut self.chains);
+            self.add_chain(steps);
+        }
+    }
+
+    /// The failovers afterwards meet whatever state the expired timeouts have left in the clients.
+    fn add_outage_beyond_timeouts(&mut self) {
+        let outage = self.chains.outage_beyond_timeouts();
+        self.push_chain(outage);
+        let steps = self.chains.failovers();
+        self.add_chain(steps);
     }
 
     fn add_chains_without_restart(&mut self, draw_chain: fn(&mut Chains<'a>) -> Vec<Step>) {
@@ -215,12 +264,12 @@ impl<'a> Draft<'a> {
     }
 
     fn add_request_faults(&mut self) {
-        let steps = request_faults(&mut self.chains, |_| true);
+        let steps = self.chains.request_faults(|_| true);
         let first = steps.first().cloned();
         self.add_chain(steps);
         if !self.capabilities.is_simulated {
             for _ in 1..REAL_CHAINS_WITH_REQUESTS {
-                let steps = request_faults(&mut self.chains, |_| true);
+                let steps = self.chains.request_faults(|_| true);
                 self.add_chain(steps);
             }
         }
@@ -241,9 +290,9 @@ impl<'a> Draft<'a> {
 
     fn add_coordinator_faults(&mut self) {
         if self.chains.facts.transactions {
-            let steps = request_faults(&mut self.chains, |request| {
-                request == Request::WriteTxnMarkers
-            });
+            let steps = self
+                .chains
+                .request_faults(|request| request == Request::WriteTxnMarkers);
             self.add_chain(steps);
         }
         for _ in 0..CHAINS_WITH_COORDINATORS {
@@ -260,7 +309,7 @@ impl<'a> Draft<'a> {
             let action = self.chains.action(kind);
             self.add_alone(action);
         }
-        let steps = request_faults(&mut self.chains, is_of_clients);
+        let steps = self.chains.request_faults(is_of_clients);
         self.add_chain(steps);
         let mut steps = self.chains.only_elections();
         steps.truncate(1);
@@ -323,69 +372,6 @@ impl<'a> Draft<'a> {
     }
 }
 
-/// Overlapping faults of a few kinds. Requests that change something come first, since only those
-/// can do damage when they are lost, late or repeated.
-fn request_faults(chains: &mut Chains<'_>, is_wanted: fn(Request) -> bool) -> Vec<Step> {
-    let mut kinds = chains.offered.clone();
-    kinds.retain(|kind| kind.is_of_the_wire() && kind.can_affect(Request::Produce));
-    let kinds = chains.rng.some(&kinds, 3..=4);
-    let facts = chains.facts;
-    let mut on_writes = Vec::new();
-    let mut on_reads = Vec::new();
-    for kind in kinds {
-        for &request in &facts.requests {
-            if !kind.can_affect(request) || !is_wanted(request) {
-                continue;
-            }
-            let mut action = chains.action(kind);
-            action.aim_at(request, &mut chains.rng.0);
-            match is_write(request) {
-                true => on_writes.extend(on_every_broker(action)),
-                false => on_reads.extend(on_every_broker(action)),
-            }
-        }
-    }
-
-    let mut actions = on_writes;
-    actions.shuffle(&mut chains.rng.0);
-    actions.truncate(REQUEST_FAULTS - 1);
-    actions.extend(chains.rng.some(&on_reads, 1..=2));
-    actions.shuffle(&mut chains.rng.0);
-
-    let mut steps = Vec::new();
-    for action in actions {
-        let for_ms = chains.rng.0.random_range(1_500..=3_500);
-        let wait_ms = chains.rng.0.random_range(800..=1_600);
-        steps.push(Step::new(action, for_ms).when(Trigger::PreviousFault, wait_ms));
-    }
-    steps
-}
-
 fn is_of_clients(request: Request) -> bool {
     !matches!(request, Request::ReplicaFetch | Request::WriteTxnMarkers)
-}
-
-fn is_write(request: Request) -> bool {
-    use Request::{
-        AlterPartition, EndTxn, OffsetCommit, Produce, TxnOffsetCommit, WriteTxnMarkers,
-    };
-    let commits = matches!(request, EndTxn | OffsetCommit | TxnOffsetCommit);
-    commits || matches!(request, Produce | AlterPartition | WriteTxnMarkers)
-}
-
-/// The fault without a target. An error code comes once before the broker sees the request, and
-/// once as it was drawn.
-fn on_every_broker(action: Action) -> Vec<Action> {
-    let Action::Wire { wire, .. } = action else {
-        return Vec::new();
-    };
-    let mut refusal = wire;
-    if let WireFault::ErrorCode { lie, partition, .. } = &mut refusal {
-        *lie = InjectedError::NotLeader;
-        *partition = None;
-    }
-    let mut faults = vec![wire, refusal];
-    faults.dedup();
-    let action = |wire| Action::Wire { target: None, wire };
-    faults.into_iter().map(action).collect()
 }

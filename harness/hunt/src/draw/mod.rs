@@ -1,10 +1,14 @@
-//! Draws a plan from a seed. Each plan leaves out most fault kinds and client features, which finds
-//! more than using all at once (Groce et al., "Swarm Testing", ISSTA 2012).
+//! Draws a plan from a seed. A sparse plan leaves out most fault kinds and client features, because
+//! one can suppress the bug of another (Groce et al., "Swarm Testing", ISSTA 2012). A dense plan
+//! has many at once, so that each fault meets more work. Each sort finds bugs that the other misses.
 
 pub mod application;
 mod chains;
 mod faults;
 mod services;
+mod style;
+#[cfg(test)]
+mod style_test;
 #[cfg(test)]
 mod tests;
 
@@ -16,6 +20,7 @@ use harness_base::rng::Rng;
 use harness_base::seed::{mix, plan_stream};
 use nemesis_core::FaultKind;
 
+use self::style::{Style, draw_style};
 use crate::ledger::Ledger;
 use crate::{Facts, Plan, Service, Trial};
 
@@ -25,53 +30,6 @@ const ATTEMPTS: u32 = 50;
 const ATTEMPTS_PER_CLUSTER: u32 = 5;
 /// The stream of the theme and the faults.
 const MAIN_STREAM: u32 = 0;
-/// The share of plans that move replicas, and the stream that decides which.
-const REASSIGNMENT_PERCENT: u32 = 15;
-const REASSIGNMENT_STREAM: u32 = 18;
-/// The same for the plans in which a disk is lost during an outage.
-const LOST_DISK_PERCENT: u32 = 7;
-const LOST_DISK_STREAM: u32 = 19;
-/// The stream that decides whether a narrower theme replaces a general one.
-const NARROW_THEME_STREAM: u32 = 40;
-/// 2^64 divided by the golden ratio.
-const GOLDEN_STEP: u64 = 0x9E37_79B9_7F4A_7C15;
-
-/// A theme of faults that are aimed at a broker's own operations.
-struct AimedTheme {
-    theme: Theme,
-    needs: fn(FaultKind) -> bool,
-    /// Its share of the plans that the themes before it have left.
-    real_percent: u32,
-    /// A simulated restart costs nothing, so themes that avoid restarts gain less there.
-    simulated_percent: u32,
-}
-
-const AIMED_THEMES: [AimedTheme; 3] = [
-    AimedTheme {
-        theme: Theme::DiskPoints,
-        needs: FaultKind::is_at_points,
-        real_percent: 40,
-        simulated_percent: 6,
-    },
-    AimedTheme {
-        theme: Theme::Holds,
-        needs: FaultKind::is_hold,
-        real_percent: 18,
-        simulated_percent: 7,
-    },
-    AimedTheme {
-        theme: Theme::Elections,
-        needs: |kind| kind == FaultKind::ElectLeaders,
-        real_percent: 15,
-        simulated_percent: 3,
-    },
-];
-
-/// Whether only plans of certain themes have faults of this kind.
-fn is_aimed(kind: FaultKind) -> bool {
-    AIMED_THEMES.iter().any(|aimed| (aimed.needs)(kind))
-}
-
 /// What a cluster and the user's flags leave to the search.
 #[derive(Clone, Default)]
 #[non_exhaustive]
@@ -231,8 +189,11 @@ pub fn draw_trial(
             .map(|plan| Trial::new(plan, seed));
     }
 
+    let style = draw_style(cluster, &mut run_streams);
     let nothing_drawn = Draw {
-        theme: draw_theme(cluster, &mut run_streams),
+        theme: style.theme,
+        is_dense: style.is_dense,
+        outlasts_clients: style.outlasts_clients,
         is_simulated: cluster.is_simulated,
         is_secondary: false,
         speed: cluster.speed,
@@ -248,10 +209,10 @@ pub fn draw_trial(
     for _ in 0..ATTEMPTS / ATTEMPTS_PER_CLUSTER {
         let of_cluster = match cluster.is_running_already(seed) {
             true => nothing_drawn.clone(),
-            false => draw_settings(&nothing_drawn, cluster, Per::Cluster, &mut cluster_streams),
+            false => draw_cluster(&nothing_drawn, cluster, &mut cluster_streams),
         };
         for _ in 0..ATTEMPTS_PER_CLUSTER {
-            match draw_plan(&of_cluster, cluster, validator, &mut run_streams) {
+            match draw_plan(&of_cluster, style, cluster, validator, &mut run_streams) {
                 Ok(plan) => {
                     let mut trial = Trial::new(plan, seed);
                     trial.secondaries = secondaries(&trial, &of_cluster, cluster, validator);
@@ -286,9 +247,26 @@ impl Capabilities {
     }
 }
 
+/// Draws the brokers' settings. A real cluster serves plans of many themes, so none chooses them.
+fn draw_cluster<'a>(
+    nothing_drawn: &Draw<'a>,
+    cluster: &Capabilities,
+    streams: &mut Streams,
+) -> Draw<'a> {
+    let mut of_any_theme = nothing_drawn.clone();
+    if !cluster.is_simulated {
+        of_any_theme.theme = Theme::Mixed;
+    }
+    Draw {
+        theme: nothing_drawn.theme,
+        ..draw_settings(&of_any_theme, cluster, Per::Cluster, streams)
+    }
+}
+
 /// Draws the settings of one run on a cluster, and then faults that those settings must survive.
 fn draw_plan(
     of_cluster: &Draw<'_>,
+    style: Style,
     cluster: &Capabilities,
     validator: &dyn Validator,
     streams: &mut Streams,
@@ -308,126 +286,8 @@ fn draw_plan(
         ..Plan::default()
     };
     let rng = streams.get(MAIN_STREAM).clone();
-    let plan = faults::draw(
-        without_faults,
-        rng,
-        cluster,
-        &facts,
-        drawn.theme,
-        drawn.speed,
-    );
+    let plan = faults::draw(without_faults, rng, cluster, &facts, style, drawn.speed);
     cluster.finish(plan, validator)
-}
-
-/// Draws what a plan is mainly about.
-fn draw_theme(cluster: &Capabilities, streams: &mut Streams) -> Theme {
-    if cluster.tests_only_library {
-        let moves = u32::from(cluster.kinds.contains(&FaultKind::Reassign));
-        let themes = [(12, Theme::Mixed), (moves, Theme::Reassignment)];
-        return streams.get(MAIN_STREAM).weighted(&themes);
-    }
-    if let Some(theme) = theme_of_shared_storage(cluster, streams.seed) {
-        return theme;
-    }
-    let offers =
-        |wanted: fn(FaultKind) -> bool| u32::from(cluster.kinds.iter().any(|kind| wanted(*kind)));
-    // A real run is too expensive for the themes that rarely find anything, and far cheaper if it
-    // restarts no broker.
-    let requests = if cluster.is_simulated { 12 } else { 55 };
-    let rare = if cluster.is_simulated { 6 } else { 2 };
-    let mut themes = vec![
-        (rare, Theme::Calm),
-        (60 * offers(FaultKind::stops_brokers), Theme::Replication),
-        (
-            requests * offers(FaultKind::is_of_the_wire),
-            Theme::Requests,
-        ),
-        (12 * offers(|_| true), Theme::Mixed),
-        (rare * offers(FaultKind::stops_brokers), Theme::Outage),
-    ];
-    if services::can_be_hit(&cluster.services, &cluster.kinds) {
-        // As many plans aim at them as at the brokers.
-        let all: u32 = themes.iter().map(|(weight, _)| weight).sum();
-        themes.push((all - rare, Theme::Services));
-    }
-    let theme = streams.get(MAIN_STREAM).weighted(&themes);
-    if theme == Theme::Services {
-        return theme;
-    }
-    if let Some(aimed) = aimed_theme(cluster, streams.seed) {
-        return aimed;
-    }
-    let mut draws = |kind: FaultKind, least_percent: u32, stream: u32| {
-        // The fewer kinds the user has named, the more often each is wanted.
-        let share = || (200 / cluster.kinds.len() as u32).clamp(least_percent, 100);
-        cluster.kinds.contains(&kind) && streams.get(stream).percent(share())
-    };
-    if draws(
-        FaultKind::Reassign,
-        REASSIGNMENT_PERCENT,
-        REASSIGNMENT_STREAM,
-    ) {
-        return Theme::Reassignment;
-    }
-    // A partition may then wait for an operator, whom only a simulation has.
-    if cluster.is_simulated && draws(FaultKind::NewDisk, LOST_DISK_PERCENT, LOST_DISK_STREAM) {
-        return Theme::LostDisk;
-    }
-    if !cluster.is_simulated || !matches!(theme, Theme::Replication | Theme::Mixed) {
-        return theme;
-    }
-    // These themes choose the brokers' settings, which on a real cluster serve many plans.
-    let stops = offers(FaultKind::stops_brokers);
-    let cuts = offers(|kind| kind == FaultKind::PortPartition);
-    streams.get(NARROW_THEME_STREAM).weighted(&[
-        (6, theme),
-        (stops * cuts, Theme::StaleLeader),
-        (stops, Theme::Coordinators),
-        (offers(FaultKind::is_power_loss), Theme::CrashRecovery),
-    ])
-}
-
-/// A number from 0 to 1. Those of any few seeds in a row are spread evenly.
-fn golden_position(seed: u64) -> f64 {
-    seed.wrapping_mul(GOLDEN_STEP) as f64 / u64::MAX as f64
-}
-
-/// Disposable disks and a quick failover are the main promises of shared storage, so even a short
-/// hunt tests them. They take the high positions, since aimed themes take the low ones.
-fn theme_of_shared_storage(cluster: &Capabilities, seed: u64) -> Option<Theme> {
-    let (theme, kind) = match golden_position(seed) {
-        0.75.. => (Theme::LostDisk, FaultKind::NewDisk),
-        0.67.. => (Theme::Outage, FaultKind::Kill),
-        _ => return None,
-    };
-    (cluster.has_shared_storage && cluster.kinds.contains(&kind)).then_some(theme)
-}
-
-/// The aimed theme of a seed, if it has one. A real hunt has only a few plans, so independent draws
-/// could miss a theme. Multiples of the golden ratio give each its share of any few seeds in a row.
-fn aimed_theme(cluster: &Capabilities, seed: u64) -> Option<Theme> {
-    let offered = &cluster.kinds;
-    let position = golden_position(seed);
-    let mut taken = 0.0;
-    for aimed in AIMED_THEMES {
-        let least_percent = match cluster.is_simulated {
-            true => aimed.simulated_percent,
-            // These long plans aim at disks and followers, which then hold no records.
-            false if cluster.has_shared_storage => aimed.real_percent / 3,
-            false => aimed.real_percent,
-        };
-        let kinds = offered.iter().filter(|kind| (aimed.needs)(**kind)).count();
-        if kinds == 0 {
-            continue;
-        }
-        let share_of_kinds = kinds as f64 / offered.len() as f64;
-        let share = share_of_kinds.max(f64::from(least_percent) / 100.0);
-        taken += share * (1.0 - taken);
-        if position <= taken {
-            return Some(aimed.theme);
-        }
-    }
-    None
 }
 
 /// Runs with other settings, under which a correct cluster must survive the same faults.

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::draw::{Capabilities, Exclusion, Streams, Validator, draw, draw_theme, draw_trial};
+use crate::draw::style::{aimed_theme, draw_theme};
+use crate::draw::{Capabilities, Exclusion, Streams, Validator, draw, draw_trial};
 use crate::{Facts, Plan, Service};
 use harness_base::flag::{Need, Setting, Settings, Shrink, Theme, Timer};
 use harness_kafka::wire::odd::Oddity;
@@ -13,7 +14,7 @@ use nemesis_core::{Action, FaultKind, Platform, Target, Trigger, WireFault};
 use harness_options::flags::*;
 use harness_options::{DurabilityName, RunOptions};
 
-fn simulated() -> Capabilities {
+pub(super) fn simulated() -> Capabilities {
     Capabilities {
         kinds: FaultKind::offered(Platform::Sim).collect(),
         timers: vec![Timer::new("session-ms", 500..=9_000)],
@@ -23,18 +24,20 @@ fn simulated() -> Capabilities {
     }
 }
 
-fn facts(settings: &Settings) -> Facts {
+pub(super) fn facts(settings: &Settings) -> Facts {
     let (run, mut facts) = (RunOptions::new(settings.clone()), Facts::default());
     (facts.brokers, facts.partitions) = (run.get(&BROKERS), run.partitions().unsigned_abs());
     facts.replicas = run.replication_factor().unsigned_abs().into();
     facts.min_isr = run.min_insync_replicas().unsigned_abs();
     facts.syncs = run.durability() == DurabilityName::Fsync;
     facts.requests = vec![Request::Produce, Request::Fetch];
+    facts.idle_partitions = run.get(&IDLE_PARTITIONS).unsigned_abs();
+    facts.delivery_timeout_ms = run.get(&DELIVERY_TIMEOUT).as_millis() as u64;
     facts
 }
 
 /// Refuses a few plans, as a real cluster's flags do.
-struct Cluster;
+pub(super) struct Cluster;
 
 impl Validator for Cluster {
     fn facts(&self, settings: &Settings) -> Result<Facts, String> {
@@ -49,7 +52,7 @@ impl Validator for Cluster {
     }
 }
 
-fn plans(cluster: &Capabilities) -> Vec<Plan> {
+pub(super) fn plans(cluster: &Capabilities) -> Vec<Plan> {
     let plan = |seed| draw(seed, cluster, &Cluster).expect("a plan");
     (0..2_000).map(plan).collect()
 }
@@ -138,7 +141,7 @@ fn any_eight_seeds_in_a_row_have_several_plans_at_disk_points() {
     let mut cluster = simulated();
     cluster.is_simulated = false;
     cluster.kinds = FaultKind::every().collect();
-    let themes = Vec::from_iter((0..2_000).map(|seed| super::aimed_theme(&cluster, seed)));
+    let themes = Vec::from_iter((0..2_000).map(|seed| aimed_theme(&cluster, seed)));
     for themes in themes.windows(8) {
         let at_points = themes
             .iter()

@@ -86,7 +86,12 @@ harness_base::flags! {
             let brokers = draw.plan.is_given(&BROKERS).then(|| draw.plan.get(&BROKERS));
             let brokers = brokers.unwrap_or(draw.given.get(&BROKERS));
             // A replica can move only to a broker that has none.
-            let spare = if draw.theme == Theme::Reassignment && brokers <= 3 { 20 } else { 1 };
+            let spare = match draw.theme {
+                _ if brokers > 3 => 1,
+                Theme::Reassignment => 20,
+                _ if draw.is_dense && !draw.is_simulated => 5,
+                _ => 1,
+            };
             let usual = [
                 (66, (3, 2)),
                 (12, (3, 1)),
@@ -99,6 +104,8 @@ harness_base::flags! {
             // The lower the minimum, the less the controller remembers of the other replicas.
             let with_copies = [(4, (3, 1)), (2, (2, 1)), (3, (3, 2)), (1, (2, 2)), (1, (3, 3))];
             let (replicas, min_isr) = match draw.theme {
+                // Only such a partition has no leader while the other brokers respond.
+                _ if draw.outlasts_clients && rng.percent(60) => (1, 1),
                 Theme::CrashRecovery if brokers == 1 => (1, 1),
                 Theme::LostDisk => rng.weighted(&with_copies),
                 _ => rng.weighted(&usual),

@@ -26,7 +26,8 @@ pub const DRAWN_TOPIC_SETTINGS: [&str; 9] = [
 pub(super) fn draw(draw: &Draw<'_>, rng: &mut Rng) -> Vec<(&'static str, String)> {
     let (mut numbers, mut settings) = (Vec::new(), Vec::new());
     let (is_compacted, fault_ms) = (draw.is_on(&COMPACTION), draw.speed.failover_ms * 2);
-    let rolls = is_compacted || draw.theme == Theme::DiskPoints || rng.percent(35);
+    let must_roll = is_compacted || draw.theme == Theme::DiskPoints;
+    let rolls = must_roll || rng.percent(draw.share_after_draws(35, 2));
     if rolls {
         // Each roll of each replica syncs several files, which must not starve a real cluster.
         let partitions = u64::from(draw.drawn.get(&PARTITIONS).unwrap_or(1).unsigned_abs());
@@ -79,7 +80,7 @@ pub(super) fn draw_changes(draw: &mut Draw<'_>, rng: &mut Rng, topic: Changeable
     let suits_minimum = match draw.theme {
         // These need a fixed minimum: to check a failover, or to know which copies may be lost.
         Theme::Outage | Theme::LostDisk | Theme::StaleLeader => false,
-        Theme::Requests | Theme::Elections => true,
+        Theme::Requests | Theme::Elections if !draw.is_dense => true,
         // On another broker than ours, the plan would have to do without most of its faults.
         _ => draw.is_simulated,
     };
@@ -88,7 +89,10 @@ pub(super) fn draw_changes(draw: &mut Draw<'_>, rng: &mut Rng, topic: Changeable
     let is_compacted = draw.is_on(&COMPACTION);
     let shares = [
         (SettingKind::Batches, 4 * of_others),
-        (SettingKind::Segments, 6 * of_others),
+        (
+            SettingKind::Segments,
+            draw.share_after_draws(6, 3) * of_others,
+        ),
         (
             SettingKind::Retention,
             30 * of_others * u32::from(topic.expires),

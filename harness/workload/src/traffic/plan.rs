@@ -51,6 +51,8 @@ pub struct Plan {
     /// The one partition that it writes to, if it is bound to one.
     home: Option<i32>,
     hot: Option<i32>,
+    /// The batches after the first go only to the partitions below this one.
+    busy_partitions: i32,
 }
 
 impl Plan {
@@ -67,6 +69,7 @@ impl Plan {
             first: true,
             home: None,
             hot: (spec.hot > 0.0).then(|| spec.hot_partition()),
+            busy_partitions: spec.partitions,
         }
     }
 
@@ -78,12 +81,20 @@ impl Plan {
         self
     }
 
+    /// The same plan, but only its first batch goes to more than the first `count` partitions.
+    #[must_use]
+    pub(crate) fn with_busy_partitions(mut self, count: i32) -> Self {
+        self.busy_partitions = count;
+        self
+    }
+
     /// The next batch. The first one goes to every partition, because racing first writes to a new
     /// partition are a known source of bugs.
     pub fn next_batch(&mut self) -> Vec<Outgoing> {
         let mut partitions: Vec<i32> = match self.home {
             Some(home) => vec![home],
-            None => (0..self.spec.partitions).collect(),
+            None if self.first => (0..self.spec.partitions).collect(),
+            None => (0..self.busy_partitions).collect(),
         };
         if !std::mem::take(&mut self.first) && self.rng.random_bool(0.5) {
             partitions.shuffle(&mut self.rng);
@@ -182,6 +193,17 @@ mod tests {
                 assert!(seen.insert((message.partition, message.value)));
             }
         }
+    }
+
+    #[test]
+    fn idle_partitions_get_only_the_first_batch() {
+        let mut plan = Plan::new(&spec(9), 0).with_busy_partitions(4);
+        let mut partitions_of_batches = |count| {
+            let messages = (0..count).flat_map(|_| plan.next_batch());
+            BTreeSet::from_iter(messages.map(|message| message.partition))
+        };
+        assert_eq!(partitions_of_batches(1), BTreeSet::from_iter(0..6));
+        assert_eq!(partitions_of_batches(20), BTreeSet::from_iter(0..4));
     }
 
     #[test]

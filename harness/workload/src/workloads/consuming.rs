@@ -30,6 +30,7 @@ harness_base::flags! {
         .drawn("0 or 2", |draw, rng| {
             let needs_group = draw.theme == Theme::Coordinators && !draw.is_on(&TRANSACTIONS);
             let share = if has_library(draw) { 50 } else { 18 };
+            let share = draw.share_after_draws(share, if draw.is_simulated { 4 } else { 2 });
             draw.set(&MEMBERS, if rng.percent(share) || needs_group { 2 } else { 0 });
         });
 

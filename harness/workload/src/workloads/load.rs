@@ -29,6 +29,8 @@ harness_base::flags! {
             let partitions = match draw.theme {
                 // A library goes wrong where partitions share a leader, and then part.
                 _ if has_library(draw) => rng.pick(&[3, 6, 6, 9]),
+                _ if draw.is_dense && draw.is_simulated => rng.pick(&[3, 3, 4]),
+                _ if draw.is_dense => 6,
                 Theme::Outage => 1,
                 Theme::Calm => rng.pick(&[2, 3, 9]),
                 // Each further partition is another order of replicas, at almost no cost.
@@ -36,6 +38,23 @@ harness_base::flags! {
                 _ => rng.pick(&[1, 1, 1, 2, 3]),
             };
             draw.set(&PARTITIONS, partitions);
+        });
+
+    /// How many of the last partitions get only each producer's first batch, and the writes that
+    /// test the recovery. At least one partition stays busy.
+    IDLE_PARTITIONS: Flag<i32> = Flag::number("idle-partitions", "N", 0, 999)
+        .default("0")
+        .needs(&[Need::OwnTopic])
+        .drawn("0 to 2", |draw, rng| {
+            let partitions = draw.given.get(&PARTITIONS).or(draw.plan.get(&PARTITIONS));
+            // A library's recovery is measured in every partition.
+            if draw.is_dense && !has_library(draw) {
+                match partitions.unwrap_or(1) {
+                    ..4 => {}
+                    4 | 5 => draw.set(&IDLE_PARTITIONS, 1),
+                    _ => draw.set(&IDLE_PARTITIONS, rng.pick(&[1, 2])),
+                }
+            }
         });
 
     /// Minimum number of acknowledged messages [default: 100000; large-batch: 5000].
@@ -63,6 +82,7 @@ harness_base::flags! {
             Theme::Requests | Theme::Calm | Theme::Services => {
                 draw.set(&PRODUCERS, rng.pick(&[4, 8]));
             }
+            _ if draw.is_dense => draw.set(&PRODUCERS, rng.pick(&[2, 4, 4])),
             _ => draw.set(&PRODUCERS, rng.pick(&[1, 2, 4])),
         });
 
@@ -74,6 +94,10 @@ harness_base::flags! {
             let (batch, per_second) = match draw.theme {
                 Theme::Calm if draw.is_simulated => (rng.pick(&[1, 2, 8]), rng.log_uniform(2, 60)),
                 _ if draw.is_simulated => (rng.pick(&[1, 2, 8]), rng.log_uniform(5, 30)),
+                // Faults meet requests and transactions, however few messages those have.
+                _ if draw.is_dense && !has_library(draw) => {
+                    (rng.pick(&[1, 2, 4, 8]), rng.log_uniform(8, 30))
+                }
                 _ if draw.is_secondary => (rng.pick(&[2, 8, 20]), rng.log_uniform(3, 10)),
                 _ if has_library(draw) && rng.percent(15) => (300, 2),
                 _ if has_library(draw) => (rng.pick(&[2, 8, 20]), rng.log_uniform(8, 30)),
@@ -122,7 +146,8 @@ harness_base::flags! {
             let partitions = draw.drawn.get(&PARTITIONS).unwrap_or(1).unsigned_abs();
             let suits_theme = !matches!(draw.theme, Theme::Requests | Theme::DiskPoints);
             let is_useful = !draw.is_simulated && suits_theme && partitions > 1;
-            let trickles = if is_useful && !draw.is_secondary { partitions } else { 0 };
+            let most = if draw.is_dense { 2 } else { partitions };
+            let trickles = if is_useful && !draw.is_secondary { most } else { 0 };
             draw.set(&TRICKLES, if has_library(draw) { 1 } else { trickles });
         });
 

@@ -18,7 +18,9 @@ harness_base::flags! {
     /// looks up offsets by time and by leader epoch: during the faults, and after each final read.
     RANDOM_READS: Flag<bool> = Flag::switch("random-reads")
         .needs(&[Need::OwnTopic, Need::RecordBatches])
-        .drawn("on or off", |draw, rng| draw.switch(&RANDOM_READS, rng.percent(45)))
+        .drawn("on or off", |draw, rng| {
+            draw.switch(&RANDOM_READS, rng.percent(draw.share_after_draws(45, 2)));
+        })
         .in_stream(16);
 }
 

@@ -207,10 +207,11 @@ impl WorkloadSpec {
             hot: 0.0,
             ..large.clone()
         };
+        let busy = (partitions - self.flags.get(&super::IDLE_PARTITIONS)).max(1);
         let plan = |number: u32| match number.checked_sub(self.producers) {
             None => {
                 let pace = Pace::new(self.rate, large.batch, self.producers, number);
-                (Plan::new(&large, number), pace)
+                (Plan::new(&large, number).with_busy_partitions(busy), pace)
             }
             // It shows whether the cluster works where the library does not.
             Some(0) if self.has_client_library() => {
@@ -218,7 +219,7 @@ impl WorkloadSpec {
             }
             // One partition each, so that an unavailable partition blocks no other.
             Some(trickle) => {
-                let plan = Plan::new(&small, number).bound_to(trickle.cast_signed() % partitions);
+                let plan = Plan::new(&small, number).bound_to(trickle.cast_signed() % busy);
                 (plan, Pace::every(TRICKLE_PERIOD))
             }
         };

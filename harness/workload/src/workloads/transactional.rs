@@ -30,8 +30,11 @@ harness_base::flags! {
                 Theme::Coordinators => 75,
                 Theme::CrashRecovery => 35,
                 _ if has_library(draw) => 45,
+                // A real hunt has too few plans to leave them out of many.
+                _ if draw.is_dense && !draw.is_simulated => 40,
                 _ => 20,
             };
+            let share = draw.share_after_draws(share, 4);
             let is_on = draw.is_free(&TRANSACTIONS) && !is_timed && rng.percent(share);
             draw.switch(&TRANSACTIONS, is_on);
         });
@@ -67,7 +70,8 @@ harness_base::flags! {
         .shown(String::clone)
         .drawn("any of them", |draw, rng| {
             if draw.is_on(&TRANSACTIONS)
-                && let kinds @ [_, ..] = &rng.some(&KINDS.map(|(name, _)| name), 0..=4)[..]
+                && let least = if draw.is_dense { 2 } else { 0 }
+                && let kinds @ [_, ..] = &rng.some(&KINDS.map(|(name, _)| name), least..=4)[..]
             {
                 draw.set(&TRANSACTION_KINDS, kinds.join(","));
             }
@@ -92,6 +96,8 @@ harness_base::flags! {
         .needs(&[Need::Groups, Need::OwnTopic])
         .drawn("0 to 3", |draw, rng| {
             let share = if draw.theme == Theme::Coordinators { 60 } else { 40 };
+            // Processors rule out deletions, and a real plan has two further workloads.
+            let share = draw.share_after_draws(share, if draw.is_simulated { 4 } else { 1 });
             if draw.is_on(&TRANSACTIONS) && rng.percent(share) {
                 draw.set(&PROCESSORS, rng.pick(&[1, 2, 2, 3]));
             }

@@ -43,6 +43,21 @@ impl Chains<'_> {
         self.can_elect().then_some(step)
     }
 
+    /// Three elections of every leader and coordinator, so that each replica serves what it has.
+    pub fn elections_of_all_replicas(&mut self) -> Vec<Step> {
+        let every_ms = self.rng.log_uniform(10, 400);
+        let action = Action::ElectLeaders {
+            partition: None,
+            except_partition: None,
+            coordinators: self.facts.is_started_here,
+            rounds: 3,
+            every_ms: every_ms as u32,
+            rest_ms: 60_000,
+        };
+        let step = Step::new(action, (every_ms + ELECTION_MS) * 3);
+        Vec::from_iter(self.can_elect().then_some(step))
+    }
+
     pub fn only_elections(&mut self) -> Vec<Step> {
         let mut steps = Vec::new();
         for _ in 0..if self.can_elect() { 3 } else { 0 } {
@@ -77,7 +92,10 @@ impl Chains<'_> {
         // The triggers and roles of most chains assume that only its faults depose the leader.
         let has_no_roles =
             waits_for_point || steps.iter().all(|step| step.action.kind().is_of_the_wire());
-        let spared = (!has_no_roles && self.rng.percent(70)).then_some(self.partition);
+        // An election assigns the replicas that it has seen, which may undo a reassignment.
+        let moves = |step: &Step| step.action.kind() == FaultKind::Reassign;
+        let spares = steps.iter().any(moves) || !has_no_roles && self.rng.percent(70);
+        let spared = spares.then_some(self.partition);
         steps.insert(0, Step::new(self.elections(spared), 1).until(until));
         steps
     }

@@ -18,13 +18,12 @@ impl<'a> Chains<'a> {
     pub fn around_reassignment(&mut self) -> Vec<Step> {
         let has_spare = u32::from(self.facts.brokers > self.facts.replicas);
         let has_followers = u32::from(self.facts.replicas > 1);
-        let draws: [(u32, Draw<'a>); 6] = [
-            (10, Self::plain_move),
+        let draws: [(u32, Draw<'a>); 5] = [
+            (20, Self::plain_move),
             (40 * has_spare, Self::held_move),
             (25 * has_followers, Self::move_of_absent_replica),
             (40 * has_followers, Self::move_and_last_replica),
             (20, Self::move_and_failure),
-            (10, Self::move_and_any),
         ];
         let draw_chain = self.rng.weighted(&draws);
         let steps = draw_chain(self);
@@ -133,14 +132,6 @@ impl<'a> Chains<'a> {
         let when = self.rng.pick(&[PreviousFault, IsrExpanded]);
         let wait_ms = self.short_delay_ms();
         steps.extend(stop.map(|it| Step::new(it, for_ms).when(when, wait_ms / 4)));
-        steps
-    }
-
-    fn move_and_any(&mut self) -> Vec<Step> {
-        let step = self.reassignment(&[]);
-        let mut steps = self.random();
-        let at = self.rng.0.random_range(0..=steps.len());
-        steps.splice(at..at, step);
         steps
     }
 }
