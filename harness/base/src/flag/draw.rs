@@ -187,7 +187,8 @@ impl Draw<'_> {
     pub fn share_of_disk_work(&self, usual_percent: u32) -> u32 {
         match self.theme {
             Theme::DiskPoints | Theme::CrashRecovery => usual_percent.max(40),
-            _ => self.share_after_draws(usual_percent, 3),
+            _ if self.is_dense => usual_percent.max(40),
+            _ => usual_percent,
         }
     }
 

@@ -61,6 +61,13 @@ pub(super) struct Chains<'a> {
     drawn: Vec<Action>,
 }
 
+/// The kinds of [`Chains`], while some of them are withheld.
+pub(super) struct AllKinds {
+    offered: Vec<FaultKind>,
+    aimed: Vec<FaultKind>,
+    favourites: Vec<FaultKind>,
+}
+
 impl<'a> Chains<'a> {
     pub fn new(
         mut rng: Rng,
@@ -101,6 +108,29 @@ impl<'a> Chains<'a> {
         let busy = (self.facts.partitions).saturating_sub(self.facts.idle_partitions);
         self.partition = self.rng.0.random_range(0..busy.max(1));
         self.drawn.clear();
+    }
+
+    /// Draws no fault that restarts a broker until the result is restored. `None` if that would
+    /// leave no fault, or would save no time.
+    pub fn withhold_restarts(&mut self) -> Option<AllKinds> {
+        if self.capabilities.is_simulated || self.offered.iter().all(|kind| restarts(*kind)) {
+            return None;
+        }
+        let all = AllKinds {
+            offered: self.offered.clone(),
+            aimed: self.aimed_kinds.clone(),
+            favourites: self.kinds.clone(),
+        };
+        self.offered.retain(|kind| !restarts(*kind));
+        self.aimed_kinds.retain(|kind| !restarts(*kind));
+        self.kinds = self.rng.some(&self.offered, 1..=3);
+        Some(all)
+    }
+
+    pub fn restore(&mut self, all: AllKinds) {
+        self.offered = all.offered;
+        self.aimed_kinds = all.aimed;
+        self.kinds = all.favourites;
     }
 
     /// A fault of this kind, as a schedule would draw it.
@@ -361,6 +391,12 @@ impl<'a> Chains<'a> {
 /// are known, and a broker that other faults have cut off reports stale ones.
 pub(super) fn fits_any_chain(kind: FaultKind) -> bool {
     kind.can_be_chained() && kind != FaultKind::NewDisk
+}
+
+/// Whether a broker has to start again after a fault of this kind.
+pub(super) fn restarts(kind: FaultKind) -> bool {
+    let ends_process = kind.stops_brokers() || kind.needs_data() || kind.is_at_points();
+    ends_process && !matches!(kind, FaultKind::Pause | FaultKind::ParkAtPoint)
 }
 
 /// Whether one of two faults would be skipped if both hit a broker at once. That is no reason to

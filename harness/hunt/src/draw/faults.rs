@@ -5,17 +5,15 @@ use harness_base::rng::Rng;
 use nemesis_core::wire::Request;
 use nemesis_core::{Action, Chain, FaultKind, Trigger};
 
-use super::chains::{CHAINS_WITH_CRASHES, Chains, ROUNDS, fits_any_chain};
+use super::chains::{CHAINS_WITH_CRASHES, Chains, ROUNDS, fits_any_chain, restarts};
 use super::style::Style;
 use super::{Capabilities, services};
 use crate::{Facts, Plan, Step};
 
 /// Some writes are acknowledged before the first fault.
 const LEAD_IN_MS: u64 = 700;
-/// A real hunt has few plans, so a dense one has this many chains, from the scripts of all themes.
-const REAL_DENSE_CHAINS: usize = 7;
-/// The share of those chains that have elections beside them.
-const DENSE_ELECTIONS_PERCENT: u32 = 60;
+/// The share of a dense plan's chains of any theme that have elections beside them.
+const DENSE_ELECTIONS_PERCENT: u32 = 40;
 /// The share of the chains that are mutated, in a plan that has such chains.
 const MUTATED_PERCENT: u32 = 50;
 /// On a real cluster, this many chains that restart no broker precede the others. They cost a
@@ -111,7 +109,7 @@ pub(super) fn draw(
         Theme::Outage => draft.add_outage(),
     }
     if style.is_dense && capabilities.is_simulated {
-        draft.add_chain_of_any_theme();
+        draft.add_chains_of_any_theme(1);
     }
     draft.finish()
 }
@@ -132,11 +130,17 @@ impl<'a> Draft<'a> {
         if self.has_elections {
             steps = self.chains.with_elections(steps);
         }
-        if !self.style.is_dense || steps.is_empty() {
-            return self.push_chain(steps);
+        let is_dense = self.style.is_dense && !steps.is_empty();
+        if is_dense {
+            steps = self.chains.with_standing_delay(steps);
         }
-        let steps = self.chains.with_standing_delay(steps);
+        if !self.capabilities.is_simulated {
+            spare_restarting_brokers(&mut steps);
+        }
         self.push_chain(steps);
+        if !is_dense {
+            return;
+        }
         // A chain of their own lets them wait until every replica is in sync.
         let elections = self.chains.elections_of_all_replicas();
         self.push_chain(elections);
@@ -180,16 +184,18 @@ impl<'a> Draft<'a> {
     }
 
     fn add_chains_of_all_themes(&mut self) {
-        for script in self.chains.some_scripts(REAL_DENSE_CHAINS) {
-            self.has_elections =
-                self.chains.can_elect() && self.chains.rng.percent(DENSE_ELECTIONS_PERCENT);
-            let steps = script(&mut self.chains);
-            self.add_chain(steps);
-        }
+        let Some(all_kinds) = self.chains.withhold_restarts() else {
+            return self.add_chains_of_any_theme(CHAINS_WITHOUT_RESTART / 2);
+        };
+        self.add_chains_of_any_theme(CHAINS_WITHOUT_RESTART);
+        self.chains.restore(all_kinds);
+        self.add_chains_of_any_theme(1);
     }
 
-    fn add_chain_of_any_theme(&mut self) {
-        for script in self.chains.some_scripts(1) {
+    fn add_chains_of_any_theme(&mut self, count: usize) {
+        for script in self.chains.some_scripts(count) {
+            self.has_elections =
+                self.chains.can_elect() && self.chains.rng.percent(DENSE_ELECTIONS_PERCENT);
             let steps = script(&mut self.chains);
             self.add_chain(steps);
         }
@@ -204,22 +210,14 @@ impl<'a> Draft<'a> {
     }
 
     fn add_chains_without_restart(&mut self, draw_chain: fn(&mut Chains<'a>) -> Vec<Step>) {
-        let restarts = |kind: &FaultKind| {
-            (kind.stops_brokers() || kind.needs_data()) && *kind != FaultKind::Pause
-        };
-        let all = self.chains.offered.clone();
-        if self.capabilities.is_simulated || all.iter().all(restarts) {
+        let Some(all_kinds) = self.chains.withhold_restarts() else {
             return;
-        }
-        self.chains.offered.retain(|kind| !restarts(kind));
-        let favourites = self.chains.rng.some(&self.chains.offered, 1..=3);
-        let favourites = std::mem::replace(&mut self.chains.kinds, favourites);
+        };
         for _ in 0..CHAINS_WITHOUT_RESTART {
             let steps = draw_chain(&mut self.chains);
             self.add_chain(steps);
         }
-        self.chains.offered = all;
-        self.chains.kinds = favourites;
+        self.chains.restore(all_kinds);
     }
 
     fn add_faults_at_points(&mut self) {
@@ -369,6 +367,19 @@ impl<'a> Draft<'a> {
             };
         }
         self.plan
+    }
+}
+
+/// Ends the elections and delays beside a chain with its last fault, if it restarts a broker. On a
+/// small machine, a broker needs several times as long to start and to catch up beside them.
+fn spare_restarting_brokers(steps: &mut [Step]) {
+    if !steps.iter().any(|step| restarts(step.action.kind())) {
+        return;
+    }
+    for step in steps {
+        if step.timing.until == Some(Trigger::Recovered) {
+            step.timing.until = Some(Trigger::LastFault);
+        }
     }
 }
 

@@ -87,6 +87,8 @@ pub(super) fn draw_style(cluster: &Capabilities, streams: &mut Streams) -> Style
         // Even a short hunt must test the disposable disks of shared storage.
         Theme::LostDisk if cluster.has_shared_storage => 0.0,
         _ if cluster.is_simulated => SIMULATED_DENSE_SHARE,
+        // The user has asked for nothing else.
+        Theme::DiskPoints if cluster.kinds.iter().all(|kind| kind.is_at_points()) => 0.0,
         _ => DENSE_SHARE,
     };
     let is_dense = position < dense_share;

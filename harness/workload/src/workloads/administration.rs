@@ -33,7 +33,9 @@ harness_base::flags! {
     ADMINISTER: Flag<bool> = Flag::switch("administer")
         .needs(&[Need::CreateTopics, Need::OwnTopic, Need::OwnClient, Need::NoOddity])
         .drawn("on or off", |draw, rng| {
-            draw.switch(&ADMINISTER, rng.percent(draw.share_of_disk_work(15)));
+            // Its further topics would take the processors from the rest of a dense plan.
+            let share = if draw.is_dense { 15 } else { draw.share_of_disk_work(15) };
+            draw.switch(&ADMINISTER, rng.percent(share));
         })
         .in_stream(17);
 }

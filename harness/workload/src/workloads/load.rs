@@ -30,7 +30,8 @@ harness_base::flags! {
                 // A library goes wrong where partitions share a leader, and then part.
                 _ if has_library(draw) => rng.pick(&[3, 6, 6, 9]),
                 _ if draw.is_dense && draw.is_simulated => rng.pick(&[3, 3, 4]),
-                _ if draw.is_dense => 6,
+                // Each partition makes an election more expensive.
+                _ if draw.is_dense => 4,
                 Theme::Outage => 1,
                 Theme::Calm => rng.pick(&[2, 3, 9]),
                 // Each further partition is another order of replicas, at almost no cost.
@@ -45,15 +46,11 @@ harness_base::flags! {
     IDLE_PARTITIONS: Flag<i32> = Flag::number("idle-partitions", "N", 0, 999)
         .default("0")
         .needs(&[Need::OwnTopic])
-        .drawn("0 to 2", |draw, rng| {
+        .drawn("0 or 1", |draw, _| {
             let partitions = draw.given.get(&PARTITIONS).or(draw.plan.get(&PARTITIONS));
             // A library's recovery is measured in every partition.
-            if draw.is_dense && !has_library(draw) {
-                match partitions.unwrap_or(1) {
-                    ..4 => {}
-                    4 | 5 => draw.set(&IDLE_PARTITIONS, 1),
-                    _ => draw.set(&IDLE_PARTITIONS, rng.pick(&[1, 2])),
-                }
+            if draw.is_dense && partitions >= Some(4) && !has_library(draw) {
+                draw.set(&IDLE_PARTITIONS, 1);
             }
         });
 
@@ -82,7 +79,9 @@ harness_base::flags! {
             Theme::Requests | Theme::Calm | Theme::Services => {
                 draw.set(&PRODUCERS, rng.pick(&[4, 8]));
             }
-            _ if draw.is_dense => draw.set(&PRODUCERS, rng.pick(&[2, 4, 4])),
+            _ if draw.is_dense && draw.is_simulated => draw.set(&PRODUCERS, rng.pick(&[2, 4, 4])),
+            // A transaction takes a second or so while replication is late.
+            _ if draw.is_dense => draw.set(&PRODUCERS, rng.pick(&[4, 8])),
             _ => draw.set(&PRODUCERS, rng.pick(&[1, 2, 4])),
         });
 
@@ -146,7 +145,7 @@ harness_base::flags! {
             let partitions = draw.drawn.get(&PARTITIONS).unwrap_or(1).unsigned_abs();
             let suits_theme = !matches!(draw.theme, Theme::Requests | Theme::DiskPoints);
             let is_useful = !draw.is_simulated && suits_theme && partitions > 1;
-            let most = if draw.is_dense { 2 } else { partitions };
+            let most = if draw.is_dense { 1 } else { partitions };
             let trickles = if is_useful && !draw.is_secondary { most } else { 0 };
             draw.set(&TRICKLES, if has_library(draw) { 1 } else { trickles });
         });
