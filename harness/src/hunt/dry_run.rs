@@ -5,6 +5,7 @@ use harness_hunt::draw::{Capabilities, draw_trial};
 use harness_hunt::hunt::{Setup, survey};
 use harness_hunt::{Refusal, Subject};
 use harness_options::flags;
+use nemesis_core::FaultKind;
 
 use super::progress::shown_time;
 use crate::dry_run::{Description, Footprint};
@@ -38,6 +39,15 @@ pub(super) fn describe(mut setup: Setup) -> Result<Description, Refusal> {
     }
     if capabilities.application.is_none() && !capabilities.is_simulated {
         steps.push(calibration(subject, &capabilities));
+    }
+    let tests_clients = capabilities.application.is_some()
+        || flags::library_features(&capabilities.given).is_some();
+    if tests_clients && capabilities.kinds.contains(&FaultKind::Pause) {
+        steps.push(
+            "PAUSE ALL BROKERS at once in some runs, for up to about two minutes, to outlast the \
+             clients' timeouts (a --nemesis without pause skips it)"
+                .to_owned(),
+        );
     }
     steps.extend(footprint.test());
     if !drawn.is_empty() {

@@ -93,7 +93,7 @@ const GIVEN: &str = "\
     fetch-wait=300ms; idle-clients; administer; change-topics; delete-records; no-restart; \
     compare-replicas=off; topic-config=segment.ms=777; failover-limit=40s; recovery-limit=1m; \
     delivery-timeout=45s; hot=0.5; slow-consumers=1; sub-via=subscribe; \
-    random-arguments; static-members; change-settings=segments";
+    random-arguments; static-members; change-settings=segments; idle-partitions=2";
 
 #[test]
 fn a_hunt_takes_every_flag_that_it_draws_and_those_of_load_and_time() {

@@ -8,11 +8,11 @@
 //! output resumes.
 
 use harness_base::rng::Rng;
-use nemesis_core::wire::{InjectedError, Request};
-use nemesis_core::{Action, Chain, FaultKind, Shape, Target, Trigger, WireFault};
+use nemesis_core::wire::Request;
+use nemesis_core::{Action, Chain, FaultKind, Shape, Target, Trigger};
 use rand::Rng as _;
 
-use super::chains::pause_of_all_brokers;
+use super::chains::{pause_of_all_brokers, refusal_of};
 use crate::{Facts, Plan, Step};
 
 const LEAD_IN_MS: u64 = 1_000;
@@ -249,15 +249,8 @@ impl Episodes<'_> {
 
     /// Makes every request of this type fail, and returns when that ends.
     fn refuse(&mut self, request: Request, for_ms: u64) -> u64 {
-        let wire = WireFault::ErrorCode {
-            request,
-            percent: 100,
-            partition: None,
-            lie: InjectedError::NotLeader,
-        };
         let at_ms = self.next_ms();
-        self.plan
-            .push(at_ms, for_ms, Action::Wire { target: None, wire });
+        self.plan.push(at_ms, for_ms, refusal_of(request));
         at_ms + for_ms
     }
 

@@ -20,7 +20,7 @@ mod requests;
 mod scripts;
 mod stale_leader;
 
-pub(super) use outages::pause_of_all_brokers;
+pub(super) use outages::{pause_of_all_brokers, refusal_of};
 pub(super) use points::{CHAINS_WITH_CRASHES, ROUNDS};
 
 use harness_base::flag::Speed;
@@ -35,7 +35,6 @@ use nemesis_core::{
 use rand::Rng as _;
 
 use super::Capabilities;
-use super::style::is_aimed;
 use crate::{Facts, Step};
 
 type Draw<'a> = fn(&mut Chains<'a>) -> Vec<Step>;
@@ -331,6 +330,12 @@ impl<'a> Chains<'a> {
             let Some(action) = self.aimed(kind, &target) else {
                 continue;
             };
+            let repeats = |earlier: &Step| {
+                earlier.action.target() == action.target() && collide(&earlier.action, &action)
+            };
+            if steps.iter().any(repeats) {
+                continue;
+            }
             let when = self.any_start(position > 0);
             let for_ms = self.any_duration_ms();
             let mut step = Step::new(action, for_ms).when(when, self.short_delay_ms());
@@ -393,6 +398,11 @@ pub(super) fn fits_any_chain(kind: FaultKind) -> bool {
     kind.can_be_chained() && kind != FaultKind::NewDisk
 }
 
+/// Whether only certain scripts have faults of this kind.
+fn is_aimed(kind: FaultKind) -> bool {
+    kind.is_at_points() || kind.is_hold() || kind == FaultKind::ElectLeaders
+}
+
 /// Whether a broker has to start again after a fault of this kind.
 pub(super) fn restarts(kind: FaultKind) -> bool {
     let ends_process = kind.stops_brokers() || kind.needs_data() || kind.is_at_points();
@@ -406,7 +416,7 @@ fn collide(one: &Action, other: &Action) -> bool {
 }
 
 /// Lets no fault wait for the end of one that in turn waits for a later fault.
-fn untangle(steps: &mut [Step]) {
+pub(super) fn untangle(steps: &mut [Step]) {
     for position in 1..steps.len() {
         let previous_end = steps[position - 1].timing.until;
         let waits_for_later = matches!(previous_end, Some(NextFault | LastFault | Recovered));

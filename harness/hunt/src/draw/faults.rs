@@ -5,7 +5,7 @@ use harness_base::rng::Rng;
 use nemesis_core::wire::Request;
 use nemesis_core::{Action, Chain, FaultKind, Trigger};
 
-use super::chains::{CHAINS_WITH_CRASHES, Chains, ROUNDS, fits_any_chain, restarts};
+use super::chains::{CHAINS_WITH_CRASHES, Chains, ROUNDS, fits_any_chain, restarts, untangle};
 use super::style::Style;
 use super::{Capabilities, services};
 use crate::{Facts, Plan, Step};
@@ -86,27 +86,14 @@ pub(super) fn draw(
         style,
         speed,
     };
-    match theme {
-        _ if style.outlasts_clients => draft.add_outage_beyond_timeouts(),
-        _ if style.is_dense && !capabilities.is_simulated => draft.add_chains_of_all_themes(),
-        Theme::Calm => {}
-        Theme::Replication => {
-            draft.add_chains_without_restart(Chains::around_replication);
-            draft.add_chains(Chains::around_replication);
-        }
-        Theme::DiskPoints => draft.add_faults_at_points(),
-        Theme::Holds => draft.add_holds(),
-        Theme::Elections => draft.add_elections(),
-        Theme::Reassignment => draft.add_chains(Chains::around_reassignment),
-        Theme::LostDisk => draft.add_chains(Chains::around_lost_disk),
-        Theme::StaleLeader => draft.add_chains(Chains::around_stale_leader),
-        Theme::Coordinators => draft.add_coordinator_faults(),
-        Theme::CrashRecovery => draft.add_chains(Chains::repeated_crashes),
-        Theme::Requests => draft.add_request_faults(),
-        Theme::Mixed if capabilities.tests_only_library => draft.add_faults_for_library(),
-        Theme::Mixed => draft.add_mixed_faults(),
-        Theme::Services => draft.add_service_faults(),
-        Theme::Outage => draft.add_outage(),
+    if style.outlasts_clients {
+        draft.add_outage_beyond_timeouts();
+    } else if style.is_dense && !capabilities.is_simulated {
+        draft.add_chains_of_all_themes();
+    }
+    // The user may have named only kinds that those chains cannot have.
+    if draft.plan.faults.is_empty() {
+        draft.add_faults_of_theme();
     }
     if style.is_dense && capabilities.is_simulated {
         draft.add_chains_of_any_theme(1);
@@ -115,6 +102,29 @@ pub(super) fn draw(
 }
 
 impl<'a> Draft<'a> {
+    fn add_faults_of_theme(&mut self) {
+        match self.style.theme {
+            Theme::Calm => {}
+            Theme::Replication => {
+                self.add_chains_without_restart(Chains::around_replication);
+                self.add_chains(Chains::around_replication);
+            }
+            Theme::DiskPoints => self.add_faults_at_points(),
+            Theme::Holds => self.add_holds(),
+            Theme::Elections => self.add_elections(),
+            Theme::Reassignment => self.add_chains(Chains::around_reassignment),
+            Theme::LostDisk => self.add_chains(Chains::around_lost_disk),
+            Theme::StaleLeader => self.add_chains(Chains::around_stale_leader),
+            Theme::Coordinators => self.add_coordinator_faults(),
+            Theme::CrashRecovery => self.add_chains(Chains::repeated_crashes),
+            Theme::Requests => self.add_request_faults(),
+            Theme::Mixed if self.capabilities.tests_only_library => self.add_faults_for_library(),
+            Theme::Mixed => self.add_mixed_faults(),
+            Theme::Services => self.add_service_faults(),
+            Theme::Outage => self.add_outage(),
+        }
+    }
+
     fn add_chain(&mut self, mut steps: Vec<Step>) {
         if self.style.is_mutated && self.chains.rng.percent(MUTATED_PERCENT) {
             steps = self.chains.mutated(steps);
@@ -146,7 +156,8 @@ impl<'a> Draft<'a> {
         self.push_chain(elections);
     }
 
-    fn push_chain(&mut self, steps: Vec<Step>) {
+    fn push_chain(&mut self, mut steps: Vec<Step>) {
+        untangle(&mut steps);
         let patience_ms = self.speed.slowest_ms() * 3 / 2 + 1_500;
         let at_ms = self.plan.end_ms().max(LEAD_IN_MS) + 100;
         let chain = Chain::new(self.chains.partition, patience_ms);

@@ -1,6 +1,6 @@
 //! Draws a plan from a seed. A sparse plan leaves out most fault kinds and client features, because
 //! one can suppress the bug of another (Groce et al., "Swarm Testing", ISSTA 2012). A dense plan
-//! has many at once, so that each fault meets more work. Each sort finds bugs that the other misses.
+//! has many at once, so that each fault meets more work.
 
 pub mod application;
 mod chains;

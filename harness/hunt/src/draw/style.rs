@@ -70,11 +70,6 @@ const AIMED_THEMES: [AimedTheme; 3] = [
     },
 ];
 
-/// Whether only certain scripts have faults of this kind.
-pub(super) fn is_aimed(kind: FaultKind) -> bool {
-    AIMED_THEMES.iter().any(|aimed| (aimed.needs)(kind))
-}
-
 pub(super) fn draw_style(cluster: &Capabilities, streams: &mut Streams) -> Style {
     let mut theme = draw_theme(cluster, streams);
     let position = position(streams.seed, SILVER_STEP);

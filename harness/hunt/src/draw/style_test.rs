@@ -223,3 +223,18 @@ fn any_eight_plans_of_an_application_outlast_the_default_timeouts_of_its_clients
         assert_eq!((longer_than(45_000), longer_than(120_000)), (2, 1));
     }
 }
+
+#[test]
+fn a_kind_that_the_user_names_alone_is_in_dense_plans_too() {
+    for kind in [FaultKind::ElectLeaders, FaultKind::RollingRestart] {
+        let mut cluster = real();
+        cluster.kinds = vec![kind];
+        let dense = dense_plans(&cluster);
+        let with_kind = dense.iter().filter(|plan| plan.kinds() == [kind]).count();
+        assert!(
+            with_kind * 3 > dense.len(),
+            "{kind}: {with_kind} of {}",
+            dense.len()
+        );
+    }
+}

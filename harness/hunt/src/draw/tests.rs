@@ -193,7 +193,8 @@ fn some_plans_have_a_compacted_topic_and_all_do_on_request() {
     let mut cluster = simulated();
     let drawn = plans(&cluster);
     assert!(drawn.iter().all(|it| compacts(it) == has_timers(it)));
-    assert!((200..400).contains(&drawn.iter().filter(|it| compacts(it)).count()));
+    // That is 15 % of the sparse plans, and 40 % of the dense ones and of those about disks.
+    assert!((400..600).contains(&drawn.iter().filter(|it| compacts(it)).count()));
     cluster.given.set(&COMPACTION, true);
     assert!(plans(&cluster).iter().all(has_timers));
 }

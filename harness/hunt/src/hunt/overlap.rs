@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use harness_run::{Recorded, ReusedCluster, Summary};
+use nemesis_core::Chain;
 
 use super::Hunt;
 use crate::Trial;
@@ -131,8 +132,15 @@ impl Hunt {
     }
 }
 
+/// The time of a plan leaves out its chains. Each takes at least as long as its longest fault.
 fn planned_time(trial: &Trial) -> Duration {
-    Duration::from_millis(trial.plan.time_ms)
+    let plan = &trial.plan;
+    let least_ms = |chain: &Chain| {
+        let faults = plan.faults.iter();
+        let chained = faults.filter(|fault| chain.timing(fault.id).is_some());
+        chained.map(|fault| fault.for_ms).max().unwrap_or(0)
+    };
+    Duration::from_millis(plan.time_ms + plan.chains.iter().map(least_ms).sum::<u64>())
 }
 
 fn was_refused(run: &Summary) -> bool {

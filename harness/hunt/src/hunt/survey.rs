@@ -284,15 +284,18 @@ fn is_met(need: Need, args: &RunOptions, features: Option<Features>) -> bool {
 pub fn calibration(cluster: &Capabilities, brokers: u32, seed: u64) -> Trial {
     let mut plan = Plan::default();
     // A library gets at least as many partitions in every plan.
-    let partitions = flags::library_features(&cluster.given).map_or(1, |_| 3);
+    let partitions = flags::library_features(&cluster.given).map_or(1, |_| 3_u32);
+    // An ISR shrinks only while there are writes, and a library may wait for another partition.
+    // Beside a library, the first trickle writes to all partitions, and each further one to one.
+    let trickles = if partitions > 1 { partitions + 1 } else { 0 };
     let light_and_brief = [
         Setting::of(&flags::MESSAGES, 1),
         Setting::of(&flags::BATCH, 8),
         Setting::of(&flags::RATE, 100.0),
         Setting::of(&flags::SIZE, 100..=100),
-        Setting::of(&flags::TRICKLES, 0),
+        Setting::of(&flags::TRICKLES, trickles),
         Setting::of(&flags::PRODUCERS, 1),
-        Setting::of(&flags::PARTITIONS, partitions),
+        Setting::of(&flags::PARTITIONS, partitions.cast_signed()),
         Setting::of(&flags::MEMBERS, 0),
         Setting::of(&flags::NO_RESTART, true),
         Setting::of(&flags::COMPARE_REPLICAS, "off".to_owned()),

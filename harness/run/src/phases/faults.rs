@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use checker_history::observation::{GOES_ON_AFTER_FAILED_SYNC, NOTE};
 use harness_base::history::{self, Kind, Process, Recorder, Stall, Value};
@@ -218,6 +219,12 @@ impl Run<'_> {
         })
     }
 
+    /// The time that the schedule allows for a reaction of the cluster, such as an election.
+    pub(super) fn longest_wait_for_a_trigger(&self) -> Duration {
+        let timeouts = self.config.chains.iter().map(|chain| chain.timeout_ms);
+        Duration::from_millis(timeouts.max().unwrap_or(0))
+    }
+
     /// Starts the schedule, whose times count from `start`.
     pub(super) fn start_nemesis(
         &self,
@@ -250,7 +257,9 @@ impl Run<'_> {
         };
         let mut executor = self.executor(clients, of_others, Arc::new(steps));
         if self.config.ends_faults_at_stall {
-            executor = executor.with_longest_wait_for_isrs(self.limits().recovery().time() / 2);
+            let half_of_limit = self.limits().recovery().time() / 2;
+            let longest = half_of_limit.max(self.longest_wait_for_a_trigger());
+            executor = executor.with_longest_wait_for_isrs(longest);
         }
         let (stop, stopped) = watch::channel(false);
         let (schedule, stopping) = (session.schedule.clone(), stopped.clone());

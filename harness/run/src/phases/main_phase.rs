@@ -196,7 +196,11 @@ impl Run<'_> {
             && self.session.sharing.is_primary()
             && !spec.has_client_library()
             && application.is_none();
-        let mut stall = may_end_faults.then(|| self.wait(self.limits().recovery()));
+        // Neither a trigger nor the check of a failover may be cut short.
+        let failover = self.limits().failover().map(|limit| limit.time());
+        let allowance = failover.unwrap_or_default() + self.longest_wait_for_a_trigger();
+        let stall_limit = self.limits().recovery().after(allowance);
+        let mut stall = may_end_faults.then(|| self.wait(stall_limit));
         let mut branch = self.config.branch;
         let due = |branch: &Branch| start + Duration::from_millis(branch.at_ms);
         loop {

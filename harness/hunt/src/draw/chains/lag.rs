@@ -4,7 +4,7 @@
 use nemesis_core::Trigger::{IsrShrunk, Recovered};
 use nemesis_core::{Action, NodeId, Target};
 
-use super::{Chains, collide, untangle};
+use super::{Chains, collide};
 use crate::Step;
 
 /// The range of a standing delay. Followers stay in the ISR, and clients hardly notice.
@@ -30,7 +30,6 @@ impl Chains<'_> {
         let delays = (1..=self.facts.brokers).map(NodeId).map(delay_of);
         let mut all = Vec::from_iter(delays.map(|delay| Step::new(delay, 1).until(Recovered)));
         all.extend(steps);
-        untangle(&mut all);
         all
     }
 

@@ -1,11 +1,11 @@
 //! Mutates a chain that a script has drawn. A script fixes most arguments of its faults and has
 //! only a few kinds, so without this some legal values and combinations would never occur.
 
-use nemesis_core::Trigger::{LastFault, PreviousFault};
+use nemesis_core::Trigger::{LastFault, PreviousFault, PreviousHealed};
 use nemesis_core::{Action, FaultKind, Replica, Target, WireFault};
 use rand::Rng as _;
 
-use super::{Chains, collide, fits_any_chain, untangle};
+use super::{Chains, collide, fits_any_chain};
 use crate::Step;
 
 /// A mutation is drawn up to this often, until the cluster must survive its result.
@@ -39,7 +39,8 @@ enum Argument<'a> {
 
 impl Chains<'_> {
     pub fn mutated(&mut self, steps: Vec<Step>) -> Vec<Step> {
-        if steps.is_empty() {
+        let is_fixed = |step: &Step| !fits_any_chain(step.action.kind());
+        if steps.is_empty() || steps.iter().any(is_fixed) {
             return steps;
         }
         let drawn_before = self.drawn.clone();
@@ -53,7 +54,6 @@ impl Chains<'_> {
                 Mutation::Target => self.redraw_target(&mut mutant, position),
                 Mutation::Fault => self.redraw_fault(&mut mutant, position),
             }
-            untangle(&mut mutant);
             if self.is_legal(&mutant) {
                 return mutant;
             }
@@ -97,17 +97,23 @@ impl Chains<'_> {
         if may_last {
             overlapped.timing.until = Some(LastFault);
         }
+        // The event that the next fault waits for will have passed by the end of the other chain.
+        if let Some(next) = steps.get_mut(position + 1) {
+            next.timing.when = PreviousHealed;
+        }
         steps.splice(position + 1..=position, other);
     }
 
     fn redraw_timing(&mut self, steps: &mut [Step], position: usize) {
+        let follows_fault_of_peers =
+            position > 0 && steps[position - 1].action.is_between_brokers();
         let step = &mut steps[position];
         // Such a fault ends with its point, and the next one waits for that.
         if step.action.kind().is_at_points() {
             return;
         }
         match self.rng.0.random_range(0..4) {
-            0 => step.timing.when = self.any_start(position > 0),
+            0 if !follows_fault_of_peers => step.timing.when = self.any_start(position > 0),
             1 => step.timing.wait_ms = self.any_duration_ms(),
             2 if !step.action.is_between_brokers() => step.timing.until = self.any_end(),
             _ => step.set_duration(self.any_duration_ms()),

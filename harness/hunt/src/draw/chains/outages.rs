@@ -1,7 +1,8 @@
-//! Draws long outages: one that the cluster must ride out, or one that outlasts a client's timeouts.
+//! Draws long outages: one that the cluster must ride out, or one that outlasts clients' timeouts.
 
 use nemesis_core::Trigger::LastFault;
-use nemesis_core::{Action, FaultKind, NodeId, Target};
+use nemesis_core::wire::{InjectedError, Request};
+use nemesis_core::{Action, FaultKind, NodeId, Target, WireFault};
 use rand::Rng as _;
 
 use super::Chains;
@@ -24,7 +25,8 @@ impl Chains<'_> {
         Vec::from_iter(action.map(|it| Step::new(it, for_ms)))
     }
 
-    /// A partition has no leader, or no broker responds, until timeouts of the clients have expired.
+    /// A partition has no leader, no broker responds, or else every write is refused, until
+    /// timeouts of the clients have expired.
     pub fn outage_beyond_timeouts(&mut self) -> Vec<Step> {
         let timeout_ms = match self.rng.percent(BEYOND_DELIVERY_PERCENT) {
             true => self.facts.delivery_timeout_ms.max(SHORT_TIMEOUTS_MS),
@@ -36,7 +38,8 @@ impl Chains<'_> {
             return pause_of_all_brokers(self.facts.brokers, for_ms);
         }
         let stop = self.stop(&self.leader());
-        Vec::from_iter(stop.map(|stop| Step::new(stop, for_ms)))
+        let action = stop.or_else(|| self.offers(refusal_of(Request::Produce)));
+        Vec::from_iter(action.map(|action| Step::new(action, for_ms)))
     }
 }
 
@@ -47,4 +50,15 @@ pub fn pause_of_all_brokers(brokers: u32, for_ms: u64) -> Vec<Step> {
         Step::new(Action::Pause { target }, for_ms).until(LastFault)
     };
     (1..=brokers).map(NodeId).map(pause).collect()
+}
+
+/// Makes every request of this type fail.
+pub fn refusal_of(request: Request) -> Action {
+    let wire = WireFault::ErrorCode {
+        request,
+        percent: 100,
+        partition: None,
+        lie: InjectedError::NotLeader,
+    };
+    Action::Wire { target: None, wire }
 }

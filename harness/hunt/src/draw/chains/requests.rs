@@ -13,8 +13,8 @@ use crate::Step;
 const REQUEST_FAULTS: usize = 8;
 
 impl Chains<'_> {
-    /// Overlapping faults of a few kinds. Requests that change something come first, since only those
-    /// can do damage when they are lost, late or repeated.
+    /// Overlapping faults of a few kinds. Requests that change something come first, since only
+    /// those can do damage when they are lost, late or repeated.
     pub fn request_faults(&mut self, is_wanted: fn(Request) -> bool) -> Vec<Step> {
         let mut kinds = self.offered.clone();
         kinds.retain(|kind| kind.is_of_the_wire() && kind.can_affect(Request::Produce));
