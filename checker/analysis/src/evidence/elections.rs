@@ -344,6 +344,11 @@ impl Builder<'_> {
             return Some(last?.invoked);
         }
         let new = election.new?;
+        // A broker that lags may learn of its own epoch after later ones have begun (KIP-320). Its
+        // denials until then date neither its election nor the following ones.
+        if self.responses.is_outdated(&new.first) {
+            return None;
+        }
         let last_denial = |broker| {
             let denial = (self.probes).last_denial(broker, self.key, previous, new.first.completed);
             denial.map(|op| op.invoked.seq)

@@ -271,6 +271,12 @@ impl KeyResponses {
         response.term.is_some() && !self.outdated[position] && !response.is_of_follower()
     }
 
+    /// Whether a response with a higher term arrived before this one.
+    pub(crate) fn is_outdated(&self, response: &ListOffsetsResponse) -> bool {
+        let position = (self.answers).partition_point(|other| other.completed < response.completed);
+        self.outdated.get(position) == Some(&true)
+    }
+
     /// Whether a client had requested the deletion of `offset` by the event `moment`.
     #[must_use]
     pub fn was_requested(&self, offset: i64, moment: u32) -> bool {
