@@ -48,6 +48,8 @@ pub(super) fn mark(sources: &Sources, members: &mut [(Option<KeyId>, Member)]) {
             Kind::ResurrectedKey => {
                 has(Kind::UnwrittenRead) || more_corrupt || member.ops.iter().any(is_torn)
             }
+            // Some outputs of the torn transaction were committed, but not its offsets.
+            Kind::DoubleConsume => member.ops.iter().any(is_torn),
             Kind::InconsistentOffsets | Kind::ReplicaDivergence => is_corrupt,
             kind if kind.is(Tag::Loss) && kind != Kind::LostPartition => {
                 let is_torn = message.and_then(|it| it.writer()).iter().any(is_torn);

@@ -8,6 +8,7 @@ mod rules;
 
 use checker_analysis::Kind;
 use checker_base::text::moment;
+use checker_history::fault_effects::FaultEffect;
 use checker_history::{History, Moment, Op, OpId};
 
 use super::Sources;
@@ -211,9 +212,11 @@ impl<'a> Circumstances<'a> {
     /// healed when the process starts, but lasts until the broker responds.
     fn absences(&self, broker: i64, from: u32, to: u32) -> impl Iterator<Item = Suspect<'a>> {
         self.faults(0, to).filter(move |it| {
-            let healed = it.fault.healed.filter(|_| !it.is_restart());
+            // A broker whose disk has failed stores nothing, and may need a restart.
+            let has_failed_disk = it.has_any(&[FaultEffect::DiskFailure]);
+            let healed = (it.fault.healed).filter(|_| !it.is_restart() && !has_failed_disk);
             healed.unwrap_or(it.fault.end()) >= from
-                && it.separates(None, Some(broker))
+                && (has_failed_disk || it.separates(None, Some(broker)))
                 && it.brokers().contains(&broker)
         })
     }

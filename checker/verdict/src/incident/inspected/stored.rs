@@ -165,6 +165,14 @@ impl<'a> Ending<'a> {
         })
     }
 
+    /// Whether its own marker is an abort with a later epoch, which fences the producer.
+    pub fn is_fenced(&self) -> bool {
+        let fences = |marker: &Batch| {
+            marker.kind == BatchKind::Abort && marker.producer.epoch > self.producer.epoch
+        };
+        !self.lacks_own_marker && self.marker.is_some_and(fences)
+    }
+
     fn describe(&self) -> String {
         let marker = self.marker.map(|marker| match marker.kind {
             BatchKind::Commit => "a commit marker",

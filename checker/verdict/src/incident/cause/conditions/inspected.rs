@@ -88,6 +88,15 @@ pub const LOGS_DURABLE: Condition = Condition::new(
             && !replication_fails
     },
 );
+/// That suffices for evidence that is not read from a log at the end of the run.
+pub const NO_EARLIER_POWER_LOSS: Condition = Condition::new(
+    "no-earlier-power-loss",
+    "no broker had lost power before",
+    |circumstances| {
+        let mut faults = circumstances.faults(0, circumstances.lead.to.seq);
+        !faults.any(|fault| fault.is_power_loss())
+    },
+);
 pub const NO_PRODUCE_FAULT: Condition = Condition::new(
     "no-produce-fault",
     "no fault had delayed or duplicated Produce requests",
@@ -144,6 +153,13 @@ pub const ABORT_MARKER_FOLLOWS: Condition = Condition::new(
                 .is_some_and(|marker| marker.kind == BatchKind::Abort);
             Some(ending.key) == name && aborts && !ending.lacks_own_marker
         })
+    },
+);
+pub const FENCING_MARKER_FOLLOWS: Condition = Condition::new(
+    "fencing-marker-follows",
+    "an abort marker with a later epoch follows the transaction's records",
+    |circumstances| {
+        transaction(circumstances).is_some_and(|own| own.endings.iter().any(Ending::is_fenced))
     },
 );
 pub const STILL_PREPARED: Condition = Condition::new(
@@ -220,6 +236,12 @@ pub const OWN_EPOCH_STORED: Condition = Condition::new(
     "own-epoch-stored",
     "the producer's epoch was the newest in the coordinator's log",
     |circumstances| epochs_behind(circumstances) == Some(0),
+);
+/// This shows the same after the cleaner has removed that record from the coordinator's log.
+pub const SUCCESSOR_HAS_NEXT_EPOCH: Condition = Condition::new(
+    "successor-has-next-epoch",
+    "the next producer with that transactional id got the very next epoch",
+    |circumstances| epochs_until_successor(circumstances) == Some(1),
 );
 
 // Sequence numbers.
@@ -311,6 +333,20 @@ fn epochs_behind(circumstances: &Circumstances) -> Option<i64> {
         Stored::Fenced(producer) => Some(producer.epochs_behind()),
         _ => None,
     }
+}
+
+/// By how much the epoch of the next transaction after a fenced one is higher.
+fn epochs_until_successor(circumstances: &Circumstances) -> Option<i64> {
+    let history = circumstances.history;
+    let fenced = circumstances.writer()?;
+    let own = history.detail(fenced)?;
+    let (id, epoch) = own.producer?;
+    let operations = history.ops().iter();
+    let later = operations.filter(|op| op.invoked.seq > fenced.completed.seq);
+    let details = later.filter_map(|op| history.detail(op));
+    let mut of_same_id = details.filter(|other| other.transactional_id == own.transactional_id);
+    let (next_id, next_epoch) = of_same_id.find_map(|other| other.producer)?;
+    (next_id == id).then(|| next_epoch.saturating_sub(epoch))
 }
 
 /// Whether a partition that lacks the transaction's marker passes a test.

@@ -119,6 +119,11 @@ pub const FOUND_NOTHING: Condition = Condition::new(
     "the search found no record at all",
     |circumstances| !circumstances.has("returned"),
 );
+pub const NO_BEGINNING_DELETED: Condition = Condition::new(
+    "no-beginning-deleted",
+    "the log start offset had not moved before the search",
+    |circumstances| !BEGINNING_DELETED.holds(circumstances),
+);
 pub const BEGINNING_DELETED: Condition = Condition::new(
     "beginning-deleted",
     "the log start offset had moved before the search",

@@ -5,7 +5,7 @@ use checker_analysis::Kind::{self, *};
 
 use super::super::Rule;
 use super::super::conditions::*;
-use super::{REWRITE, cause};
+use super::{ENDED_BY_LATE_MARKER, REWRITE, cause};
 
 const STALLS: &[Kind] = &[
     BrokerExit,
@@ -27,6 +27,8 @@ const LOST_COMMIT: &[Kind] = &[StaleCommittedOffset, CommittedOffsetRegression];
 
 const FORGOT_PARTITION: &str = "The transaction coordinator lost a partition of the transaction \
     when it changed: it had acknowledged that partition before the record was committed in its log.";
+const FENCED_CURRENT_EPOCH: &str = "A transaction coordinator that was being replaced, or had just \
+    taken over, fenced the current epoch instead of returning a retriable error.";
 const SKIPPED_MARKER: &str = "The transaction coordinator completed the transaction, although one \
     partition had not stored its marker durably.";
 
@@ -90,9 +92,45 @@ pub const RULES: &[Rule] = &[
         "current-epoch-fenced",
         &[WronglyFenced],
         &[OWN_EPOCH_STORED, COORDINATOR_MOVED, LOGS_DURABLE],
-        "A transaction coordinator that was being replaced, or had just taken over, fenced the \
-         current epoch instead of returning a retriable error.",
+        FENCED_CURRENT_EPOCH,
     ),
+    cause(
+        "current-epoch-fenced",
+        &[WronglyFenced],
+        &[
+            SUCCESSOR_HAS_NEXT_EPOCH,
+            COORDINATOR_MOVED,
+            NO_EARLIER_POWER_LOSS,
+            DISK_INTACT,
+            CLEAN_ELECTIONS,
+        ],
+        FENCED_CURRENT_EPOCH,
+    ),
+    cause(
+        "coordinator-forgot-abort",
+        WRONGLY_ENDED,
+        &[
+            COMMITTED,
+            TIMED_OUT,
+            FENCING_MARKER_FOLLOWS,
+            COORDINATOR_MOVED_TWICE,
+            LOGS_DURABLE,
+        ],
+        "A transaction coordinator sent the markers of an abort before its log had committed that \
+         decision. A later coordinator lacked it, and acknowledged the producer's commit.",
+    ),
+    cause(
+        "late-marker",
+        &[TornTransaction],
+        &[
+            COMMITTED,
+            LATE_MARKER,
+            MAY_HAVE_ABORTED_BEFORE,
+            ABORT_MARKER_FOLLOWS,
+        ],
+        ENDED_BY_LATE_MARKER,
+    )
+    .published_as("KAFKA-19446"),
     cause(
         "completed-without-marker",
         WRONGLY_ENDED,

@@ -27,6 +27,20 @@ pub const RULES: &[Rule] = &[
         MISSED_ABORT_MARKER,
     ),
     cause(
+        "replica-missed-tombstone",
+        &[ResurrectedKey],
+        &[REPLICATED, NO_FSYNC, REPLICA_LOST_POWER, AWAY_UNTIL_EXPIRY],
+        "That broker lost the tombstone in its power loss, or had not fetched it yet. The other \
+         replicas removed it before that broker was back.",
+    ),
+    cause(
+        "search-stops-in-cleaned-segment",
+        &[SearchSkip],
+        &[FOUND_NOTHING, COMPACTED, NO_BEGINNING_DELETED],
+        "The search stops at a segment whose matching records the cleaner has removed, instead of \
+         going on to later records.",
+    ),
+    cause(
         "producer-state-lost-in-election",
         &[Duplicate],
         &[IDEMPOTENT, BOTH_POLLED, JUST_ELECTED],
