@@ -10,6 +10,8 @@ use crate::Step;
 
 /// The request and session timeouts that a library gets from the harness are below this.
 const SHORT_TIMEOUTS_MS: u64 = 8_000;
+/// A library may ignore those settings, and it notices an expired timeout only now and then.
+const MOST_EXCESS_MS: u64 = 15_000;
 /// The share of the outages that outlast the delivery timeout too.
 const BEYOND_DELIVERY_PERCENT: u32 = 35;
 
@@ -32,8 +34,9 @@ impl Chains<'_> {
             true => self.facts.delivery_timeout_ms.max(SHORT_TIMEOUTS_MS),
             false => SHORT_TIMEOUTS_MS,
         };
+        let excess_ms = self.rng.0.random_range(0..=MOST_EXCESS_MS);
         // Some timeouts begin only when the cluster has noticed the outage.
-        let for_ms = timeout_ms + self.speed.failover_ms + self.rng.0.random_range(0..=5_000);
+        let for_ms = timeout_ms + self.speed.failover_ms + excess_ms;
         if self.facts.replicas > 1 && self.offered.contains(&FaultKind::Pause) {
             return pause_of_all_brokers(self.facts.brokers, for_ms);
         }
