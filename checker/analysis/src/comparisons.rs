@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use checker_history::application::Destination;
+use checker_history::application::{Aggregate, Destination};
 
-use crate::anomalies::shared::aggregation;
+use crate::anomalies::shared::aggregation::{self, latest};
 use crate::anomalies::shared::pipeline::{Order, Pipeline};
 use crate::facts::Facts;
 use crate::findings::losses::ProvenLosses;
@@ -23,6 +23,9 @@ pub struct Comparisons {
     pub in_doubt: u64,
     /// The keys of an aggregation, or else those that have several outputs in a topic.
     pub keys: u64,
+    /// Of the keys of a sink with latest values, those whose last input came before the end of the
+    /// last fault. In any other key, that input has overwritten what the faults may have caused.
+    pub keys_at_rest: u64,
     /// The topics in which a key has several outputs.
     pub keyed_topics: BTreeSet<String>,
     /// By topic, the number of outputs.
@@ -43,6 +46,7 @@ impl Comparisons {
                 ..Self::default()
             };
             match pipeline.destination.aggregate {
+                Some(Aggregate::Latest) => compared.count_latest_values(facts, losses),
                 Some(_) => compared.count_totals(facts, losses),
                 None => compared.count_outputs(&pipeline),
             }
@@ -57,6 +61,20 @@ impl Comparisons {
         for input in keys.values().flat_map(|key| &key.inputs) {
             self.due += u64::from(input.is_certain());
             self.in_doubt += u64::from(!input.is_certain());
+        }
+    }
+
+    fn count_latest_values(&mut self, facts: &Facts, losses: &ProvenLosses) {
+        let history = facts.history;
+        let end_of_faults = history.nemesis.last().map(|step| step.at.seq);
+        for key in latest::keys_of(facts, losses, self.position).values() {
+            let Some(latest) = key.latest() else {
+                continue;
+            };
+            let sent = history.op(latest.writer).invoked.seq;
+            self.keys += 1;
+            self.keys_at_rest += u64::from(end_of_faults.is_none_or(|end| sent < end));
+            self.due += key.updates.iter().filter(|update| update.is_due).count() as u64;
         }
     }
 

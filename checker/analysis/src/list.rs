@@ -95,6 +95,7 @@ macro_rules! every_anomaly {
             application_stalled: ApplicationStalled;
             scattered_key: ScatteredKey;
             wrong_aggregate: WrongAggregate;
+            stale_value: StaleValue;
             wrong_fetch: WrongFetch;
             fetch_skip: FetchSkip;
             fetch_stuck: FetchStuck;

@@ -256,7 +256,8 @@ impl Inputs<'_, '_> {
             steps::of_operations(&operations, &detail, &witness)
         };
         let of_application = observed::of_input(self.history, &detail)
-            .or_else(|| observed::of_total(self.history, &detail));
+            .or_else(|| observed::of_total(self.history, &detail))
+            .or_else(|| observed::of_latest_value(self.history, &detail));
         if let Some(events) = of_application {
             let step = |(at, what): (Moment, String)| Step {
                 says: format!("At {}, {what}.", moment(at.time)),

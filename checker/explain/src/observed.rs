@@ -109,6 +109,22 @@ pub fn of_total(history: &History, detail: &Json) -> Option<Vec<(Moment, String)
     Some(steps)
 }
 
+/// The steps of a key that lacks its latest value: its last input, and the sink's final list.
+pub fn of_latest_value(history: &History, detail: &Json) -> Option<Vec<(Moment, String)>> {
+    detail.get("deleted")?;
+    let mut steps = Vec::new();
+    if let Some(writer) = history.ops().iter().find(|op| detail["writer"] == op.index) {
+        let what = format!("the key's latest input, {}, was sent", detail["latest"]);
+        steps.push((writer.invoked, what));
+    }
+    let what = match detail["listed"].as_i64() {
+        Some(number) => format!("the sink's final list had input {number} for the key"),
+        None => "the sink's final list lacked the key".to_owned(),
+    };
+    steps.push((history.observed(END_OF_OUTPUT).next()?.op.completed, what));
+    Some(steps)
+}
+
 /// The moment at which an operation got a fatal error.
 fn of_error(history: &History, kind: Kind, detail: &Json) -> Option<Vec<(Moment, String)>> {
     let code = detail["error"]

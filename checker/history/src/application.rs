@@ -37,7 +37,8 @@ pub const APPLICATION_UNCHECKED: &str = "application-unchecked";
 /// Records of the output topic were read: `"records": {partition: [[offset, number], ...]}`.
 /// A third item is the record's key.
 pub const OUTPUT: &str = "output";
-/// What inputs add to an aggregation: `"inputs": [[number, key, amount], ...]`.
+/// What inputs add to an aggregation: `"inputs": [[number, key, amount], ...]`. For
+/// [`Aggregate::Latest`], the amount is the input's number, or [`ABSENT`] if it deletes its key.
 pub const AMOUNTS: &str = "amounts";
 /// Results of an aggregation were read: `"records": {partition: [[offset, key, total], ...]}`.
 pub const TOTALS: &str = "totals";
@@ -54,6 +55,9 @@ pub const APPLICATION_FAILED: &str = "application-failed";
 /// The application did not begin to write, or did not end, in time.
 pub const APPLICATION_STALLED: &str = "application-stalled";
 
+/// The value of a key that is deleted, or was never written. No input has this number.
+pub const ABSENT: i64 = 0;
+
 /// If this many outputs all name the same input, the number was read from the wrong place.
 pub const SAME_INPUT_MAX: usize = 50;
 
@@ -66,15 +70,18 @@ pub enum Aggregate {
     Count,
     /// The sum of their amounts.
     Sum,
+    /// The number of its last input, as a cache or a search index keeps it.
+    Latest,
 }
 
 impl Aggregate {
-    /// `count` or `sum`.
+    /// `count`, `sum` or `latest`.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Count => "count",
             Self::Sum => "sum",
+            Self::Latest => "latest",
         }
     }
 }
@@ -142,7 +149,7 @@ pub struct Total<'h> {
     pub offset: i64,
     /// Whose total it is.
     pub key: &'h str,
-    /// The count or the sum.
+    /// The count, the sum, or the number of the input whose value a sink has kept.
     pub total: f64,
 }
 

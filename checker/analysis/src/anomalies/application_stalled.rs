@@ -8,7 +8,7 @@ use serde_json::Value as Json;
 
 use super::shared::observed;
 use super::shared::pipeline::{self, Pipeline};
-use super::wrong_aggregate;
+use super::{stale_value, wrong_aggregate};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
 use crate::evidence::full_reads::FullReads;
 use crate::findings::losses::ProvenLosses;
@@ -73,6 +73,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
             "no output names it",
         ),
         None if finding.details.contains_key("aggregate") => wrong_aggregate::recheck(raw, finding),
+        None if finding.details.contains_key("record-key") => stale_value::recheck(raw, finding),
         None => observed::recheck(raw, finding),
     }
 }
@@ -84,6 +85,8 @@ fn describe(witness: &Json) -> String {
         format!("{inputs} no output{place}, nor does any later input.")
     } else if has(witness, "aggregate") {
         wrong_aggregate::describe(witness) + " The last inputs have had no result."
+    } else if has(witness, "record-key") {
+        stale_value::describe(witness) + " The sink has no later input of that partition either."
     } else {
         observed::describe(witness)
     }

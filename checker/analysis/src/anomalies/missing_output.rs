@@ -23,8 +23,8 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     title: "Missing outputs",
     meaning: "An application wrote no output for an acknowledged input, and went on with later \
               ones.",
-    cause: "The application commits its offsets before its output is acknowledged, or ignores a \
-            failed send.",
+    cause: "The application commits its offsets before its output is stored, or ignores a failed \
+            write.",
     sketch: "in 1 2 3  ·  out 1 3",
     rank: 520,
     describe: Some(describe),

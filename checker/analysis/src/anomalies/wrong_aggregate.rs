@@ -7,7 +7,7 @@
 //!
 //! A key whose last inputs the application has not got to is `application-stalled` instead.
 
-use checker_history::application::{END_OF_OUTPUT, LISTING};
+use checker_history::application::{Aggregate, END_OF_OUTPUT, LISTING};
 use serde_json::Value as Json;
 
 use super::shared::aggregation::{self, KeyTotals};
@@ -60,7 +60,7 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
         return;
     };
     for (position, destination) in pipeline::checked_destinations(history) {
-        let Some(aggregate) = destination.aggregate else {
+        let Some(aggregate @ (Aggregate::Count | Aggregate::Sum)) = destination.aggregate else {
             continue;
         };
         let keys = aggregation::keys_of(facts, losses, position.unwrap_or(0), &destination);

@@ -20,6 +20,7 @@ pub(super) fn of(facts: &Facts, losses: &ProvenLosses, acknowledged: u64) -> Str
             _ if compared.due == 0 => {
                 "nothing was compared, because no input needed an output".to_owned()
             }
+            Some(Aggregate::Latest) => of_latest_values(compared),
             Some(aggregate) => of_totals(compared, aggregate),
             None => of_outputs(compared, is_source, acknowledged),
         };
@@ -39,6 +40,21 @@ pub(super) fn of(facts: &Facts, losses: &ProvenLosses, acknowledged: u64) -> Str
         *sentence = capitalised(sentence);
     }
     sentences.join(". ")
+}
+
+fn of_latest_values(compared: &Comparisons) -> String {
+    let claim = format!(
+        "each key's final value is that of its latest input ({}, {})",
+        plural(compared.keys, "key", "keys"),
+        plural(compared.due, "input", "inputs"),
+    );
+    match compared.keys_at_rest {
+        0 => format!(
+            "{claim}; but every key was written again after the faults, so a value that they left \
+             stale would not show; let the input's `key` move on to new keys"
+        ),
+        _ => claim,
+    }
 }
 
 fn of_totals(compared: &Comparisons, aggregate: Aggregate) -> String {

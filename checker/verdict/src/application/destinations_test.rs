@@ -165,3 +165,70 @@ fn an_aggregation_without_a_result_since_its_last_input_is_stalled() {
     let forgetful = judged(&count, THREE_INPUTS, &observations);
     assert_eq!(anomalies(&forgetful), "wrong-aggregate");
 }
+
+/// Inputs 1 and 2 are of key `a`, and input 3 is of key `b`. Input 2 gives its key `second_value`.
+fn latest_values(inputs: &str, second_value: i64, listed: &[(&str, i64)]) -> Verdict {
+    let amounts = json!([[1, "a", 1], [2, "a", second_value], [3, "b", 3]]);
+    let rows = (1..).zip(listed);
+    let rows = Vec::from_iter(rows.map(|(line, (key, number))| json!([line, key, number])));
+    let observations = [
+        json!({"kind": "amounts", "inputs": amounts}),
+        json!({"kind": "totals", "records": {"listing": rows}}),
+    ];
+    judged(&json!([{"aggregate": "latest"}]), inputs, &observations)
+}
+
+#[test]
+fn a_sink_must_end_with_the_latest_value_of_each_key() {
+    let right = latest_values(THREE_INPUTS, 2, &[("a", 2), ("b", 3)]);
+    assert_valid(&right, "that of its latest input (2 keys, 3 inputs)");
+    assert_valid(&latest_values(THREE_INPUTS, 0, &[("b", 3)]), "2 keys");
+    let cases: [(i64, &[(&str, i64)], &str); 4] = [
+        (2, &[("a", 1), ("b", 3)], "although input 2 came later"),
+        (2, &[("a", 2), ("a", 1), ("b", 3)], "the value of input 1"),
+        (0, &[("a", 1), ("b", 3)], "although input 2 deleted it"),
+        (2, &[("b", 3)], "is missing"),
+    ];
+    for (second_value, listed, says) in cases {
+        let verdict = latest_values(THREE_INPUTS, second_value, listed);
+        assert_eq!(anomalies(&verdict), "stale-value");
+        assert!(
+            json!(verdict.incidents).to_string().contains(says),
+            "{says}"
+        );
+    }
+    let behind = latest_values(THREE_INPUTS, 2, &[("a", 1)]);
+    assert_eq!(anomalies(&behind), "application-stalled");
+}
+
+#[test]
+fn the_offset_of_an_indeterminate_input_decides_whether_it_may_be_the_latest() {
+    let with = |sends: &str, polled: &str| {
+        let inputs = format!("0 info send in-0=1\n2 ok send {sends}\n1 ok poll in-0:{polled}");
+        anomalies(&latest_values(&inputs, 2, &[("a", 1), ("b", 3)]))
+    };
+    assert_eq!(with("in-0=2@0 in-0=3@2", "2@0,1@1,3@2"), "");
+    assert_eq!(with("in-0=2@1 in-0=3@2", "1@0,2@1,3@2"), "stale-value");
+}
+
+#[test]
+fn a_sink_is_not_told_that_it_ignores_failed_sends() {
+    let pause = |step: &str, effect: &str| {
+        let value = json!({
+            "fault": "pause", "id": 1, "step": step, "effects": [effect],
+            "targets": ["store"], "service": "store",
+        });
+        json!({"process": "nemesis", "type": "info", "f": "pause", "value": value}).to_string()
+    };
+    for (effect, cause) in [
+        ("pause", "filters those inputs"),
+        ("application", "ignores a failed write to its store"),
+    ] {
+        let steps = [pause("effective", effect), pause("verified", effect)];
+        let inputs = format!("{THREE_INPUTS}\n{}", steps.join("\n"));
+        let verdict = judged(&json!([{}]), &inputs, &[outputs(0, "listing", &[1, 3])]);
+        let incidents = json!(verdict.incidents).to_string();
+        assert!(incidents.contains(cause), "{incidents}");
+        assert!(!incidents.contains("failed send"), "{incidents}");
+    }
+}

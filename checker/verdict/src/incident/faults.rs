@@ -209,6 +209,11 @@ impl<'a> Suspect<'a> {
         targets.any(Json::is_string) && !self.fault.is_of_application()
     }
 
+    /// Whether it hit a service on which the application depends, such as its database.
+    pub fn is_of_applications_service(&self) -> bool {
+        self.fault.is_of_application() && self.value["service"].is_string()
+    }
+
     /// Whether it delayed, stopped or failed a broker's request to its object store.
     pub fn is_of_http(&self) -> bool {
         self.is(&["http"]) || aimed::is_at_http_point(self.value)
@@ -343,6 +348,9 @@ impl<'a> Suspect<'a> {
             return action;
         }
         match (kind, self.value["shape"].as_str()) {
+            ("reset", _) if self.is_of_applications_service() => {
+                format!("reset the connections to {whom}")
+            }
             (_, Some("isolate")) if self.is_only("controller") => {
                 format!("cut {whom} off from the controller")
             }

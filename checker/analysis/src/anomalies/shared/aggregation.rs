@@ -1,6 +1,7 @@
 //! An aggregation: for each key, the totals that an application wrote, and those that its inputs
 //! allow.
 
+pub mod latest;
 mod stored_inputs;
 
 use std::collections::BTreeMap;

@@ -1,6 +1,8 @@
 //! The preconditions that concern groups and applications.
 
+use checker_analysis::Kind;
 use checker_history::Function;
+use checker_history::application::{LISTING, destination_in};
 
 use super::Condition;
 use crate::blame::Grounds;
@@ -50,6 +52,45 @@ pub const IS_SOURCE: Condition = Condition::new(
     "is-source",
     "the application has listed these records as sent",
     |circumstances| circumstances.history.sent_by_source().is_some(),
+);
+pub const IS_SINK: Condition = Condition::new(
+    "is-sink",
+    "the application stores these outputs outside Kafka",
+    |circumstances| {
+        let history = circumstances.history;
+        let position = destination_in(&circumstances.lead.details);
+        let mut outputs = history.outputs();
+        let is_listed =
+            outputs.any(|output| output.destination == position && output.partition == LISTING);
+        // Of several destinations, only a sink has no named topic.
+        let destinations = history.destinations();
+        let own = destinations
+            .get(position)
+            .filter(|_| destinations.len() > 1);
+        is_listed
+            || own.is_some_and(|destination| destination.topics.is_empty())
+            || circumstances.lead.kind == Kind::StaleValue
+    },
+);
+pub const OUTPUTS_REMOVED: Condition = Condition::new(
+    "outputs-removed",
+    "the sink's last list lacks outputs of its earlier lists",
+    |circumstances| {
+        let position = destination_in(&circumstances.lead.details);
+        circumstances
+            .history
+            .removed_from(position)
+            .next()
+            .is_some()
+    },
+);
+pub const DATABASE_FAILED: Condition = Condition::new(
+    "database-failed",
+    "a service of the application had a fault at that time",
+    |circumstances| {
+        let likeliest = circumstances.faults_meanwhile().next();
+        likeliest.is_some_and(|fault| fault.is_of_applications_service())
+    },
 );
 pub const APPLICATION_KILLED: Condition = Condition::new(
     "application-killed",

@@ -12,6 +12,7 @@ const APPLICATION: &[Kind] = &[
     ReorderedOutput,
     UnexpectedOutput,
     WrongAggregate,
+    StaleValue,
     ApplicationFailed,
     ApplicationStalled,
 ];
@@ -37,6 +38,56 @@ pub const RULES: &[Rule] = &[
         "A defect of the application, or a late EndTxn request that ended its next transaction \
          (KAFKA-17754). A run without that fault, or a client with transaction version 2, tells \
          which.",
+    ),
+    candidates(
+        "sink-removes-outputs",
+        &[MissingOutput],
+        &[OUTPUTS_REMOVED],
+        "The sink has overwritten or removed outputs that it had stored, or its store has lost \
+         them. If it is meant to keep only each key's latest value, say `latest = true` in the \
+         [output] table of its application file.",
+    ),
+    candidates(
+        "failed-write-ignored",
+        &[MissingOutput],
+        &[IS_SINK, DATABASE_FAILED],
+        "The application ignores a failed write to its store and commits the offset all the same, \
+         or the store has lost a write that it had acknowledged. The application's log tells \
+         which.",
+    ),
+    candidates(
+        "failed-write-ignored-or-late",
+        &[StaleValue],
+        &[DATABASE_FAILED],
+        "The application ignores a failed write to its store, or repeats that write after later \
+         writes of the same key. Its log tells which.",
+    ),
+    cause(
+        "offsets-committed-before-write",
+        &[MissingOutput, StaleValue],
+        &[IS_SINK, APPLICATION_KILLED],
+        "The application commits its offsets before it has written the records to its store.",
+    ),
+    candidates(
+        "sink-drops-inputs",
+        &[MissingOutput],
+        &[IS_SINK],
+        "The application filters those inputs, drops them after an error, or skips them when its \
+         group rebalances. Its log tells which.",
+    ),
+    candidates(
+        "writes-out-of-order",
+        &[StaleValue, ReorderedOutput],
+        &[IS_SINK],
+        "The application writes from several threads or instances at once, repeats a write after \
+         later ones, or drops an input. Its log tells which.",
+    ),
+    cause(
+        "sink-not-idempotent",
+        &[DuplicateOutput],
+        &[IS_SINK],
+        "The application stores a record again when it reads an input a second time. It neither \
+         recognises the record, nor keeps its offsets in the same transaction.",
     ),
     candidates(
         "source-counts-too-early",
