@@ -8,6 +8,7 @@ mod commands;
 mod deliveries;
 mod feeder;
 mod follower;
+mod latest;
 mod lists;
 mod pipeline;
 mod process;

@@ -28,7 +28,7 @@ use outputs::{Output, Outputs};
 const SAMPLES_MIB_MAX: u64 = 16;
 const INSTANCES_MAX: u32 = 16;
 
-const INPUT_KEYS: [&str; 10] = [
+const INPUT_KEYS: [&str; 11] = [
     "topic",
     "value",
     "samples",
@@ -36,6 +36,7 @@ const INPUT_KEYS: [&str; 10] = [
     "headers",
     "id",
     "filtered",
+    "tombstone",
     "auto-offset-reset",
     "list",
     "encode",
@@ -71,6 +72,8 @@ pub(super) struct Input {
     pub headers: BTreeMap<String, Template>,
     pub id: Option<IdPlace>,
     pub filtered: Option<Template>,
+    /// The condition for the inputs that are sent without a value.
+    pub tombstone: Option<Template>,
     /// The application's consumer begins at the end of the topic.
     pub starts_at_latest: bool,
     /// The command of a source.
@@ -120,6 +123,13 @@ impl ApplicationFile {
             name: name.clone(),
             text: text.clone(),
         };
+        if let Some(tombstone) = &read.input.tombstone
+            && read.outputs.iter().any(|output| !output.keeps_latest())
+        {
+            let why = "a tombstone has no id that an output could name; say `latest = true` in \
+                       each output, or remove `tombstone`";
+            return Err(file.error_at(tombstone.at.clone(), why));
+        }
         read.environment(&read.variables("host:9092", "group", Path::new("/dir"), 1))?;
         inputs::try_out(&read, of_input.map_or(0..0, |it| it.at))?;
         Ok(read)
@@ -257,6 +267,7 @@ fn input(table: &Table<'_>, dir: &Path) -> Parsed<Input> {
         list: command(table, "list")?,
         encode: command(table, "encode")?,
         filtered: condition(table, "filtered")?,
+        tombstone: condition(table, "tombstone")?,
         id,
     })
 }

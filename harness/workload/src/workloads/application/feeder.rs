@@ -110,6 +110,8 @@ fn record_expectations(recorder: &Recorder, batch: &[NewInput]) {
         for input in batch.iter().filter(|input| !input.is_filtered) {
             if let Some((key, amount)) = input.amount_in(output) {
                 amounts.push(json!([input.number, key, amount]));
+            } else if let Some((key, value)) = input.update_in(output) {
+                amounts.push(json!([input.number, key, value]));
             } else if input.expected[output] == Expected::Nothing {
                 left_out.push(input.number);
             }
@@ -120,7 +122,7 @@ fn record_expectations(recorder: &Recorder, batch: &[NewInput]) {
             recorder.observe_with(NOT_DUE, what, fields);
         }
         if !amounts.is_empty() {
-            let what = "the application is to add these inputs up";
+            let what = "these inputs are to change the values of their keys";
             recorder.observe_with(AMOUNTS, what, json!({"output": output, "inputs": amounts}));
         }
     }

@@ -23,6 +23,9 @@ const EMPTY_AFTER_SHUTDOWN: &str = "the `list` command printed nothing after its
     that has emptied its store, or the command needs the running application, and must fail \
     without it";
 
+const CHANGED_IN_SHUTDOWN: &str = "its values changed after they had been right, as they may in a \
+    sink that is stopped while it repeats inputs";
+
 /// An output in a sink's list.
 #[derive(Clone, Copy)]
 struct Stored {
@@ -31,7 +34,7 @@ struct Stored {
 }
 
 /// What a sink has printed: outputs, or the totals of an aggregation.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Listing {
     outputs: Vec<Stored>,
     totals: Vec<Total>,
@@ -50,7 +53,7 @@ pub(super) struct Sink {
     command: Command,
     /// The lines that it listed before the application began.
     before: BTreeSet<String>,
-    latest: Mutex<Listing>,
+    last_listing: Mutex<Listing>,
 }
 
 fn lines(text: &str) -> impl Iterator<Item = &str> {
@@ -79,7 +82,7 @@ impl Sink {
             position,
             command,
             before,
-            latest: Mutex::default(),
+            last_listing: Mutex::default(),
         })
     }
 
@@ -125,6 +128,10 @@ impl Sink {
             }
             for id in ids {
                 match progress.number_of(&id) {
+                    Some(number) if self.is_left_out(number, progress) => {
+                        let what = "names an input that the file's `filtered` or `when` excludes";
+                        return Err(nonsense(content, what));
+                    }
                     Some(number) if progress.is_input(Some(number)) => {
                         stored.push(Stored { line, number })
                     }
@@ -141,9 +148,24 @@ impl Sink {
         Ok(stored)
     }
 
+    /// Whether an input has no key in a sink with latest values, because it does not belong there.
+    fn is_left_out(&self, number: i64, progress: &Progress) -> bool {
+        let values = progress.latest.get(&self.position);
+        progress.is_input(Some(number)) && values.is_some_and(|all| all.key_of(number).is_none())
+    }
+
+    /// Whether it keeps latest values, and each key has its own.
+    fn has_latest_values(&self, progress: &Progress) -> bool {
+        let values = progress.latest.get(&self.position);
+        values.is_some_and(|values| values.keys_behind() == 0)
+    }
+
     fn take(&self, listing: Listing, progress: &mut Progress) {
-        for output in &listing.outputs {
-            progress.reach(self.position, output.number);
+        let numbers = listing.outputs.iter().map(|output| output.number);
+        if self.output().keeps_latest() {
+            progress.latest_values(self.position, numbers);
+        } else {
+            numbers.for_each(|number| progress.reach(self.position, number));
         }
         // Only the last line of a key counts.
         let totals = listing.totals.iter().map(|total| (&total.key, total));
@@ -152,29 +174,44 @@ impl Sink {
             progress.total(self.position, Some(total), &quote);
         }
         progress.listed_at = Instant::now();
-        *lock(&self.latest) = listing;
+        *lock(&self.last_listing) = listing;
+    }
+
+    /// Its last list, in the form that a history has.
+    fn reading(&self, progress: &Progress) -> Reading {
+        let listing = lock(&self.last_listing);
+        let mut outputs = Vec::new();
+        let mut totals = Vec::new();
+        for Stored { line, number } in &listing.outputs {
+            match progress.latest.get(&self.position) {
+                Some(values) => totals.push(json!([line, values.key_of(*number), number])),
+                None => outputs.push(json!([line, number])),
+            }
+        }
+        for (line, total) in (1..).zip(&listing.totals) {
+            totals.push(json!([line, total.key, total.value]));
+        }
+        Reading {
+            outputs: BTreeMap::from([(LISTING.to_owned(), outputs)]),
+            totals: BTreeMap::from([(LISTING.to_owned(), totals)]),
+        }
+    }
+
+    /// The inputs whose outputs an earlier list had, and the last one lacks.
+    fn removed_outputs(&self, progress: &Progress) -> Vec<i64> {
+        let Some(deliveries) = progress.deliveries.get(&self.position) else {
+            return Vec::new();
+        };
+        let listing = lock(&self.last_listing);
+        let kept = BTreeSet::from_iter(listing.outputs.iter().map(|output| output.number));
+        let partitions = deliveries.partitions.values();
+        let removed = partitions.flat_map(|inputs| inputs.done.difference(&kept));
+        removed.copied().collect()
     }
 
     fn record(&self, recorder: &Recorder, progress: &Progress) {
-        let listing = lock(&self.latest);
-        let outputs = listing
-            .outputs
-            .iter()
-            .map(|output| json!([output.line, output.number]));
-        let totals = (1..).zip(&listing.totals);
-        let totals = totals.map(|(line, total)| json!([line, total.key, total.value]));
-        let reading = Reading {
-            outputs: BTreeMap::from([(LISTING.to_owned(), outputs.collect())]),
-            totals: BTreeMap::from([(LISTING.to_owned(), totals.collect())]),
-        };
-        reading.record(recorder, self.position);
-
-        let Some(deliveries) = progress.deliveries.get(&self.position) else {
-            return;
-        };
-        let kept = BTreeSet::from_iter(listing.outputs.iter().map(|output| output.number));
-        let partitions = deliveries.partitions.values();
-        let removed = Vec::from_iter(partitions.flat_map(|inputs| inputs.done.difference(&kept)));
+        self.reading(progress).record(recorder, self.position);
+        let removed = self.removed_outputs(progress);
         if !removed.is_empty() {
             let what = format!(
                 "the last list lacks {} outputs of earlier lists",
@@ -260,8 +297,9 @@ impl Lists {
             let text = sink.command.run_patiently(limit, &is_pointless).await?;
             let mut progress = lock(&self.progress);
             let listing = sink.parse(&text, &mut progress)?;
-            let before = lock(&sink.latest).outputs.len();
-            if listing.outputs.len() < FEW_IDS.min(before) {
+            let before = lock(&sink.last_listing).outputs.len();
+            // A sink with latest values may have few keys, and deletes some of them.
+            if listing.outputs.len() < FEW_IDS.min(before) && !sink.output().keeps_latest() {
                 let what = format!("is far less than the {before} ids of before");
                 return Err(nonsense(text.trim(), &what));
             }
@@ -285,19 +323,32 @@ impl Lists {
                 .await;
             let mut progress = lock(&self.progress);
             match text {
-                Ok(text) if text.trim().is_empty() && !lock(&sink.latest).is_empty() => {
+                Ok(text) if text.trim().is_empty() && !lock(&sink.last_listing).is_empty() => {
                     return Err(EMPTY_AFTER_SHUTDOWN.to_owned());
                 }
                 Ok(text) => {
                     let listing = sink.parse(&text, &mut progress);
                     let listing = listing.map_err(|why| format!("after its shutdown, {why}"))?;
+                    let was_right = sink.has_latest_values(&progress);
+                    let earlier = was_right.then(|| lock(&sink.last_listing).clone());
                     sink.take(listing, &mut progress);
+                    if let Some(earlier) = earlier.filter(|_| !sink.has_latest_values(&progress)) {
+                        sink.take(earlier, &mut progress);
+                        recorder.observe(LISTED_EARLY, CHANGED_IN_SHUTDOWN);
+                    }
                 }
                 Err(why) => recorder.observe(LISTED_EARLY, why),
             }
             sink.record(recorder, &progress);
         }
         Ok(())
+    }
+
+    /// Whether the output at this position is a sink whose last list lacks earlier outputs.
+    pub fn has_removed_outputs(&self, position: usize) -> bool {
+        let progress = lock(&self.progress);
+        let sink = self.sinks.iter().find(|sink| sink.position == position);
+        sink.is_some_and(|sink| !sink.removed_outputs(&progress).is_empty())
     }
 
     /// In the list of a sink that promises order, the first input that follows a later one of its
@@ -308,7 +359,7 @@ impl Lists {
         self.sinks.iter().filter(promises_order).find_map(|sink| {
             let mut seen = BTreeSet::new();
             let mut last = BTreeMap::new();
-            let listing = lock(&sink.latest);
+            let listing = lock(&sink.last_listing);
             let numbers = listing.outputs.iter().map(|output| output.number);
             let mut first_copies = numbers.filter(|number| seen.insert(*number));
             first_copies

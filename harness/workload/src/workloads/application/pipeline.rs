@@ -371,12 +371,12 @@ impl Pipeline {
                 break;
             }
             let limit = wait.limit().time();
-            // Totals, unlike inputs, can go on changing for ever.
+            // Final values, unlike inputs, can go on changing for ever.
             let changed_for = began.elapsed().saturating_sub(self.progress().silence());
-            if self.progress().awaits_only_totals() && changed_for >= limit * SILENCES_MAX {
+            if self.progress().awaits_only_final_values() && changed_for >= limit * SILENCES_MAX {
                 let waited = changed_for.as_secs();
                 return Err(format!(
-                    "its totals still changed {waited} s after the last input, far beyond {}",
+                    "its values still changed {waited} s after the last input, far beyond {}",
                     wait.limit()
                 ));
             }

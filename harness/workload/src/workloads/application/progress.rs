@@ -10,6 +10,7 @@ use harness_base::history::Kind;
 use tokio::time::Instant;
 
 use super::deliveries::Deliveries;
+use super::latest::{self, LatestValues};
 use super::totals::Totals;
 use crate::workloads::ApplicationFile;
 use crate::workloads::application_file::ids::quoted;
@@ -39,9 +40,10 @@ pub(super) struct Progress {
     pub sent: usize,
     /// The inputs whose send has not been acknowledged.
     pub in_doubt: BTreeSet<i64>,
-    /// Each output is in one of these two, under its position in the file.
+    /// Each output is in one of these three, under its position in the file.
     pub deliveries: BTreeMap<usize, Deliveries>,
     pub totals: BTreeMap<usize, Totals>,
+    pub latest: BTreeMap<usize, LatestValues>,
     /// The records that were read from all output topics.
     records: usize,
     pub first_output_at: Option<Instant>,
@@ -63,9 +65,12 @@ impl Progress {
     pub fn new(file: Arc<ApplicationFile>, inputs: Option<Arc<Inputs>>) -> Self {
         let mut deliveries = BTreeMap::new();
         let mut totals = BTreeMap::new();
+        let mut latest = BTreeMap::new();
         for (position, output) in file.outputs.iter().enumerate() {
             if output.aggregation.is_some() {
                 totals.insert(position, Totals::default());
+            } else if output.keeps_latest() {
+                latest.insert(position, LatestValues::default());
             } else {
                 deliveries.insert(position, Deliveries::default());
             }
@@ -75,6 +80,7 @@ impl Progress {
             inputs,
             deliveries,
             totals,
+            latest,
             numbers: HashMap::new(),
             listed: Vec::new(),
             sent: 0,
@@ -108,6 +114,11 @@ impl Progress {
                     totals.sending(key, amount, input.partition);
                 }
             }
+            for (output, values) in &mut self.latest {
+                if let Some((key, value)) = input.update_in(*output) {
+                    values.sending(input.number, key, value, input.partition);
+                }
+            }
         }
     }
 
@@ -131,6 +142,9 @@ impl Progress {
                 if let Some((key, amount)) = input.amount_in(*output) {
                     totals.settle(key, amount, is_stored);
                 }
+            }
+            for values in self.latest.values_mut() {
+                values.settle(input.number, is_stored);
             }
         }
     }
@@ -251,6 +265,24 @@ impl Progress {
             .get_or_insert_with(|| format!("the output {} {why} {table}", quote()));
     }
 
+    /// Notes the list of a sink with latest values, which has the values of these inputs.
+    pub fn latest_values(&mut self, output: usize, numbers: impl Iterator<Item = i64>) {
+        let values = self.latest.entry(output).or_default();
+        let news = values.replace(numbers);
+        if news.has_changed {
+            self.first_output_at.get_or_insert_with(Instant::now);
+            self.advanced_at = Instant::now();
+        }
+        for partition in news.advanced {
+            self.worked_at.insert(partition, Instant::now());
+        }
+        if values.keeps_old_values() {
+            let why = "the `list` command prints several values for most keys; remove `latest` \
+                       from the application file, or list only each key's present value";
+            self.misfit.get_or_insert_with(|| why.to_owned());
+        }
+    }
+
     /// ` in topic billing`, if there are several outputs.
     pub fn place(&self, output: usize) -> String {
         match &self.file.outputs[..] {
@@ -318,11 +350,14 @@ impl Progress {
     }
 
     fn keys_behind(&self) -> usize {
-        self.totals.values().map(Totals::keys_behind).sum()
+        let of_totals = self.totals.values().map(Totals::keys_behind);
+        let of_latest = self.latest.values().map(LatestValues::keys_behind);
+        of_totals.chain(of_latest).sum()
     }
 
-    pub fn awaits_only_totals(&self) -> bool {
-        !self.totals.is_empty() && self.pending().next().is_none()
+    pub fn awaits_only_final_values(&self) -> bool {
+        let has_final_values = !self.totals.is_empty() || !self.latest.is_empty();
+        has_final_values && self.pending().next().is_none()
     }
 
     pub fn has_caught_up(&self) -> bool {
@@ -330,6 +365,7 @@ impl Progress {
         self.pending().next().is_none()
             && self.keys_behind() == 0
             && self.totals.values().all(is_stable)
+            && (self.latest.is_empty() || self.silence() >= latest::REST)
     }
 
     /// Whether the last input of each partition has arrived everywhere.
@@ -363,9 +399,10 @@ impl Progress {
     }
 
     fn backlog_of(&self, position: usize) -> Option<usize> {
-        let unseen = match self.totals.get(&position) {
-            Some(totals) => totals.has_begun.then(|| totals.backlog())?,
-            None => {
+        let unseen = match (self.totals.get(&position), self.latest.get(&position)) {
+            (Some(totals), _) => totals.has_begun.then(|| totals.backlog())?,
+            (_, Some(values)) => values.has_begun().then(|| values.backlog())?,
+            (None, None) => {
                 let deliveries = &self.deliveries[&position];
                 (deliveries.done() > 0).then(|| deliveries.backlog())?
             }
@@ -403,8 +440,8 @@ impl Progress {
             BTreeSet::from_iter(self.pending()).len(),
             self.keys_behind(),
         ) {
-            (0, 0) => "its totals must stay unchanged for a while".to_owned(),
-            (0, keys) => format!("the totals of {keys} keys are not complete yet"),
+            (0, 0) => "its values must stay unchanged for a while".to_owned(),
+            (0, keys) => format!("{keys} keys do not have their final values yet"),
             (inputs, _) => format!("{inputs} of {} inputs have no output yet", self.sent),
         }
     }

@@ -14,6 +14,7 @@ use tokio::time::sleep;
 
 use super::commands::RETRY;
 use super::deliveries::Deliveries;
+use super::latest::LatestValues;
 use super::lists::Lists;
 use super::process::Application;
 use super::progress::Progress;
@@ -167,7 +168,8 @@ impl Trial<'_> {
         let progress = self.progress();
         let is_ready = |output: &Deliveries| output.done() >= ENOUGH && output.is_everywhere();
         let are_all_ready = progress.deliveries.values().all(is_ready)
-            && progress.totals.values().all(|totals| totals.has_begun);
+            && progress.totals.values().all(|totals| totals.has_begun)
+            && progress.latest.values().all(LatestValues::has_begun);
         let waited = progress.first_output_at.map(|first| first.elapsed());
         progress.has_begun() && (are_all_ready || waited >= Some(self.longest_warm_up()))
     }
@@ -205,7 +207,13 @@ impl Trial<'_> {
         Ok(())
     }
 
+    /// Whether the gap is in a sink that has removed outputs, and whose inputs have keys.
+    fn is_overwritten(&self, gap: Gap) -> bool {
+        self.lists.file.input.key.is_some() && self.lists.has_removed_outputs(gap.output)
+    }
+
     fn describe(&self, gap: Gap, limit: Limit) -> String {
+        let is_overwritten = self.is_overwritten(gap);
         let progress = self.progress();
         let listed = progress
             .listed
@@ -218,6 +226,9 @@ impl Trial<'_> {
         let early = progress.early();
         let advice = if progress.inputs.is_none() {
             "if an earlier run sent it, reset the application's state with `setup`"
+        } else if is_overwritten {
+            "if the sink keeps only each key's latest value, say `latest = true` in the [output] \
+             table of --application FILE"
         } else if early.contains(&gap.number) && early.len() > ENOUGH / 5 {
             "if the application starts at the end of its topic, say `auto-offset-reset = \
              \"latest\"` in the [input] table of --application FILE"

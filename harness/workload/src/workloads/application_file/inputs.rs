@@ -27,7 +27,7 @@ pub(in crate::workloads) fn try_out(file: &ApplicationFile, at: Range<usize>) ->
     let id_of = |record: &Record| file.input.id.as_ref().map(|it| it.find(&record.borrowed()));
     let shown = ids::quote(&first.borrowed());
     let why = match id_of(&first) {
-        _ if file.input.list.is_some() => return Ok(()),
+        _ if file.input.list.is_some() || first.value.is_none() => return Ok(()),
         Some(ids) if ids.len() != 1 => {
             let found = ids.len();
             format!("`id` finds {found} ids in the input {shown}, and must find one")
@@ -92,7 +92,15 @@ impl NewInput {
             Expected::Amount { key, amount } => {
                 Some((key.as_ref().unwrap_or(&self.key).trim(), *amount))
             }
-            Expected::Nothing | Expected::Record => None,
+            Expected::Nothing | Expected::Record | Expected::Latest(_) => None,
+        }
+    }
+
+    /// Its key, and the value that it gives that key in a sink with latest values.
+    pub fn update_in(&self, output: usize) -> Option<(&str, i64)> {
+        match self.expected[output] {
+            Expected::Latest(value) => Some((&self.key, value)),
+            _ => None,
         }
     }
 }

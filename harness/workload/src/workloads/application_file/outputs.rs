@@ -12,7 +12,7 @@ use super::Input;
 use super::entries::{command, condition, excludes, expression, one_of, place, section, topics};
 use super::ids::{IdPlace, Part};
 
-const KEYS: [&str; 13] = [
+const KEYS: [&str; 15] = [
     "topic",
     "list",
     "id",
@@ -26,6 +26,8 @@ const KEYS: [&str; 13] = [
     "group-by",
     "key",
     "total",
+    "latest",
+    "deletes",
 ];
 
 /// There is always at least one.
@@ -43,6 +45,8 @@ pub(in crate::workloads) struct Output {
     /// The command that turns the bytes of a record into text.
     pub decode: Option<Template>,
     pub aggregation: Option<Aggregation>,
+    /// The condition for the inputs that delete their key from a sink with latest values.
+    pub deletes: Option<Template>,
 }
 
 #[derive(Debug)]
@@ -116,6 +120,7 @@ impl Output {
     fn read(table: &Table<'_>, top: &Table<'_>, input: &Input) -> Parsed<Self> {
         let of_topics = ["topic", "decode", "partitioned-by-key"];
         excludes(table, "list", &of_topics, "a sink lists its outputs")?;
+        let keeps_latest = Self::is_latest(table, input)?;
         let mut output = Self {
             destination: Destination::default(),
             id: place(table, "id")?.or(input.id.clone()).unwrap_or_default(),
@@ -123,6 +128,7 @@ impl Output {
             when: condition(table, "when")?,
             decode: command(table, "decode")?,
             aggregation: Aggregation::read(table)?,
+            deletes: condition(table, "deletes")?,
         };
         let mut guarantee = one_of(table, "guarantee", [AT_LEAST_ONCE, EXACTLY_ONCE])?;
         let by_key = switch(table, "partitioned-by-key")?.or(switch(top, "partitioned-by-key")?);
@@ -132,12 +138,54 @@ impl Output {
         if let Some(aggregation) = &output.aggregation {
             guarantee.get_or_insert(EXACTLY_ONCE);
             destination.aggregate = Some(aggregation.kind());
+        } else if keeps_latest {
+            // Only final values are compared, whatever the top of the file promises.
+            guarantee = Some(AT_LEAST_ONCE);
+            destination.in_order = Some(false);
+            destination.aggregate = Some(Aggregate::Latest);
         } else {
             destination.partitioned_by_key = by_key == Some(true) && output.list.is_none();
         }
         destination.guarantee = guarantee.map(str::to_owned);
         output.check_against(input, table, top)?;
         Ok(output)
+    }
+
+    /// Reads the key `latest`, and refuses what does not go with it.
+    fn is_latest(table: &Table<'_>, input: &Input) -> Parsed<bool> {
+        if switch(table, "latest")? != Some(true) {
+            return match first_of(table, &["deletes"]) {
+                Some(key) => Err(mistake(table, key, "`deletes` needs `latest = true`")),
+                None => Ok(false),
+            };
+        }
+        let of_totals = ["count", "sum", "group-by", "key", "total"];
+        excludes(
+            table,
+            "latest",
+            &of_totals,
+            "the listed id tells the key and the value",
+        )?;
+        excludes(
+            table,
+            "latest",
+            &["in-order", "guarantee"],
+            "only final values are checked",
+        )?;
+        let why = if !table.entries.contains_key("list") {
+            "`latest` describes a sink; add a `list` command that prints the id of each key's value"
+        } else if input.key.is_none() && input.list.is_none() {
+            "`latest` needs inputs with keys; add to [input] a key such as \
+             `key = \"c{{ id // 1000 }}-{{ id % 100 }}\"`"
+        } else {
+            return Ok(true);
+        };
+        Err(mistake(table, "latest", why))
+    }
+
+    /// Whether it is a sink that keeps only each key's latest value.
+    pub fn keeps_latest(&self) -> bool {
+        self.destination.aggregate == Some(Aggregate::Latest)
     }
 
     /// Refuses what cannot be checked with such an input.
@@ -165,10 +213,10 @@ impl Output {
             return Ok(());
         };
         let why = if input.starts_at_latest {
-            "a total must cover every input; remove `auto-offset-reset`, and let the application \
+            "a final value must cover every input; remove `auto-offset-reset`, and let the application \
              start at the earliest offset"
         } else if switch(top, "allow-existing")? == Some(true) {
-            "a total must begin at 0; remove `allow-existing`, and use fresh topics"
+            "each key must begin without a value; remove `allow-existing`, and use fresh topics"
         } else if topics.len() > 1 {
             "the totals must be in one topic; give each topic its own [[output]]"
         } else {
@@ -198,7 +246,7 @@ impl Output {
             .aggregation
             .iter()
             .flat_map(|totals| [&totals.amount, &totals.group_by]);
-        of_totals.flatten().chain(&self.when)
+        of_totals.flatten().chain(&self.when).chain(&self.deletes)
     }
 }
 

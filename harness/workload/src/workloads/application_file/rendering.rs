@@ -5,6 +5,7 @@ use std::cell::Cell;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
+use checker_history::application::ABSENT;
 use harness_base::record::Record;
 use harness_base::table::Parsed;
 use harness_base::template::{self, OUTPUT_MIB_MAX, Template, Value};
@@ -14,7 +15,7 @@ use super::ApplicationFile;
 use super::ids::{self, Part};
 use super::outputs::Output;
 
-/// Tells the inputs of an aggregation apart, which may otherwise be equal.
+/// Tells tombstones and the inputs of an aggregation apart, which may otherwise be equal.
 const NUMBER_HEADER: &str = "harness-input";
 /// A batch ends with the input that makes it this large.
 const BATCH_BYTES: usize = 16 << 20;
@@ -48,6 +49,8 @@ pub(in crate::workloads) enum Expected {
         key: Option<String>,
         amount: f64,
     },
+    /// Its key then has this value: its number, or [`ABSENT`].
+    Latest(i64),
 }
 
 /// Who holds the templates to their limits.
@@ -167,6 +170,7 @@ fn templates_after_the_value(file: &ApplicationFile) -> impl Iterator<Item = &Te
         .key
         .iter()
         .chain(&input.filtered)
+        .chain(&input.tombstone)
         .chain(input.headers.values())
         .chain(of_outputs)
 }
@@ -175,16 +179,24 @@ fn is_true(text: &str) -> bool {
     text.trim().eq_ignore_ascii_case("true")
 }
 
-/// `text` renders a template for the input.
+/// `text` renders a template for the input. `own_value` is its number, or [`ABSENT`] for a
+/// tombstone.
 fn expected_in(
     file: &ApplicationFile,
     output: &Output,
+    own_value: i64,
     text: impl Fn(&Template) -> Parsed<String>,
 ) -> Parsed<Expected> {
     if let Some(condition) = &output.when
         && !is_true(&text(condition)?)
     {
         return Ok(Expected::Nothing);
+    }
+    if output.keeps_latest() {
+        return Ok(match &output.deletes {
+            Some(condition) if is_true(&text(condition)?) => Expected::Latest(ABSENT),
+            _ => Expected::Latest(own_value),
+        });
     }
     let Some(aggregation) = &output.aggregation else {
         return Ok(Expected::Record);
@@ -257,20 +269,25 @@ fn render(file: &ApplicationFile, number: i64, timestamp: i64, guard: Guard) -> 
         let header = text(template, &variables)?;
         headers.push((name.clone().into_bytes(), Some(header.into_bytes())));
     }
-    if file.needs_no_ids() {
+    variables["key"] = json!(key);
+    let holds = |condition: &Option<Template>| match condition {
+        Some(template) => text(template, &variables).map(|result| is_true(&result)),
+        None => Ok(false),
+    };
+    let is_filtered = holds(&input.filtered)?;
+    let is_tombstone = holds(&input.tombstone)?;
+    if file.needs_no_ids() || is_tombstone {
         let number = number.to_string().into_bytes();
         headers.push((NUMBER_HEADER.into(), Some(number)));
     }
-    variables["key"] = json!(key);
-    let is_filtered = match &input.filtered {
-        Some(template) => is_true(&text(template, &variables)?),
-        None => false,
-    };
+    let own_value = if is_tombstone { ABSENT } else { number };
     let mut expected = Vec::new();
     for output in file.outputs.iter() {
         expected.push(match is_filtered {
             true => Expected::Nothing,
-            false => expected_in(file, output, |template| text(template, &variables))?,
+            false => expected_in(file, output, own_value, |template| {
+                text(template, &variables)
+            })?,
         });
     }
     Ok(Input {
@@ -278,7 +295,7 @@ fn render(file: &ApplicationFile, number: i64, timestamp: i64, guard: Guard) -> 
         expected,
         record: Record {
             key: key.map(String::into_bytes),
-            value: Some(value.into_bytes()),
+            value: (!is_tombstone).then(|| value.into_bytes()),
             headers,
             timestamp: None,
         },
