@@ -5,12 +5,14 @@
 
 use std::fmt;
 use std::str::FromStr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use rand::Rng;
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::Cluster;
 use crate::node::{NodeState, ProcessCommand};
 
 /// A workload client. Numbers start at 0 and wrap around: of four producers, number 5 is the
@@ -204,6 +206,12 @@ pub trait ApplicationControl: Send + Sync {
     /// Waits for a limited time until it works on all its input again. Returns whether it does, or
     /// `None` if its work cannot be seen.
     async fn await_output(&self) -> Option<bool> {
+        None
+    }
+
+    /// The services on which it depends, such as its database, as a cluster without brokers. Its
+    /// own instances are services there too, so that links to them can be cut and measured.
+    fn services(&self) -> Option<Arc<dyn Cluster>> {
         None
     }
 

@@ -6,6 +6,7 @@
 //!
 //! After a stop request, an interrupt or an error, no fault begins a step that cannot be undone.
 
+mod application;
 mod chained;
 #[cfg(test)]
 mod foreign_test;
@@ -348,16 +349,20 @@ impl Executor {
             let vacant = || Arc::new(Vacant(topic.clone())) as _;
             self.roles.of_topic(topic).unwrap_or_else(vacant)
         });
+        let of_application = self.for_service_of_application(fault);
+        let is_of_application = of_application.is_some();
+        let executor = of_application.unwrap_or_else(|| self.clone());
         FaultTask {
-            executor: self.clone(),
             context: Context {
-                cluster: self.cluster.clone(),
+                cluster: executor.cluster.clone(),
                 roles,
                 clients: self.clients.clone(),
-                foreign,
+                foreign: foreign || is_of_application,
                 halt: halt.clone(),
                 lengthened_timeout: Duration::ZERO,
             },
+            executor,
+            is_of_application,
             fault: fault.clone(),
             tag: format!("f{}", fault.id),
             start,
@@ -376,6 +381,8 @@ impl Executor {
 struct FaultTask {
     executor: Executor,
     context: Context,
+    /// It hits a service of the user's application, and so no part of the cluster.
+    is_of_application: bool,
     fault: Fault,
     tag: String,
     start: Instant,
@@ -569,6 +576,7 @@ impl FaultTask {
         let mut gone = gone.map_err(|failure| self.not_healed(failure))?;
         let concluded = resolved.effect.conclude(context, &mut gone).await;
         concluded.map_err(|failure| self.not_healed(failure))?;
+        self.await_application(&mut gone).await;
         let mut about = resolved.about.clone();
         let is_proven_now = self.order.is_chained || resolved.effect.is_proven_when_healed();
         if is_proven_now && self.times_ms.contains_key(&StepKind::Effective) {

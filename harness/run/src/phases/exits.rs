@@ -83,6 +83,10 @@ pub(super) struct ExitWatch(Arc<Mutex<State>>);
 
 impl ExitWatch {
     pub fn step(&self, step: &Step) {
+        // A fault of the application's database explains no exit of a broker.
+        if step.value["effects"][0] == serde_json::json!(FaultEffect::Application) {
+            return;
+        }
         let mut state = lock(&self.0);
         if step.kind == StepKind::Asked {
             let cover = Cover::of(step, state.has_services);

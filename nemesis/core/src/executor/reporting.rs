@@ -38,10 +38,7 @@ impl FaultTask {
             ("id".to_owned(), json!(self.fault.id)),
             ("step".to_owned(), json!(kind)),
             ("targets".to_owned(), labels.collect()),
-            (
-                "effects".to_owned(),
-                json!(self.fault.action.kind().effects()),
-            ),
+            ("effects".to_owned(), json!(self.effects())),
         ]);
         value.extend(about.clone());
         if let Some(measured) = measured {
