@@ -100,7 +100,7 @@ fn blueprint(
             release: RELEASE.to_owned(),
             began_unix_ms: unix_ms(),
             time: command.time.unwrap_or(LONGEST_TIME),
-            scheduling_timeout: job::SCHEDULING_TIMEOUT,
+            scheduling_timeout: command.options.get(&flags::SCHEDULING_TIMEOUT),
             relocation: inputs.relocation,
             hunt: None,
         },
@@ -112,7 +112,7 @@ fn blueprint(
         confinement: Confinement::Restricted,
         resources: json!({"requests": {"cpu": "250m", "memory": "512Mi"}}),
         rights: rights.copied().collect(),
-        patch: None,
+        patch: command.options.get(&flags::POD_PATCH),
     })
 }
 

@@ -6,7 +6,7 @@ use clap::Args;
 use harness_base::exit::Exit;
 use harness_base::threads::block_on;
 use harness_cluster::artifacts::{Executable, image, portable};
-use harness_cluster::kubernetes::DEFAULT_IMAGE;
+use harness_cluster::kubernetes::{DEFAULT_IMAGE, check_release};
 use harness_cluster::runtime::docker;
 use harness_hunt::Refusal;
 
@@ -44,6 +44,12 @@ fn parse_name(text: &str) -> Result<String, String> {
 pub fn build(args: &ImageArgs) -> Result<Exit, Refusal> {
     let failed = |why: String| (Exit::Infrastructure, why);
     let kubectl = find_kubectl(args.kubectl.as_deref())?;
+    if let Some(Err(why)) = kubectl
+        .as_ref()
+        .map(|kubectl| check_release(kubectl.path()))
+    {
+        to_stderr!("warning: {why}");
+    }
     let harness = Executable::this().map_err(|error| failed(error.to_string()))?;
     let of_kubectl = kubectl.map(|kubectl| portable::files_of(&kubectl, "kubectl"));
     let mut files = of_kubectl.transpose().map_err(failed)?.unwrap_or_default();

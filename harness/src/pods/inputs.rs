@@ -83,9 +83,8 @@ impl Inputs {
         match flag {
             "target" if ["broker", "kafka"].contains(&value) => Ok(value.to_owned()),
             "baseline" if path.is_dir() => self.copy(&path.join("verdict.json")),
-            "target" | "accepted" | "baseline" | "schedule" | "broker-config-file" => {
-                self.copy(path)
-            }
+            "target" | "accepted" | "baseline" | "schedule" | "broker-config-file"
+            | "pod-patch" => self.copy(path),
             "client-config-file" => self.copy_client_settings(path),
             _ => Ok(value.to_owned()),
         }

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::os::unix::process::CommandExt;
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -11,6 +12,54 @@ use tokio::io::AsyncWriteExt;
 use super::Namespace;
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
+/// Earlier releases refuse `--subresource=ephemeralcontainers`.
+const OLDEST_MINOR_RELEASE: u32 = 32;
+/// What the kernel and the container runtimes say of an image for another architecture.
+const OF_WRONG_ARCHITECTURE: [&str; 3] = [
+    "exec format error",
+    "no match for platform",
+    "no matching manifest",
+];
+
+/// Fails if this kubectl is too old to add agents to pods. One that does not say is given a try.
+pub fn check_release(kubectl: &Path) -> Result<(), String> {
+    let mut command = Command::new(kubectl);
+    let output = command
+        .args(["version", "--client", "--output=json"])
+        .output();
+    let printed = output.map(|output| output.stdout).unwrap_or_default();
+    match minor_release(&printed) {
+        Some(minor) if minor < OLDEST_MINOR_RELEASE => Err(format!(
+            "kubectl 1.{minor} cannot add the harness's agents to pods; use kubectl \
+             1.{OLDEST_MINOR_RELEASE} or newer, also for `harness image`"
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// Vendors append a sign, as in `30+`.
+fn minor_release(printed: &[u8]) -> Option<u32> {
+    let versions: serde_json::Value = serde_json::from_slice(printed).ok()?;
+    let minor = versions["clientVersion"]["minor"].as_str()?;
+    minor
+        .trim_end_matches(|letter: char| !letter.is_ascii_digit())
+        .parse()
+        .ok()
+}
+
+/// If Kubernetes's `message` means that a node cannot run an image, this says so, with the fix.
+#[must_use]
+pub fn wrong_architecture(image: &str, message: &str) -> Option<String> {
+    let message = message.to_lowercase();
+    let sign = OF_WRONG_ARCHITECTURE
+        .iter()
+        .find(|sign| message.contains(**sign))?;
+    Some(format!(
+        "the image {image} is built for another processor architecture than its node has \
+         ({sign}); use an image for the nodes' architecture or for both (docs/container-image.md), \
+         or choose other nodes with a nodeSelector in --pod-patch"
+    ))
+}
 
 /// Why a call of `kubectl` failed. Each message is a whole sentence.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -142,5 +191,17 @@ impl Kubectl {
         } else {
             KubectlError::Failed(message)
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_release_of_a_vendors_kubectl_is_read() {
+        let printed = br#"{"clientVersion": {"major": "1", "minor": "30+"}}"#;
+        assert_eq!(minor_release(printed), Some(30));
+        assert_eq!(minor_release(b"unknown flag: --output"), None);
     }
 }

@@ -1,8 +1,10 @@
 //! The flags that select and configure the cluster under test.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use broker::chaos::seeded_bug::SeededBug;
+use checker_base::duration::Limits;
 use harness_base::flag::{Flag, InHunts, Need, Optional, Repeated, Theme};
 use harness_cluster::kubernetes::{DEFAULT_IMAGE, Namespace};
 use harness_cluster::runtime::RuntimeName;
@@ -207,6 +209,16 @@ harness_base::flags! {
     /// The image of this harness, by the name under which the nodes of --kubernetes can pull it.
     HARNESS_IMAGE: Flag<String> =
         Flag::parsed("harness-image", "NAME").default(DEFAULT_IMAGE).of_cluster();
+
+    /// A part of a Pod in YAML or JSON, such as its tolerations or limits, which is merged as by
+    /// `kubectl patch` into each pod that the harness creates in --kubernetes.
+    POD_PATCH: Optional<PathBuf> = Flag::path("pod-patch", "FILE").of_cluster();
+
+    /// How long each of those pods may wait for a node. An autoscaler needs minutes.
+    SCHEDULING_TIMEOUT: Flag<Duration> =
+        Flag::duration("scheduling-timeout", Limits::seconds(1, 86_400))
+            .default("30s")
+            .of_cluster();
 
     /// Test an external cluster whose brokers are started, stopped, killed and paused by the
     /// commands in this `driver.toml` (docs/drivers.md). Implies --runtime external.

@@ -12,12 +12,13 @@ mod supervisor;
 
 use std::fs;
 use std::io::{self, Read as _, Write as _};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use clap::Subcommand;
 use harness_base::exit::Exit;
-use harness_cluster::artifacts::portable;
+use harness_cluster::artifacts::{Executable, portable};
 use harness_hunt::Refusal;
 
 use super::protocol::{RELEASE, RESULTS};
@@ -95,7 +96,17 @@ fn check_release(of_launcher: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn install(volume: &Path) -> io::Result<()> {
+fn install(volume: &Path) -> anyhow::Result<()> {
+    let harness = Executable::this()?;
+    // The released image has only a link there, to a harness that needs that image's libraries.
+    if !std::env::current_exe()?.starts_with(portable::DIRECTORY) {
+        let files = portable::files_of(&harness, "harness").map_err(anyhow::Error::msg)?;
+        for (name, content) in files {
+            fs::write(volume.join(&name), content)?;
+            fs::set_permissions(volume.join(name), fs::Permissions::from_mode(0o755))?;
+        }
+        return Ok(());
+    }
     for entry in fs::read_dir(portable::DIRECTORY)? {
         let entry = entry?;
         if entry.file_name() != "kubectl" {

@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use anyhow::Context as _;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use harness_base::source;
+use harness_base::threads::block_on;
 use harness_cluster::artifacts::image::{PROGRAM, USER, architecture};
 use harness_cluster::artifacts::portable;
-use harness_cluster::kubernetes::{Kubectl, Right};
+use harness_cluster::kubernetes::{CONTAINER, Kubectl, Right};
 use serde_json::{Value as Json, json};
 
 use crate::pods::archive;
@@ -19,7 +18,6 @@ use crate::pods::protocol::{
 
 /// Its value is the Job's name.
 pub const LABEL: &str = "kafka-log-harness/job";
-pub const CONTAINER: &str = "harness";
 /// A finished Job that nobody collects is removed after a week.
 const KEPT_SECONDS: u64 = 7 * 86_400;
 /// One with rights on the user's cluster, and perhaps its passwords, is removed after a day.
@@ -100,37 +98,8 @@ impl Blueprint {
     fn patched_pod(&self, kubectl: &Kubectl) -> anyhow::Result<Json> {
         let pod =
             json!({"apiVersion": "v1", "kind": "Pod", "metadata": {}, "spec": self.pod_spec()});
-        let Some(path) = &self.patch else {
-            return Ok(pod);
-        };
-        let flag = || format!("--pod-patch {}", path.display());
-        // kubectl reads neither a byte order mark nor a pipe of this process.
-        let copy = tempfile::NamedTempFile::new()?;
-        std::fs::write(&copy, source::read(path).with_context(flag)?)?;
-        let patch = copy.path().to_string_lossy();
-        let arguments = [
-            "patch",
-            "--local",
-            "--filename=-",
-            "--output=json",
-            "--patch-file",
-            &patch,
-        ];
-        let patched = super::call(kubectl, &arguments, pod.to_string().as_bytes());
-        let patched: Json = serde_json::from_slice(&patched.with_context(flag)?)?;
-        let mut keys = patched
-            .as_object()
-            .into_iter()
-            .flat_map(|object| object.keys());
-        let is_pod = keys.all(|key| pod.get(key).is_some())
-            && patched["metadata"].is_object()
-            && (patched["metadata"].get("labels")).is_none_or(Json::is_object);
-        anyhow::ensure!(
-            is_pod,
-            "{}: write a part of a Pod, under `spec` or `metadata`",
-            flag()
-        );
-        Ok(patched)
+        let patched = block_on(kubectl.patched_pod(pod, self.patch.as_deref()))?;
+        patched.map_err(anyhow::Error::msg)
     }
 
     fn pod_spec(&self) -> Json {
@@ -160,7 +129,7 @@ impl Blueprint {
             "serviceAccountName": if self.rights.is_empty() { "default" } else { &self.name },
             // A Service called `kafka` would set KAFKA_PORT, which images take for a setting.
             "enableServiceLinks": false,
-            "nodeSelector": {"kubernetes.io/arch": architecture()},
+            "affinity": {"nodeAffinity": preference_for_own_architecture()},
             "imagePullSecrets": self.pull_secrets,
             "volumes": volumes,
             "initContainers": init_containers,
@@ -225,6 +194,13 @@ impl Blueprint {
             }),
         ]
     }
+}
+
+/// An image that the launcher has built has its architecture, but a released image has both.
+fn preference_for_own_architecture() -> Json {
+    let own = json!({"key": "kubernetes.io/arch", "operator": "In", "values": [architecture()]});
+    let preference = json!({"weight": 100, "preference": {"matchExpressions": [own]}});
+    json!({"preferredDuringSchedulingIgnoredDuringExecution": [preference]})
 }
 
 fn mount(volume: &str, path: &str) -> Json {

@@ -21,7 +21,7 @@ use harness_base::invocation::program_name;
 use harness_base::program::quoted;
 use harness_base::threads::block_on;
 use harness_cluster::artifacts::image::PROGRAM;
-use harness_cluster::kubernetes::{Kubectl, KubectlError, Right};
+use harness_cluster::kubernetes::{CONTAINER, Kubectl, KubectlError, Right};
 use harness_hunt::Refusal;
 use harness_kafka::secure::concealed;
 use serde_json::{Value as Json, json};
@@ -51,8 +51,6 @@ pub const RIGHTS: [Right; 14] = [
     Right::new("list", "", "events"),
 ];
 
-/// With the start and the removal of the Job, this stays below a minute.
-pub const SCHEDULING_TIMEOUT: Duration = Duration::from_secs(30);
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(600);
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(90);
 
@@ -271,7 +269,7 @@ fn exec(kubectl: &Kubectl, pod: &str, words: &[&str], input: &[u8]) -> anyhow::R
         pod,
         &stdin,
         "--container",
-        manifest::CONTAINER,
+        CONTAINER,
         "--",
         PROGRAM,
         "pod",

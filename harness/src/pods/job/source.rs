@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 
 use super::status::{Phase, Pod};
-use super::{Job, TRANSFER_TIMEOUT, call, manifest};
+use super::{CONTAINER, Job, TRANSFER_TIMEOUT, call};
 use crate::pods::archive;
 use crate::pods::protocol::{JOURNAL, LOG_MARK, Line, parse_journal};
 
@@ -41,7 +41,7 @@ impl Job {
         let kubectl = self.kubectl.with_timeout(TRANSFER_TIMEOUT);
         let log = call(
             &kubectl,
-            &["logs", &pod.name, "--container", manifest::CONTAINER],
+            &["logs", &pod.name, "--container", CONTAINER],
             &[],
         )?;
         let archives =

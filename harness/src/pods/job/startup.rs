@@ -141,6 +141,7 @@ impl Startup {
                 "the image {image} cannot be pulled ({why}); check its name, and push it to a \
                  registry that the nodes can read"
             ),
+            Obstacle::WrongArchitecture(sentence) => sentence.clone(),
             Obstacle::Failed(why) if self.has_any_started() => {
                 format!("the pod {name} has failed: {why}")
             }
@@ -157,6 +158,9 @@ fn fix_for_lack_of_room(job: &Job) -> &'static str {
             "change --pods, --pod-cpu, --pod-memory or --pod-patch, or wait for \
              new nodes with --scheduling-timeout"
         }
-        None => "make room for it, or give the brokers addresses that this machine reaches",
+        None => {
+            "give it the limits, labels or tolerations that it needs with --pod-patch, or wait for \
+             new nodes with --scheduling-timeout"
+        }
     }
 }

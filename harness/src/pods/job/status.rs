@@ -1,9 +1,10 @@
 //! The pods of a Job, and the Job itself, as Kubernetes reports them.
 
 use harness_base::threads::block_on;
+use harness_cluster::kubernetes::{CONTAINER, wrong_architecture};
 use serde_json::Value as Json;
 
-use super::{Job, LABEL, is_not_found, manifest};
+use super::{Job, LABEL, is_not_found};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Phase {
@@ -25,7 +26,12 @@ pub struct Pod {
 /// Why a pod does not run, in the words of Kubernetes.
 pub enum Obstacle {
     Unschedulable(String),
-    NotPulled { image: String, why: String },
+    NotPulled {
+        image: String,
+        why: String,
+    },
+    /// With a whole sentence.
+    WrongArchitecture(String),
     Failed(String),
 }
 
@@ -51,7 +57,7 @@ impl Pod {
         let index = &metadata["annotations"]["batch.kubernetes.io/job-completion-index"];
         // An injected sidecar can outlive the harness, and keep the pod running.
         let mut containers = items(&status["containerStatuses"]);
-        let own = containers.find(|container| container["name"] == manifest::CONTAINER);
+        let own = containers.find(|container| container["name"] == CONTAINER);
         let exit_code = own.and_then(|own| own["state"]["terminated"]["exitCode"].as_i64());
         let phase = match (text(&status["phase"]), exit_code) {
             ("Succeeded", _) | (_, Some(0)) => Phase::Succeeded,
@@ -89,6 +95,10 @@ fn obstacle_of_container(container: &Json) -> Option<Obstacle> {
         &container["state"]["waiting"],
         &container["state"]["terminated"],
     );
+    let message = [text(&waiting["message"]), text(&terminated["message"])].concat();
+    if let Some(sentence) = wrong_architecture(text(&container["image"]), &message) {
+        return Some(Obstacle::WrongArchitecture(sentence));
+    }
     if terminated["exitCode"]
         .as_i64()
         .is_some_and(|code| code != 0)

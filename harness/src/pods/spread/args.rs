@@ -1,9 +1,5 @@
 //! The flags that spread a hunt over pods.
 
-use std::path::PathBuf;
-use std::time::Duration;
-
-use checker_base::duration::Limits;
 use clap::Args;
 
 /// See `docs/evidence/many-pods.md`.
@@ -29,20 +25,6 @@ pub struct PodArgs {
     #[arg(long, value_name = "QUANTITY", default_value = "2Gi", value_parser = parse_memory,
         requires = "pods", help_heading = HEADING, hide_short_help = true)]
     pub pod_memory: String,
-    /// A part of a Pod in YAML or JSON, such as its tolerations or imagePullSecrets, which is
-    /// merged into each pod as by `kubectl patch`.
-    #[arg(long, value_name = "FILE", requires = "pods", help_heading = HEADING,
-        hide_short_help = true)]
-    pub pod_patch: Option<PathBuf>,
-    /// How long a pod may wait for a node. An autoscaler needs minutes. A bare number counts
-    /// seconds [default: 30s].
-    #[arg(long, value_name = "DURATION", value_parser = parse_timeout, requires = "pods",
-        help_heading = HEADING, hide_short_help = true)]
-    pub scheduling_timeout: Option<Duration>,
-}
-
-fn parse_timeout(text: &str) -> Result<Duration, String> {
-    Limits::seconds(1, 86_400).parse(text)
 }
 
 fn parse_cpu(text: &str) -> Result<String, &'static str> {

@@ -24,14 +24,14 @@ use serde_json::{Value as Json, json};
 use super::args::PodArgs;
 use crate::hunt::{HuntArgs, refuse_flags_of_single_runs};
 use crate::pods::inputs::{Inputs, refuse_programs};
-use crate::pods::job::{Blueprint, Confinement, SCHEDULING_TIMEOUT};
+use crate::pods::job::{Blueprint, Confinement};
 use crate::pods::protocol::{Assignment, DividedHunt, LEDGER, NEXT_SEEDS, RELEASE, RESULTS, SEEDS};
 
 /// The flags of a hunt that the launcher applies itself, beside those of [`PodArgs`].
 #[rustfmt::skip]
-const OF_THE_LAUNCHER: [&str; 10] = [
+const OF_THE_LAUNCHER: [&str; 12] = [
     "kubernetes", "harness-image", "image", "runtime", "seed", "runs", "ledger", "fail-fast",
-    "fail-on", "json",
+    "fail-on", "json", "pod-patch", "scheduling-timeout",
 ];
 
 fn usage(why: impl Into<String>) -> Refusal {
@@ -93,7 +93,7 @@ pub fn of(
             release: RELEASE.to_owned(),
             began_unix_ms: unix_ms(),
             time: args.time,
-            scheduling_timeout: pods.scheduling_timeout.unwrap_or(SCHEDULING_TIMEOUT),
+            scheduling_timeout: given.get(&flags::SCHEDULING_TIMEOUT),
             relocation: inputs.relocation,
             hunt: Some(hunt),
         },
@@ -108,7 +108,7 @@ pub fn of(
         confinement,
         resources,
         rights: Vec::new(),
-        patch: pods.pod_patch.clone(),
+        patch: given.get(&flags::POD_PATCH),
     })
 }
 

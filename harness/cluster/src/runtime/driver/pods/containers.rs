@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::objects::{Container, Pod};
 use super::selection::{CREATE_PODS, DELETE_PODS, RETRY_BACKOFF, Selection};
-use crate::kubernetes::{KubectlError, Right};
+use crate::kubernetes::{CONTAINER, KubectlError, Right, check_release, wrong_architecture};
 use crate::runtime::driver::exec::session::{Pipes, Session};
 
 const AGENT: [&str; 3] = ["harness", "agent", pod::COMMAND];
@@ -87,6 +87,7 @@ impl Launcher {
         pods: &[Pod],
         missing_rights: &[Right],
     ) -> Result<Self, String> {
+        check_release("kubectl".as_ref())?;
         let mut launcher = Self {
             selection: selection.clone(),
             restriction: None,
@@ -147,21 +148,21 @@ impl Launcher {
                 "imagePullSecrets": neighbor.spec.image_pull_secrets,
                 "restartPolicy": "Never",
                 "automountServiceAccountToken": false,
-                "activeDeadlineSeconds": START_TIMEOUT.as_secs(),
+                "activeDeadlineSeconds": self.start_timeout().as_secs(),
                 "containers": [{
-                    "name": name,
+                    "name": CONTAINER,
                     "image": self.selection.image,
                     "command": command,
                     // Without a request, it gets no CPU time on a busy node.
                     "resources": {"requests": {"cpu": "100m"}},
                     "securityContext": security_context(user, &[]),
+                    "terminationMessagePolicy": "FallbackToLogsOnError",
                 }],
             },
         });
-        let (create, trial) = (
-            ["create", "--filename=-", "--validate=false"],
-            trial.to_string(),
-        );
+        let patch = self.selection.pod_patch.as_deref();
+        let trial = kubectl.patched_pod(trial, patch).await?.to_string();
+        let create = ["create", "--filename=-", "--validate=false"];
         if kubectl
             .run_with_input(&create, trial.as_bytes())
             .await
@@ -171,12 +172,12 @@ impl Launcher {
             return Ok(());
         }
         let has_ended = |pod: &Pod| {
-            let status = pod.status_of(&name);
+            let status = pod.status_of(CONTAINER);
             interrupt::is_interrupted()
                 || pod.has_finished()
                 || status.is_some_and(|status| status.state.terminated.is_some())
         };
-        let tried = self.wait_for(&name, &name, has_ended).await;
+        let tried = self.wait_for(&name, CONTAINER, has_ended).await;
         kubectl
             .run(&["delete", "pod", &name, "--force", "--grace-period=0"])
             .await?;
@@ -196,6 +197,7 @@ impl Launcher {
             "command": command,
             "targetContainerName": duty.target().unwrap_or_default(),
             "securityContext": security_context(duty.user(), capabilities),
+            "terminationMessagePolicy": "FallbackToLogsOnError",
         })
     }
 
@@ -210,6 +212,10 @@ impl Launcher {
         Ok(())
     }
 
+    fn start_timeout(&self) -> Duration {
+        START_TIMEOUT.max(self.selection.scheduling_timeout)
+    }
+
     /// Waits for a condition of a pod, unless a container of our image fails in it.
     async fn wait_for(
         &self,
@@ -217,7 +223,7 @@ impl Launcher {
         container: &str,
         is_done: impl Fn(&Pod) -> bool,
     ) -> Result<(), String> {
-        let deadline = Instant::now() + START_TIMEOUT;
+        let deadline = Instant::now() + self.start_timeout();
         let why = loop {
             sleep(POLL_INTERVAL).await;
             let found: Pod = match self.selection.kubectl().json(&["get", "pod", pod]).await {
@@ -230,7 +236,13 @@ impl Launcher {
                 .map(|status| status.state.clone());
             let state = state.unwrap_or_default();
             let waiting = state.waiting.unwrap_or_default();
-            if waiting.reason.contains("Image") {
+            let message = state
+                .terminated
+                .as_ref()
+                .map_or(&waiting.message, |end| &end.message);
+            if let Some(why) = wrong_architecture(&self.selection.image, message) {
+                return Err(why);
+            } else if waiting.reason.contains("Image") {
                 break format!("cannot be pulled ({})", waiting.reason);
             } else if waiting.reason.contains("Error") {
                 break format!("cannot be started ({})", waiting.message);
@@ -245,7 +257,7 @@ impl Launcher {
                 return Err(format!(
                     "the container {container} has not started within {} s ({}); check the load \
                      of the node, and the events of pod {pod}",
-                    START_TIMEOUT.as_secs(),
+                    self.start_timeout().as_secs(),
                     waiting.reason
                 ));
             }

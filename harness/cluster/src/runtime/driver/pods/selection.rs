@@ -1,6 +1,7 @@
 //! The pods that `--kubernetes` and `--selector` name, and the rights that the driver uses on them.
 
 use std::fmt;
+use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -69,6 +70,12 @@ pub struct Selection {
     pub selector: String,
     /// The image of the agents.
     pub image: String,
+    /// The user's changes to the pod in which that image is tried.
+    #[serde(skip)]
+    pub pod_patch: Option<PathBuf>,
+    /// How long that pod may wait for its node.
+    #[serde(skip)]
+    pub scheduling_timeout: Duration,
     #[serde(skip)]
     pub purpose: Purpose,
     /// The user has declared that the records are not on the brokers' own disks.
@@ -95,6 +102,8 @@ impl Selection {
             namespace,
             selector,
             image,
+            pod_patch: None,
+            scheduling_timeout: Duration::ZERO,
             purpose: Purpose::default(),
             has_shared_storage: false,
             is_leaderless: false,
