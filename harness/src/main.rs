@@ -12,6 +12,7 @@ use std::process::ExitCode;
 use harness_base::exit::Exit;
 use harness_base::{interrupt, supervisor, to_stderr};
 use harness_cluster::artifacts::Role;
+use harness_cluster::runtime::docker::gateway;
 use harness_cluster::runtime::in_image;
 
 fn main() -> ExitCode {
@@ -30,6 +31,9 @@ fn main() -> ExitCode {
             return ExitCode::from(Exit::Infrastructure.code());
         }
         Some(Role::Broker) => return broker::process::main(arguments),
+        Some(Role::Agent) if std::env::args_os().nth(2) == Some(gateway::COMMAND.into()) => {
+            return gateway::main();
+        }
         Some(Role::Agent) => {
             nemesis_core::agent::intercept::provide(harness_kafka::in_agent::start);
             return nemesis_core::agent::process::main(arguments);

@@ -8,7 +8,7 @@
 //! * [`process`], [`signals`], [`threads`]: child processes and blocking work
 //! * [`interrupt`]: what Ctrl-C does
 //! * [`limits`], [`starvation`]: how long a run waits, and the time that does not count
-//! * [`program`], [`supervisor`]: a user's programs
+//! * [`program`], [`supervisor`]: a user's programs; [`containers`]: those in containers
 
 #[macro_use]
 pub mod output;
@@ -16,6 +16,7 @@ pub mod output;
 pub mod notice;
 
 mod compat;
+pub mod containers;
 pub mod exit;
 pub mod flag;
 pub mod folder;

@@ -180,7 +180,8 @@ struct LogState {
 }
 
 impl Log {
-    fn create(path: &Path) -> io::Result<Self> {
+    /// Creates the file, or empties it.
+    pub fn create(path: &Path) -> io::Result<Self> {
         Ok(Self(Arc::new(Mutex::new(LogState {
             path: path.to_owned(),
             file: File::create(path)?,

@@ -31,6 +31,14 @@ pub fn block_on<T>(future: impl Future<Output = T>) -> anyhow::Result<T> {
     Ok(runtime.block_on(future))
 }
 
+/// [`block_on`] for a caller that may itself run in a task.
+pub fn block_on_thread<T: Send, F: Future<Output = T>>(
+    work: impl FnOnce() -> F + Send,
+) -> anyhow::Result<T> {
+    let ended = std::thread::scope(|scope| scope.spawn(|| block_on(work())).join());
+    ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}
+
 /// Locks a mutex, ignoring poisoning.
 pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)

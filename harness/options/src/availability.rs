@@ -17,11 +17,11 @@ use crate::{Choice, RunOptions, RuntimeName, flags};
 pub struct ClusterFlags(pub Settings);
 
 #[rustfmt::skip]
-static FLAGS: [&dyn AnyFlag; 14] = [
+static FLAGS: [&dyn AnyFlag; 16] = [
     &flags::DRIVER, &flags::COMPOSE, &flags::BOOTSTRAP, &flags::TARGET, &flags::IMAGE,
     &flags::RUNTIME, &flags::BROKERS, &flags::CLIENT_CONFIG_FILE, &flags::CLIENT_CONFIG,
     &flags::COMPOSE_PROJECT, &flags::DURABILITY, &flags::KUBERNETES, &flags::SELECTOR,
-    &flags::HARNESS_IMAGE,
+    &flags::HARNESS_IMAGE, &flags::POD_PATCH, &flags::SCHEDULING_TIMEOUT,
 ];
 
 flags::clap_args!(

@@ -265,6 +265,8 @@ impl RunOptions {
     pub(crate) fn selected_pods(&self) -> Option<Selection> {
         let (namespace, selector) = (self.get(&flags::KUBERNETES)?, self.get(&flags::SELECTOR)?);
         let mut selection = Selection::new(namespace, selector, self.get(&flags::HARNESS_IMAGE));
+        selection.pod_patch = self.get(&flags::POD_PATCH);
+        selection.scheduling_timeout = self.get(&flags::SCHEDULING_TIMEOUT);
         selection.is_leaderless = self.get(&flags::LEADERLESS);
         selection.has_shared_storage = self.has_shared_storage();
         if self.get(&flags::CONFORM).is_some() {

@@ -108,6 +108,8 @@ impl RunOptions {
             "failover-limit" if changes_minimum && !self.get(&flags::FAILOVER_LIMIT).is_zero() => {
                 "--change-settings may raise min.insync.replicas, so that no broker can be spared"
             }
+            // The mistake may be in its [container], and has its own error.
+            "application" if self.read_application().is_err() => return None,
             "application" | "proxy" if !has_command && !self.protocols().stays_up() => {
                 "it needs an application: harness exec ... -- COMMAND"
             }
@@ -120,6 +122,9 @@ impl RunOptions {
             // A file that cannot be read has its own error.
             "in-order" | "input-rate" if !has_pipeline && self.read_application().is_ok() => {
                 "it needs --guarantee, or an application file with [input] or [output]"
+            }
+            "pod-patch" | "scheduling-timeout" if !self.is_given(&flags::KUBERNETES) => {
+                "it needs --kubernetes"
             }
             "client-features" if self.text(&flags::CLIENT_COMMAND).is_none() => {
                 "it needs --client-command"

@@ -54,7 +54,9 @@ pub use harness_workload::workloads::{SubVia, Workload};
 pub use odd_list::ODDITIES;
 pub use odd_list::OddList;
 pub use plan::{Plan, Step};
-pub use programs::{add_defaults_of_programs, defaults_of_programs, remember_secrets};
+pub use programs::{
+    add_defaults_of_programs, command_of_file, defaults_of_programs, remember_secrets,
+};
 pub use run_options::RunOptions;
 pub use schedule::chains_of;
 pub use schedule::{schedule_of, schedule_spec};

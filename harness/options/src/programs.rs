@@ -2,19 +2,22 @@
 //! they bring, and what they exclude.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 
 use checker_history::application::EXACTLY_ONCE;
+use harness_base::containers::Description;
 use harness_base::flag::Settings;
 use harness_base::program;
 use harness_base::source::SourceError;
+use harness_cluster::runtime::docker::application;
 use harness_run::Config;
 use harness_security::secrets;
 use harness_workload::workloads::{
     APPLICATION, ApplicationFile, ApplicationTopics, CLIENT_COMMAND, DELETE_RECORDS, EXEC,
-    GUARANTEE, IN_ORDER, INPUT_RATE, VERIFIABLE_CONSUMER, VERIFIABLE_PRODUCER,
+    GUARANTEE, IN_CONTAINER, IN_ORDER, INPUT_RATE, VERIFIABLE_CONSUMER, VERIFIABLE_PRODUCER,
 };
-use nemesis_core::{Fault, FaultKind};
+use nemesis_core::{Fault, FaultKind, Target};
 
 use super::compaction::add_missing;
 use super::settings::{Layer, Setting, defaults_layer};
@@ -38,6 +41,16 @@ const OF_ADAPTERS: [(&str, &str); 5] = [
     ("trickles", "1"),
     ("consumers", "1"),
 ];
+
+/// The value of `--exec` that a command line without a command gets from this application file.
+/// A file with a mistake has none, and is refused later.
+#[must_use]
+pub fn command_of_file(file: &Path) -> Option<&'static str> {
+    ApplicationFile::read(file)
+        .ok()?
+        .container
+        .map(|_| IN_CONTAINER)
+}
 
 /// The defaults that these settings bring.
 pub fn defaults_of_programs(settings: &BTreeMap<String, Setting>) -> Layer {
@@ -127,6 +140,36 @@ impl RunOptions {
         spec.application_topics_in_schedules()
     }
 
+    /// The image or the Compose service of the application, if its file names one.
+    #[must_use]
+    pub fn application_container(&self) -> Option<Description> {
+        self.get(&APPLICATION)?;
+        self.read_application().ok()?.container
+    }
+
+    /// The services on which the application depends. The error says why it cannot be started.
+    pub fn application_services(&self) -> Result<Vec<String>, String> {
+        let container = self.application_container();
+        container.map_or(Ok(Vec::new()), |container| application::examine(&container))
+    }
+
+    /// An application is not to blame for what its database loses, so drawn faults end only those
+    /// of its services that are durable. The others hit a leader instead.
+    pub(super) fn spare_services_of_application(&self, faults: &mut [Fault]) {
+        let mut spared = self.application_services().unwrap_or_default();
+        spared.retain(|name| !self.is_durable(name));
+        let ending = faults
+            .iter_mut()
+            .filter(|fault| fault.action.kind().stops_brokers());
+        for fault in ending.filter(|fault| fault.action.kind() != FaultKind::Pause) {
+            if let Some(target) = fault.action.target_mut()
+                && matches!(target, Target::Service { name, .. } if spared.contains(name))
+            {
+                *target = Target::Leader { partition: 0 };
+            }
+        }
+    }
+
     /// Aims the drawn faults that name a partition at the topics of the application file in turn.
     pub(super) fn aim_at_application(&self, faults: &mut [Fault]) {
         let topics = self
@@ -157,7 +200,17 @@ impl RunOptions {
 
     pub(super) fn validate_programs(&self) -> Result<(), String> {
         let spec = self.protocols();
-        self.read_application().map_err(|error| error.to_string())?;
+        let file = self.read_application().map_err(|error| error.to_string())?;
+        let is_in_container = spec.command() == Some(IN_CONTAINER);
+        match (is_in_container, file.container.is_some()) {
+            (true, false) => return Err("the application file has no [container]".to_owned()),
+            (false, true) => {
+                let why = "the application file names a container, so leave out the command; \
+                           `command` in [container] replaces the container's own";
+                return Err(why.to_owned());
+            }
+            _ => {}
+        }
         let mut kinds = self.nemesis().0.into_iter();
         if let (Some(kind), None) = (kinds.find(|it| it.is_of_application()), spec.command()) {
             return Err(format!(
@@ -179,7 +232,7 @@ impl RunOptions {
             } else {
                 "exec".to_owned()
             };
-            if is_client || !line.is_empty() {
+            if is_client || !line.is_empty() && !is_in_container {
                 program::check_exists(line).map_err(|why| format!("{name}: {why}"))?;
             }
             remember_secrets(line);

@@ -14,9 +14,15 @@ impl RunOptions {
         Some(services.map(|it| it.name.clone()).collect())
     }
 
-    /// The name of each instance of a supporting service, so a name may repeat.
+    /// The name of each instance of a supporting service, so a name may repeat. Those of the
+    /// application come last.
     #[must_use]
     pub fn services(&self) -> Vec<String> {
+        let of_application = self.application_services().unwrap_or_default();
+        [self.services_of_cluster(), of_application].concat()
+    }
+
+    fn services_of_cluster(&self) -> Vec<String> {
         let described = || Some(self.target_file()?.service_instances());
         let found = self.found_services(|_| true);
         found.or_else(described).unwrap_or_default()
@@ -28,10 +34,13 @@ impl RunOptions {
     pub fn layout(&self) -> Layout {
         let mut layout = Layout::new(self.get(&flags::BROKERS));
         let found = self.found_services(|it| it.is_drawn || self.faults.is_some());
-        layout.services = found.unwrap_or_else(|| self.services());
+        layout.services = found.unwrap_or_else(|| self.services_of_cluster());
         let described = || Some(self.target_file()?.services_without_data());
         let found = self.found_services(|_| true);
         layout.without_disk = found.or_else(described).unwrap_or_default();
+        let of_application = self.application_services().unwrap_or_default();
+        layout.services.extend(of_application.clone());
+        layout.without_disk.extend(of_application);
         layout.ports = self.target_file().map(|file| file.ports());
         layout.has_shared_storage = self.has_shared_storage();
         // The shared store is a further copy.
@@ -45,9 +54,11 @@ impl RunOptions {
         self.get(&flags::COMPOSE).is_some() || self.get(&flags::SELECTOR).is_some()
     }
 
-    /// Such services are known only once the driver is open. Faults are checked again then.
+    /// Such services are known only once the driver is open. Faults are checked again then. An
+    /// application that cannot start has its own error.
     fn has_unknown_services(&self) -> bool {
         self.discovers_services() && self.driver_services.is_none()
+            || self.application_services().is_err()
     }
 
     fn durable_services(&self) -> Vec<String> {
@@ -64,6 +75,7 @@ impl RunOptions {
     pub fn is_durable(&self, service: &str) -> bool {
         self.durable_services().iter().any(|name| name == service)
             || (self.target_file()).is_some_and(|file| file.is_durable(service))
+            || (self.application_container()).is_some_and(|own| own.is_durable(service))
     }
 
     /// Checks that this run can execute a schedule file.

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use harness_base::containers::Deployment;
 use harness_base::history::Recorder;
 use harness_cluster::runtime::sim::Ended;
 use harness_workload::traffic::Clients;
@@ -49,6 +50,11 @@ pub(crate) trait Backend {
 
     /// Notes that the run has created a topic under the application's own name, outside its claim.
     fn note_application_topic(&self, _name: &str) {}
+
+    /// The containers of the user's application, if its file names any. None exists yet.
+    async fn deploy_application(&self) -> anyhow::Result<Option<Arc<dyn Deployment>>> {
+        Ok(None)
+    }
 
     /// Replaces planned settings by those that the cluster reports for `topic`. Returns notes on
     /// what it did not apply.

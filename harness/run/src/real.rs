@@ -12,6 +12,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use async_trait::async_trait;
 use checker_history::observation::TESTBED_FAILURE;
+use harness_base::containers::Deployment;
 use harness_base::folder::Folder;
 use harness_base::history::{self, FINAL_PHASE, Recorder};
 use harness_base::interrupt::{self, Leftover, Reminder};
@@ -19,6 +20,7 @@ use harness_base::payload;
 use harness_base::seed::{self, Use};
 use harness_base::threads::lock;
 use harness_cluster::artifacts::Artifacts;
+use harness_cluster::runtime::docker::application::{self, Deployed};
 use harness_cluster::runtime::driver::DriverRun;
 use harness_cluster::runtime::{ClusterSpec, RuntimeError};
 use harness_cluster::target::Target;
@@ -149,6 +151,7 @@ pub async fn run_on(
         let ended = ended.map(|it| summary = it);
         summary.points = run.end_watch().await;
         session.sharing.await_secondaries().await;
+        run.remove_application(&mut summary).await;
         run.tidy_up(&mut summary).await;
         ended.map_err(anyhow::Error::msg)
     };
@@ -239,7 +242,15 @@ struct RealRun<'a> {
     unscheduled: Vec<String>,
     /// One for each topic that the application has named, and that only this run removes.
     application_topics: Mutex<Vec<Reminder>>,
+    /// The containers of the user's application.
+    deployed: Mutex<Option<Arc<Deployed>>>,
     watch: Mutex<Option<Watch>>,
+}
+
+/// Runs of one seed and one second in two folders must not share container names.
+fn run_id(folder: &Folder) -> String {
+    let hash = crc32c::crc32c(folder.path().as_os_str().as_encoded_bytes()) & 0xFFFF;
+    format!("{}-{hash:04x}", folder.name().to_lowercase())
 }
 
 impl RealCluster {
@@ -250,9 +261,7 @@ impl RealCluster {
         source: &ClusterSource,
         folder: &Folder,
     ) -> anyhow::Result<Self> {
-        // Runs of one seed and one second in two folders must not share container names.
-        let hash = crc32c::crc32c(folder.path().as_os_str().as_encoded_bytes()) & 0xFFFF;
-        let run_id = format!("{}-{hash:04x}", folder.name().to_lowercase());
+        let run_id = run_id(folder);
         let owner = Owner {
             run: run_id.clone(),
             runtime: source.runtime_name().to_owned(),
@@ -370,6 +379,7 @@ impl<'a> RealRun<'a> {
             journal: on.journal.clone(),
             unscheduled: unscheduled(config, schedule),
             application_topics: Mutex::default(),
+            deployed: Mutex::default(),
             watch: Mutex::default(),
             identity: drawn ^ jiff::Timestamp::now().as_nanosecond() as u64,
         }
@@ -381,6 +391,20 @@ impl<'a> RealRun<'a> {
         match watch {
             Some(watch) => watch.end().await,
             None => BTreeMap::new(),
+        }
+    }
+
+    async fn remove_application(&self, summary: &mut Summary) {
+        let deployed = lock(&self.deployed).take();
+        if let Some(deployed) = deployed
+            && let Err(why) = deployed.remove().await
+        {
+            let warning = format!(
+                "the application's containers could not be removed: {why}; run `harness heal` to \
+                 try again"
+            );
+            notice!("warning: {warning}");
+            summary.note("warnings", json!([warning]));
         }
     }
 
@@ -510,6 +534,25 @@ impl Backend for RealRun<'_> {
             let reminder = interrupt::remind_of(Leftover::ForTheUser(what));
             lock(&self.application_topics).push(reminder);
         }
+    }
+
+    async fn deploy_application(&self) -> anyhow::Result<Option<Arc<dyn Deployment>>> {
+        let Some(description) = &self.config.workload.application.container else {
+            return Ok(None);
+        };
+        // Without a journal, this process's id shows that the run is alive.
+        let no_journal = self.folder.file("no-journal");
+        let owner = application::Owner {
+            id: &format!("{}-app", run_id(self.folder)),
+            journal: self.journal.as_ref().map_or(&no_journal, |own| own.path()),
+            folder: self.folder.path(),
+            bootstrap: &self.testbed.bootstrap,
+            limits: self.testbed.limits(),
+        };
+        let deployed = Deployed::new(description, &owner).await;
+        let deployed = Arc::new(deployed.map_err(anyhow::Error::msg)?);
+        *lock(&self.deployed) = Some(deployed.clone());
+        Ok(Some(deployed))
     }
 
     async fn query_settings(&self, settings: &mut Json, topic: &Topic) -> Vec<String> {

@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::{Context as _, anyhow, bail};
 use harness_base::threads::block_on;
 use harness_cluster::artifacts::{self, Artifacts, Executable, Wanted};
-use harness_cluster::runtime::{self, RuntimeChoice, RuntimeKind};
+use harness_cluster::runtime::{self, RuntimeChoice, RuntimeKind, Selected, namespaces};
 use harness_cluster::target::Target;
 use harness_cluster::target_file::{TargetCluster, TargetFile};
 use nemesis_core::FaultKind;
@@ -79,6 +79,35 @@ impl ClusterSource {
     }
 }
 
+/// Prefers plain processes to namespaces, in which an application cannot reach its database.
+fn with_localhost(
+    selected: Selected,
+    choice: RuntimeChoice,
+    faults: &[FaultKind],
+) -> anyhow::Result<Selected> {
+    if selected.kind != RuntimeKind::Namespaces || namespaces::inside() {
+        return Ok(selected);
+    }
+    let local = RuntimeKind::Local;
+    let lacking = faults
+        .iter()
+        .find(|fault| fault.fidelity(local.platform()).is_none());
+    let fix = match (choice, lacking) {
+        (RuntimeChoice::Auto, None) => {
+            let mut selected = block_on(runtime::select_for(RuntimeChoice::Only(local), faults))??;
+            selected.why = "the application can then reach services on localhost".to_owned();
+            return Ok(selected);
+        }
+        (RuntimeChoice::Auto, Some(fault)) => format!("leave out the fault `{fault}`"),
+        (RuntimeChoice::Only(_), _) => "use --runtime docker or local".to_owned(),
+    };
+    notice!(
+        "note: the application runs in the cluster's network namespace, and reaches no database \
+         on localhost; if it needs one, {fix}"
+    );
+    Ok(selected)
+}
+
 /// A runtime in which the harness can start a cluster on this machine.
 #[non_exhaustive]
 pub struct ManagedRuntime {
@@ -121,6 +150,10 @@ impl ManagedRuntime {
             }
             let local = RuntimeChoice::Only(RuntimeKind::Local);
             selected = block_on(runtime::select_for(local, faults))??;
+        }
+        let is_command = config.workload.application.container.is_none();
+        if config.workload.command().is_some() && is_command {
+            selected = with_localhost(selected, choice, faults)?;
         }
         let (kind, name, why) = (selected.kind, selected.kind.name(), &selected.why);
         if config.keep && !kind.can_keep() {

@@ -16,6 +16,7 @@ the brokers with a lighter workload than the defaults below; `harness config --e
 Examples:
   harness exec --nemesis kill --time 120 -- pytest    # your tests, while brokers are killed
   harness exec --nemesis kill,application-kill --application orders.toml -- node orders.js
+  harness exec --application shop.toml                # a file with a [container] needs no command
   harness exec --nemesis none -- pytest               # your tests call `harness fault`
   harness exec                                        # a cluster, until Ctrl-C";
 

@@ -14,7 +14,7 @@ use super::stored_settings::{Taker, Use, why_unused};
 use harness_options::settings::{
     self, Layer, Origin, Origins, RUN, Setting, SettingError, Surroundings,
 };
-use harness_options::{defaults_of_programs, flags};
+use harness_options::{command_of_file, defaults_of_programs, flags};
 
 /// Why there is no command to run.
 #[derive(Debug, thiserror::Error)]
@@ -146,7 +146,16 @@ impl Line<'_> {
     fn run(&self, exec: Option<String>, origins: &mut Origins) -> Result<Command, ParseError> {
         self.note_foreign_switches(RUN, origins);
         let mut all = self.resolve(RUN, &self.layers_of_run(origins)?);
-        if let Some(line) = exec {
+        // A stored application file is meant for `exec`, and must not change a plain run.
+        let file = all.get(flags::APPLICATION.name);
+        let file = file.filter(|file| exec.is_some() || file.origin == Origin::Flag);
+        let of_file = file.and_then(|file| command_of_file(file.values.first()?.as_ref()));
+        let line = match (exec, of_file) {
+            (Some(line), _) if !line.is_empty() => Some(line),
+            (None, _) if all.contains_key(flags::EXEC.name) => None,
+            (exec, of_file) => of_file.map(str::to_owned).or(exec),
+        };
+        if let Some(line) = line {
             all.insert(flags::EXEC.name.to_owned(), given(line));
         }
         for (flag, setting) in self.resolve(RUN, &defaults(&all)) {
@@ -192,10 +201,18 @@ impl Line<'_> {
             command: words,
             ..
         } = &mut command
-            && !words.is_empty()
         {
-            let exec = flags::EXEC.setting(&super::exec::line_of(words));
-            given.0.insert(exec.map_err(ParseError::Inapplicable)?);
+            let line = match given.0.get(&flags::APPLICATION) {
+                _ if !words.is_empty() => Some(super::exec::line_of(words)),
+                Some(file) if !given.0.is_given(&flags::EXEC) => {
+                    command_of_file(&file).map(str::to_owned)
+                }
+                _ => None,
+            };
+            if let Some(line) = line {
+                let exec = flags::EXEC.setting(&line);
+                given.0.insert(exec.map_err(ParseError::Inapplicable)?);
+            }
         }
         Ok(command)
     }

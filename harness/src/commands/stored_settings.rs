@@ -43,10 +43,15 @@ impl Taker<'_> {
             };
         }
         let is_one_of = |names: &[&str]| names.contains(&flag.name);
+        let of_pods = [
+            flags::HARNESS_IMAGE.name,
+            flags::POD_PATCH.name,
+            flags::SCHEDULING_TIMEOUT.name,
+        ];
         let is_applied = match self.command {
             _ if flag.name == flags::DRY_RUN.name => true,
-            // It selects no cluster, and `doctor` must try the image that runs will use.
-            _ if flag.name == flags::HARNESS_IMAGE.name => true,
+            // These select no cluster, and `doctor` must try the pods that runs will use.
+            _ if is_one_of(&of_pods) => true,
             _ if stops_brokers(flag, setting) => false,
             Command::Hunt { .. } => self.is_for_hunts(flag, setting),
             Command::Conform(_) => flag.in_hunts == InHunts::Anywhere,

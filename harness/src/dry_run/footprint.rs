@@ -1,6 +1,7 @@
 //! The steps of a run that act on its cluster. The most drastic ones are in capitals.
 
 use checker_base::text::plural;
+use harness_base::containers::Source;
 use harness_base::flag::{Definition, Flag};
 use harness_base::threads::block_on;
 use harness_hunt::Service;
@@ -329,7 +330,17 @@ impl<'a> Footprint<'a> {
                 named.join(", ")
             ));
         }
-        if let Some(command) = workload.command() {
+        if let Some(container) = &workload.application.container {
+            steps.push(match &container.source {
+                Source::Image(image) => format!("run containers of {image}, and remove them"),
+                Source::Service(service) => format!(
+                    "run service {} and what it depends on in a copy of {}, on fresh volumes, and \
+                     remove that copy",
+                    service.name,
+                    service.files[0].display()
+                ),
+            });
+        } else if let Some(command) = workload.command() {
             steps.push(format!("run `{command}`, and leave whatever that creates"));
         }
         for flag in [

@@ -91,6 +91,9 @@ pub(crate) fn try_carry_out(
     {
         return Ok(testbed_failed(args, seed, None, &missing.join("; ")));
     }
+    if let Err(why) = args.application_services() {
+        return Ok(testbed_failed(args, seed, None, &why));
+    }
     let console = Console::new(args, &schedule);
     let exit = match config.is_simulated() || args.get(&flags::SEEDS) > 1 {
         true => series::run_counting(args, base, shard, reproduction),
@@ -107,7 +110,8 @@ fn print_dry_run(args: &RunOptions, config: &Config, schedule: &Schedule, form: 
     to_stdout_raw!("{}", shown(args, schedule, form));
     args.access.report();
     // Schedules are also printed where they are not run, so the exit code stays 0.
-    for missing in args.missing_programs() {
+    let of_application = args.application_services().err();
+    for missing in args.missing_programs().into_iter().chain(of_application) {
         to_stderr!("warning: {missing}");
     }
     let mut kinds = Vec::from_iter(schedule.faults.iter().map(|fault| fault.action.kind()));

@@ -183,14 +183,18 @@ fn a_sink_must_end_with_the_latest_value_of_each_key() {
     let right = latest_values(THREE_INPUTS, 2, &[("a", 2), ("b", 3)]);
     assert_valid(&right, "that of its latest input (2 keys, 3 inputs)");
     assert_valid(&latest_values(THREE_INPUTS, 0, &[("b", 3)]), "2 keys");
-    let cases: [(i64, &[(&str, i64)], &str); 4] = [
-        (2, &[("a", 1), ("b", 3)], "although input 2 came later"),
-        (2, &[("a", 2), ("a", 1), ("b", 3)], "the value of input 1"),
-        (0, &[("a", 1), ("b", 3)], "although input 2 deleted it"),
-        (2, &[("b", 3)], "is missing"),
+    let cases = [
+        (2, vec![("a", 1), ("b", 3)], "although input 2 came later"),
+        (
+            2,
+            vec![("a", 2), ("a", 1), ("b", 3)],
+            "the value of input 1",
+        ),
+        (0, vec![("a", 1), ("b", 3)], "although input 2 deleted it"),
+        (2, vec![("b", 3)], "is missing"),
     ];
     for (second_value, listed, says) in cases {
-        let verdict = latest_values(THREE_INPUTS, second_value, listed);
+        let verdict = latest_values(THREE_INPUTS, second_value, &listed);
         assert_eq!(anomalies(&verdict), "stale-value");
         assert!(
             json!(verdict.incidents).to_string().contains(says),

@@ -49,6 +49,15 @@ pub struct Addresses {
     connector: Option<Arc<Connector>>,
     /// By address, the nodes whose brokers may have other ids.
     nodes: BTreeMap<String, i32>,
+    gateway: Option<Arc<dyn Gateway>>,
+}
+
+/// A host through which clients on another network reach the proxies, at the same ports.
+pub trait Gateway: Send + Sync {
+    fn host(&self) -> &str;
+
+    /// Makes the port of a proxy reachable. It may be so already.
+    fn forward(&self, port: u16);
 }
 
 impl KafkaProxy {
@@ -59,9 +68,11 @@ impl KafkaProxy {
         addresses: Weak<Addresses>,
         odd: Option<Arc<Odd>>,
     ) -> std::io::Result<Self> {
+        let all = addresses.upgrade();
         let context = ProxyContext {
             wire: Arc::default(),
-            connector: addresses.upgrade().and_then(|all| all.connector.clone()),
+            is_unlogged: all.as_ref().is_some_and(|all| all.gateway.is_some()),
+            connector: all.and_then(|all| all.connector.clone()),
             addresses: Some(addresses),
             odd,
             gross: None,
@@ -89,8 +100,23 @@ impl Addresses {
 
     /// The same for brokers that are known by their addresses.
     pub fn of_nodes(connector: Option<Arc<Connector>>, nodes: BTreeMap<String, i32>) -> Arc<Self> {
+        Self::of(connector, nodes, None)
+    }
+
+    /// For clients behind a gateway. These proxies stand in front of those that inject faults and
+    /// log requests, and do neither.
+    pub fn through(gateway: Arc<dyn Gateway>) -> Arc<Self> {
+        Self::of(None, BTreeMap::new(), Some(gateway))
+    }
+
+    fn of(
+        connector: Option<Arc<Connector>>,
+        nodes: BTreeMap<String, i32>,
+        gateway: Option<Arc<dyn Gateway>>,
+    ) -> Arc<Self> {
         Arc::new_cyclic(|me| Self {
             nodes,
+            gateway,
             connector,
             proxies: Mutex::default(),
             me: me.clone(),
@@ -116,11 +142,11 @@ impl Addresses {
             if let Some(&id) = self.nodes.get(address)
                 && let Some(proxy) = self.proxy_of(id, &host, port.into()).await
             {
-                ours.push(proxy.to_string());
+                ours.push(self.advertised(proxy));
                 continue;
             }
             let proxy = KafkaProxy::open((host, port), self.me.clone(), None)?;
-            ours.push(proxy.address.to_string());
+            ours.push(self.advertised(proxy.address));
             self.first.lock().await.push(proxy);
         }
         Ok(ours.join(","))
@@ -137,6 +163,19 @@ impl Addresses {
         let id = i32::try_from(node.0).unwrap_or(-1);
         let proxy = proxies.get(&id).ok_or(ClusterError::NoSuchNode(node))?;
         Ok(proxy.wire.obey(order))
+    }
+
+    fn advertised(&self, proxy: SocketAddr) -> String {
+        format!("{}:{}", self.advertised_host(proxy), proxy.port())
+    }
+
+    /// The host at which clients reach a proxy from now on.
+    fn advertised_host(&self, proxy: SocketAddr) -> String {
+        let Some(gateway) = &self.gateway else {
+            return proxy.ip().to_string();
+        };
+        gateway.forward(proxy.port());
+        gateway.host().to_owned()
     }
 
     /// The address of that broker's proxy, which is opened on first use.
@@ -194,7 +233,7 @@ impl Addresses {
                 continue;
             }
             let proxy = self.proxy_of(id.0, host, *port).await?;
-            *host = StrBytes::from_string(proxy.ip().to_string());
+            *host = StrBytes::from_string(self.advertised_host(proxy));
             *port = proxy.port().into();
             some = true;
         }

@@ -45,7 +45,7 @@ use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use tokio::sync::watch;
 
-pub use address::Addresses;
+pub use address::{Addresses, Gateway};
 pub use proxy::{KafkaProxies, KafkaProxy};
 
 use fetch_positions::FetchPositions;

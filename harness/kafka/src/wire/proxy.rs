@@ -102,6 +102,8 @@ pub(super) struct ProxyContext {
     pub odd: Option<Arc<Odd>>,
     pub gross: Option<Arc<Gross>>,
     pub connector: Option<Arc<Connector>>,
+    /// Its requests do not go into the run's log of requests.
+    pub is_unlogged: bool,
 }
 
 /// Forwards each connection to its `destination`, or closes it if it has none.
@@ -173,8 +175,10 @@ impl ProxyContext {
             port: behind.port,
         };
         let pump = Pump::new(&self.wire, route, addresses.as_deref(), self.odd.as_deref());
-        let pump = pump.failing(self.gross.as_deref());
-        let pump = pump.logging_requests_to(format!("{}:{}", behind.host, behind.port));
+        let mut pump = pump.failing(self.gross.as_deref());
+        if !self.is_unlogged {
+            pump = pump.logging_requests_to(format!("{}:{}", behind.host, behind.port));
+        }
         self.wire.state().senders.insert(from);
         pump.run(requests, to_client, broker).await;
         self.wire.state().senders.remove(&from);

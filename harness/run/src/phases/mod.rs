@@ -407,6 +407,7 @@ impl<'a> Run<'a> {
         Ok(context
             .with_output(output.cloned())
             .created_with(replicas, accepted)
+            .with_deployment(self.backend.deploy_application().await?)
             .in_folder(self.backend.folder()))
     }
 

@@ -6,8 +6,10 @@
 mod codec;
 mod commands;
 mod deliveries;
+mod environment;
 mod feeder;
 mod follower;
+mod instance;
 mod latest;
 mod lists;
 mod pipeline;
@@ -26,6 +28,8 @@ use anyhow::{Context as _, anyhow};
 use async_trait::async_trait;
 use checker_base::duration::Limits;
 use checker_history::application::{self as history, AT_LEAST_ONCE, EXACTLY_ONCE};
+use checker_history::observation::TESTBED_FAILURE;
+use harness_base::containers::Deployment;
 use harness_base::flag::{Flag, InHunts, Optional, Shrink};
 use harness_base::history::Proof;
 use harness_base::limits::Unmet;
@@ -36,7 +40,7 @@ use tokio::time::sleep;
 use super::spec::one_of;
 use super::spec::parse_command;
 use super::{Activity, Context, Stage, WorkloadSpec};
-use commands::Environment;
+use commands::RETRY;
 use pipeline::Pipeline;
 use process::{Application, Ends};
 use trial::Unchecked;
@@ -82,6 +86,9 @@ harness_base::flags! {
     /// `harness fault` can order request faults, and incidents can show their requests.
     PROXY: Flag<bool> = Flag::switch("proxy").shrunk(Shrink::Keep).in_hunts(InHunts::CommandLine);
 }
+
+/// The value of [`EXEC`] for an application whose file names its container.
+pub const IN_CONTAINER: &str = "(container)";
 
 /// In the run's folder, the socket through which `harness fault` reaches it.
 pub const NEMESIS_SOCKET: &str = "nemesis.sock";
@@ -190,60 +197,49 @@ impl Exec {
         }
     }
 
-    /// Prepares the application's state, and returns the environment of each instance.
-    async fn prepare(context: &Context, topics: &Topics) -> anyhow::Result<Vec<Environment>> {
-        let (file, clients) = (&context.spec.application, &context.clients);
-        let (bootstrap, group) = (&clients.settings.bootstrap, group_of(clients.stem()));
-        let absolute = |name| std::path::absolute(context.file(name)?);
-        let dir = absolute("application")?;
-        if file.is_given() {
-            std::fs::create_dir_all(&dir)
-                .with_context(|| format!("{} cannot be created", dir.display()))?;
+    /// Starts the services of an application in containers, unless the run is interrupted first.
+    async fn deploy(
+        context: &Context,
+        topics: &Topics,
+        deployment: &dyn Deployment,
+    ) -> anyhow::Result<()> {
+        let instances = environment::of_containers(context, topics, deployment.bootstrap())?;
+        notice!("starting the application's containers");
+        let interrupt = async {
+            while !context.is_interrupted() {
+                sleep(POLL).await;
+            }
+        };
+        tokio::select! {
+            prepared = deployment.prepare(&instances) => prepared.map_err(anyhow::Error::msg),
+            () = interrupt => Err(anyhow!("the run was interrupted")),
         }
-        // A test can then call `harness fault` without installing it.
-        let path = std::env::var_os("PATH").unwrap_or_default();
-        let own = std::env::current_exe()
-            .ok()
-            .and_then(|it| Some(it.parent()?.to_owned()));
-        let path = std::env::join_paths(std::env::split_paths(&path).chain(own)).ok();
-        let variables = [
-            ("KAFKA_BOOTSTRAP_SERVERS", Some(bootstrap.clone())),
-            ("GROUP_ID", Some(group.clone())),
-            ("INPUT_TOPIC", topics.input.clone()),
-            ("OUTPUT_TOPIC", topics.outputs.first().cloned()),
-            (
-                NEMESIS_VARIABLE,
-                Some(absolute(NEMESIS_SOCKET)?.to_string_lossy().into_owned()),
-            ),
-            ("PATH", path.and_then(|it| it.into_string().ok())),
-        ];
-        let variables = Vec::from_iter(
-            variables
-                .into_iter()
-                .filter_map(|(name, it)| Some((name.to_owned(), it?))),
-        );
-        let mut environments = Vec::new();
-        for instance in 1..=file.instances() {
-            let of_templates = file.variables(bootstrap, &group, &dir, instance);
-            let mut variables = variables.clone();
-            variables.push(("APPLICATION_INSTANCE".to_owned(), instance.to_string()));
-            variables.extend(file.environment(&of_templates)?);
-            environments.push(Environment {
-                variables,
-                of_templates,
-            });
+    }
+
+    /// Returns when a service on which the application depends has failed, and else never.
+    async fn failure_of_service(context: &Context) -> Unchecked {
+        let Some(deployment) = &context.deployment else {
+            return std::future::pending().await;
+        };
+        loop {
+            if let Err(why) = deployment.check_services().await {
+                return Unchecked::WrongSetUp(why);
+            }
+            sleep(RETRY).await;
         }
-        if let Some(setup) = &file.setup {
-            let setup = environments[0].command(context, "setup", 0, setup)?;
-            setup.run().await.map_err(|why| anyhow!("{why}"))?;
-        }
-        Ok(environments)
     }
 
     async fn start(&mut self, context: &Context) -> Result<(), Unchecked> {
         let spec = &context.spec;
         let topics = spec.application_topics(context.clients.stem());
-        let environments = Self::prepare(context, &topics).await?;
+        let environments = environment::of_commands(context, &topics)?;
+        if let Some(deployment) = &context.deployment {
+            Self::deploy(context, &topics, &**deployment).await?;
+        }
+        if let Some(setup) = &spec.application.setup {
+            let setup = environments[0].command(context, "setup", 0, setup)?;
+            setup.run().await.map_err(|why| anyhow!("{why}"))?;
+        }
         let has_pipeline = spec.flags.text(&GUARANTEE).is_some();
         if has_pipeline {
             self.pipeline = Some(Pipeline::new(context, &topics, &environments[0]).await?);
@@ -263,8 +259,20 @@ impl Exec {
         if let Some(pipeline) = &mut self.pipeline {
             pipeline.start(&application);
             notice!("waiting for the application's first outputs");
-            pipeline.trial(context, &application).run().await?;
+            tokio::select! {
+                biased;
+                failure = Self::failure_of_service(context) => return Err(failure),
+                tried = pipeline.trial(context, &application).run() => tried?,
+            }
             application.end_trial();
+        }
+        if let Some(deployment) = &context.deployment
+            && let Some(services) = deployment
+                .find_services()
+                .await
+                .map_err(anyhow::Error::msg)?
+        {
+            application.add_services(services);
         }
         Ok(())
     }
@@ -340,6 +348,13 @@ impl Activity for Exec {
             },
             (Stage::Finish, pipeline) => {
                 let had_its_time = application.finish().await;
+                if let Some(why) = context
+                    .deployment
+                    .as_ref()
+                    .and_then(|all| all.own_failure())
+                {
+                    context.clients.recorder.observe(TESTBED_FAILURE, why);
+                }
                 if let Some(pipeline) = pipeline {
                     pipeline.finish(context, had_its_time).await;
                 }

@@ -1,6 +1,7 @@
 //! Application files (`--application FILE`), which describe a service as it is. An empty one is the
 //! contract of `--guarantee`. `docs/application-files.md` is the reference.
 
+mod container;
 mod entries;
 pub(super) mod ids;
 pub(super) mod inputs;
@@ -13,6 +14,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use checker_history::application::{AT_LEAST_ONCE, Destination, EXACTLY_ONCE};
+use harness_base::containers::Description;
 use harness_base::source::{SourceError, Text};
 use harness_base::table::{self, Parsed, Table};
 use harness_base::template::{self, OUTPUT_MIB_MAX, Template};
@@ -52,6 +54,8 @@ pub struct ApplicationFile {
     pub in_order: bool,
     /// Its topics may exist already, and its lists may have the ids of others.
     pub allows_existing: bool,
+    /// Its image or Compose service, if it is no command.
+    pub container: Option<Description>,
     /// It is started again when it exits.
     pub(super) restarts: bool,
     /// Those that are created, and not checked.
@@ -108,7 +112,9 @@ impl ApplicationFile {
         let is_described = of_input.is_some() || top.entries.contains_key("output");
         let guarantee = one_of(&top, "guarantee", [AT_LEAST_ONCE, EXACTLY_ONCE])?;
         let switch = |key| Ok(top.get(key, |it| top.switch(it))?.unwrap_or(false));
+        let outputs = Outputs::read(&top, &input)?;
         let read = Self {
+            container: container::read(&top, dir, &outputs)?,
             guarantee: guarantee.or(is_described.then_some(AT_LEAST_ONCE)),
             in_order: switch("in-order")?,
             allows_existing: switch("allow-existing")?,
@@ -116,7 +122,7 @@ impl ApplicationFile {
             other_topics: topics(&top, "topics")?,
             setup: command(&top, "setup")?,
             env: templates(&top, "env", &OF_RUN)?,
-            outputs: Outputs::read(&top, &input)?,
+            outputs,
             instances: instances(&top)?,
             input,
             dir: dir.to_owned(),

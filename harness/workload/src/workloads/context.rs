@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use harness_base::containers::Deployment;
 use harness_base::limits::{Limit, Limits, Wait};
 use harness_base::seed::{self, Use};
 use harness_base::threads::on_thread;
@@ -45,6 +46,8 @@ pub struct Context {
     pub(super) created_with: (i16, Vec<(String, String)>),
     /// The clients of the application's topics.
     of_application: Vec<Clients>,
+    /// The application's containers, if its file names any.
+    pub(super) deployment: Option<Arc<dyn Deployment>>,
     folder: Option<PathBuf>,
     /// The session timeout of members, if the brokers decide it.
     pub(super) brokers_session_timeout: Duration,
@@ -95,6 +98,7 @@ impl Context {
             output: None,
             created_with: (1, Vec::new()),
             of_application: Vec::new(),
+            deployment: None,
             folder: None,
             brokers_session_timeout: Duration::ZERO,
             interrupted: Arc::new(interrupted),
@@ -131,6 +135,12 @@ impl Context {
     pub(super) fn on_application_topic(&self, name: &str) -> Clients {
         let added = self.of_application.iter().find(|it| *it.topic == *name);
         added.map_or_else(|| self.clients.on_topic(name.into()), Clients::clone)
+    }
+
+    /// Adds the containers of the user's application.
+    #[must_use]
+    pub fn with_deployment(self, deployment: Option<Arc<dyn Deployment>>) -> Self {
+        Self { deployment, ..self }
     }
 
     /// Sets the run's folder, where a user's programs get their logs.

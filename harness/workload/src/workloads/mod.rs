@@ -35,7 +35,7 @@ use serde::{Deserialize, Serialize};
 pub use activity::{Activity, Stage};
 pub use administration::ADMINISTER;
 pub use application::{
-    APPLICATION, EXEC, EXIT_WITHIN, GUARANTEE, IN_ORDER, INPUT_RATE, NEMESIS_SOCKET,
+    APPLICATION, EXEC, EXIT_WITHIN, GUARANTEE, IN_CONTAINER, IN_ORDER, INPUT_RATE, NEMESIS_SOCKET,
     NEMESIS_VARIABLE, PROXY, Topics as ApplicationTopics,
 };
 pub use application_file::ApplicationFile;

@@ -21,7 +21,7 @@ use harness_security::Connector;
 use nemesis_core::{ClockReading, ClusterError, NodeId, Skew};
 use tokio::time::{Instant, sleep};
 
-use super::{engine, heal};
+use super::{engine, heal, own_container};
 use crate::runtime::{KAFKA_IMAGE, lock};
 use crate::target_file::TargetCluster;
 use harness_kafka::kafka::{Conn, RequestError, create_clocks, time_of_day};
@@ -48,6 +48,7 @@ const OTHER_LIBRARY_DIRS: [&str; 5] = [
 /// The offset files of a cluster's clocks.
 pub struct Clocks {
     dir: PathBuf,
+    dir_for_engine: PathBuf,
     last: Arc<LastSet>,
     /// The library's path in each image that has been searched.
     libraries: tokio::sync::Mutex<BTreeMap<String, String>>,
@@ -84,9 +85,11 @@ fn environment_with(library: &str) -> Vec<String> {
 impl Clocks {
     /// Creates clocks without skew under the run's data directory.
     pub fn new(data: &Path, nodes: impl Iterator<Item = NodeId>) -> io::Result<Self> {
+        // The engine needs an absolute path.
+        let dir = std::path::absolute(data)?.join(DIR);
         let clocks = Self {
-            // The engine needs an absolute path.
-            dir: std::path::absolute(data)?.join(DIR),
+            dir_for_engine: own_container::path_for_engine(&dir).map_err(io::Error::other)?,
+            dir,
             last: Arc::default(),
             libraries: tokio::sync::Mutex::default(),
         };
@@ -105,7 +108,12 @@ impl Clocks {
     pub fn mount(&self, node: NodeId) -> Mount {
         Mount {
             target: Some(MOUNT_POINT.to_owned()),
-            source: Some(self.of(node).display().to_string()),
+            source: Some(
+                self.dir_for_engine
+                    .join(node.to_string())
+                    .display()
+                    .to_string(),
+            ),
             typ: Some(MountType::BIND),
             read_only: Some(true),
             ..Mount::default()

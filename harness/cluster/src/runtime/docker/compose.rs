@@ -4,15 +4,16 @@
 //! brokers, and [`project`] the other roles. Network faults go through [`agents`].
 //! Disk faults act on a [`copy`] of the project, which a [`session`] owns.
 
-mod agents;
-mod containers;
-mod copy;
+pub(super) mod agents;
+pub(super) mod containers;
+pub(super) mod copy;
 mod discovery;
 mod project;
+mod published;
 mod restarts;
-mod rewrite;
+pub(super) mod rewrite;
 mod selection;
-mod session;
+pub(super) mod session;
 mod storage;
 
 use std::collections::HashMap;
@@ -40,6 +41,7 @@ use self::containers::{Container, FILES, PROJECT};
 use self::copy::Definition;
 use self::discovery::Member;
 use self::project::Project;
+use self::published::PublishedPorts;
 use self::restarts::Restarts;
 use self::session::{Session, Template};
 use super::engine::{self, Engine};
@@ -68,6 +70,8 @@ pub struct ComposeDriver {
     template: Result<Template, String>,
     session: Mutex<Option<Arc<Session>>>,
     restarts: Arc<Restarts>,
+    /// Present if the harness runs in a container.
+    _published: Option<PublishedPorts>,
     /// Set only by [`Self::restored`].
     left: Left,
 }
@@ -138,7 +142,11 @@ impl ComposeDriver {
         if !is_running && !for_disks {
             return Err(not_running(&file, name.as_deref(), &engine));
         }
-        let definition = Definition::read(&file, &containers);
+        if !is_running {
+            disks::possible_on(Platform::Docker)?;
+            published::check_copy_is_reachable()?;
+        }
+        let definition = Definition::read(std::slice::from_ref(&file), &containers);
         let (definition, image) = tokio::join!(definition, AgentImage::of(docker, harness));
         let examine = async |containers| {
             let mut driver = Self::discover(&file, docker, containers, secured, limits).await?;
@@ -169,6 +177,7 @@ impl ComposeDriver {
         };
         driver.template = definition.and_then(|definition| {
             disks::possible_on(Platform::Docker)?;
+            published::check_copy_is_reachable()?;
             definition.check(&driver.found)?;
             Ok(Template {
                 definition,
@@ -220,6 +229,7 @@ impl ComposeDriver {
         connector: Option<&Connector>,
         limits: &Limits,
     ) -> Result<Self, String> {
+        let published = PublishedPorts::reach(docker, &containers).await?;
         // Another file of the project may hold another cluster. A copy comes from no file.
         let mut own = containers.clone();
         own.retain(|it| containers::is_of(it, file));
@@ -233,6 +243,7 @@ impl ComposeDriver {
         };
         Ok(Self {
             doubts,
+            _published: published,
             ..Self::of(file, project)
         })
     }
@@ -248,6 +259,7 @@ impl ComposeDriver {
             template: Err(NO_AGENT.to_owned()),
             session: Mutex::default(),
             restarts: Arc::default(),
+            _published: None,
             left: Left::default(),
         }
     }
@@ -579,14 +591,7 @@ impl Driver for ComposeDriver {
 
     async fn service_state(&self, node: NodeId) -> Result<NodeState, String> {
         let name = self.container_of(node)?;
-        let found = containers::inspect(&engine::connect().await?, &name).await?;
-        let state = found.state.unwrap_or_default();
-        let code = state.exit_code.and_then(|code| code.try_into().ok());
-        Ok(match (state.running, state.restarting, state.paused) {
-            (Some(false), ..) | (_, Some(true), _) => NodeState::Stopped { code },
-            (.., Some(true)) => NodeState::Paused,
-            _ => NodeState::Running,
-        })
+        containers::state(&engine::connect().await?, &name).await
     }
 
     async fn disk(

@@ -332,13 +332,15 @@ pub async fn check_image(image: &str) -> Result<(), String> {
 }
 
 fn with_hint(image: &str, error: &Error) -> String {
+    if !engine::is_missing(error) {
+        return engine::message(error);
+    }
     let (kafka, _) = KAFKA_IMAGE.split_once(':').unwrap_or_default();
     let hint = match image.split_once(':') {
-        _ if !engine::is_missing(error) => String::new(),
         Some((name, version)) if name == kafka => {
             format!("; `targets/kafka/build-image.sh {version}` builds it")
         }
         _ => format!("; build it, or fetch it with `docker pull {image}`"),
     };
-    engine::message(error) + &hint
+    format!("the engine lacks the image {image}{hint}")
 }

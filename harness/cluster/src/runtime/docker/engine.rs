@@ -11,7 +11,7 @@ use bollard::models::{ContainerState, ContainerSummary};
 use nemesis_core::{ClusterError, NodeId};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::endpoint;
+use super::{endpoint, own_container};
 use crate::runtime::local::ledger::ProcessId;
 use crate::runtime::{RuntimeError, refused};
 
@@ -25,6 +25,8 @@ pub const HOST: &str = "harness.host";
 pub(super) const NAMESPACE: &str = "harness.pid-namespace";
 /// The owner's [`ProcessId`] as JSON, for when its journal is hidden or was deleted.
 pub(super) const PROCESS: &str = "harness.process";
+/// The id of the container in which the owner runs, if that is one of this engine.
+pub(super) const CONTAINER: &str = "harness.container";
 /// The label of an empty volume that marks a cluster as kept, for runs that cannot see its folder.
 pub(super) const KEPT: &str = "harness.kept";
 
@@ -59,6 +61,7 @@ impl Engine {
             ));
         };
         let version = version.map_err(help)?;
+        own_container::learn_from(&docker).await;
         let mut parts = version.components.iter().flatten();
         let is_podman = parts.any(|part| part.name.starts_with("Podman"));
         let name = if is_podman { "Podman" } else { "Docker" };
@@ -172,13 +175,15 @@ pub(super) fn this_namespace() -> String {
 pub fn labels(run: &str, journal: &Path) -> HashMap<String, String> {
     let journal = std::path::absolute(journal).unwrap_or_else(|_| journal.to_owned());
     let process = serde_json::to_string(&ProcessId::now(std::process::id()));
-    HashMap::from([
+    let mut labels = HashMap::from([
         (RUN.to_owned(), run.to_owned()),
         (JOURNAL.to_owned(), journal.display().to_string()),
         (HOST.to_owned(), this_host()),
         (NAMESPACE.to_owned(), this_namespace()),
         (PROCESS.to_owned(), process.unwrap_or_default()),
-    ])
+    ]);
+    labels.extend(own_container::get().map(|own| (CONTAINER.to_owned(), own.id.clone())));
+    labels
 }
 
 /// A filter for the resources of one run, or of all runs.

@@ -12,7 +12,7 @@ use bollard::query_parameters::{
 use nemesis_core::journal::{self, Found};
 use tokio::time::{Instant, sleep};
 
-use super::{engine, network, signals};
+use super::{engine, network, own_container, signals};
 use crate::runtime::local::ledger::ProcessId;
 use crate::runtime::{Healed, RuntimeError};
 
@@ -41,7 +41,7 @@ pub async fn heal(dead: &[Found], kept: bool, healed: &mut Healed) -> Result<(),
             left.labels.get(engine::JOURNAL).map_or("", String::as_str),
         ));
         let is_marked = mark.exists() || left.labels.contains_key(engine::KEPT);
-        match alive(&left.labels, dead) {
+        match why_spared(&docker, &left.labels, dead).await {
             None if is_marked && !kept => {
                 let why = "it was started with --keep (`harness heal` removes it)";
                 healed.alive.push(format!("run {run}: {why}"));
@@ -66,7 +66,7 @@ pub async fn abandoned(dead: &[Found]) -> Result<Vec<String>, RuntimeError> {
     };
     let mut all = Vec::new();
     for left in list(&docker, None).await?.into_values() {
-        if alive(&left.labels, dead).is_none() {
+        if why_spared(&docker, &left.labels, dead).await.is_none() {
             all.extend(
                 left.containers
                     .iter()
@@ -85,7 +85,23 @@ pub fn kept_mark(journal: &Path) -> PathBuf {
     journal.with_extension("kept")
 }
 
-/// The reason to leave a run alone, if there is one.
+/// The reason to leave a run alone, if there is one. No harness outlives its own container.
+async fn why_spared(
+    docker: &Docker,
+    labels: &HashMap<String, String>,
+    dead: &[Found],
+) -> Option<String> {
+    if let Some(container) = labels.get(engine::CONTAINER) {
+        match engine::state(docker, container).await {
+            Ok(state) if state.running == Some(false) => return None,
+            Err(error) if engine::is_missing(&error) => return None,
+            _ => {}
+        }
+    }
+    alive(labels, dead)
+}
+
+/// Why its journal and its process show that a run may be alive, if they do.
 fn alive(labels: &HashMap<String, String>, dead: &[Found]) -> Option<String> {
     let of = |label: &str| labels.get(label).map_or("", String::as_str);
     let path = Path::new(of(engine::JOURNAL));
@@ -232,6 +248,9 @@ async fn remove_all(docker: &Docker, left: &Resources) -> Result<Vec<String>, Ru
         removed.push(format!("volume {name}"));
     }
     for name in &left.networks {
+        if let Some(own) = own_container::get() {
+            own.leave(docker, name).await;
+        }
         let result = docker.remove_network(name).await;
         engine::ignore_missing(result).map_err(failed("network", name))?;
         removed.push(format!("network {name}"));

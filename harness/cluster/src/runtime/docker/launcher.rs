@@ -10,7 +10,8 @@ use bollard::Docker;
 use bollard::container::AttachContainerResults;
 use bollard::errors::Error;
 use bollard::models::{
-    ContainerCreateBody, EndpointSettings, HostConfig, NetworkConnectRequest, NetworkingConfig,
+    ContainerCreateBody, EndpointSettings, HostConfig, HostConfigLogConfig, NetworkConnectRequest,
+    NetworkingConfig,
 };
 use bollard::query_parameters::{AttachContainerOptionsBuilder, CreateContainerOptionsBuilder};
 use futures_util::StreamExt as _;
@@ -42,6 +43,11 @@ impl AgentImage {
         Self { name, words }
     }
 
+    /// A command that exits at once.
+    pub fn brief_command(&self) -> Vec<String> {
+        [&self.words[..], &["--version".to_owned()]].concat()
+    }
+
     /// Builds the image if it does not exist.
     pub async fn of(docker: &Docker, harness: &Executable) -> Result<Self, String> {
         let artifacts = Artifacts::of_agent_alone(harness);
@@ -62,6 +68,7 @@ pub enum Network<'a> {
 }
 
 /// Starts agents.
+#[derive(Clone)]
 pub struct Launcher {
     pub docker: Docker,
     pub image: AgentImage,
@@ -71,7 +78,14 @@ pub struct Launcher {
 /// A running agent. It exits when this is dropped.
 pub struct Sidecar {
     pub name: String,
-    _attached: Mutex<AttachContainerResults>,
+    attached: Mutex<AttachContainerResults>,
+}
+
+impl Sidecar {
+    /// Its standard input and output. It exits when they are dropped.
+    pub fn into_streams(self) -> AttachContainerResults {
+        self.attached.into_inner()
+    }
 }
 
 impl Launcher {
@@ -98,7 +112,12 @@ impl Launcher {
 
     /// Starts an agent that accepts commands. It removes any rules that an earlier one left.
     pub async fn attach(&self, network: Network<'_>) -> Result<Sidecar, String> {
-        let (sidecar, line) = self.run(vec!["sidecar".to_owned()], network).await?;
+        self.serve("sidecar", network).await
+    }
+
+    /// Starts an agent with a command that goes on after it has printed [`READY`].
+    pub async fn serve(&self, command: &str, network: Network<'_>) -> Result<Sidecar, String> {
+        let (sidecar, line) = self.run(vec![command.to_owned()], network).await?;
         if line != READY {
             self.remove(sidecar).await?;
             return Err(format!("the agent printed {line:?}"));
@@ -121,8 +140,8 @@ impl Launcher {
         let name = format!("harness-{}{SIDECAR_SUFFIX}", uuid::Uuid::new_v4().simple());
         let why = match timeout(START_TIMEOUT, self.start(&name, command, network)).await {
             Ok(Ok((attached, line))) => {
-                let _attached = Mutex::new(attached);
-                return Ok((Sidecar { name, _attached }, line));
+                let attached = Mutex::new(attached);
+                return Ok((Sidecar { name, attached }, line));
             }
             Ok(Err(error)) => engine::message(&error),
             Err(_) => format!("no response within {} s", START_TIMEOUT.as_secs()),
@@ -165,6 +184,11 @@ impl Launcher {
                 network_mode: mode,
                 pid_mode,
                 auto_remove: Some(true),
+                // The output of a gateway is all that the brokers' clients send.
+                log_config: Some(HostConfigLogConfig {
+                    typ: Some("none".to_owned()),
+                    config: None,
+                }),
                 cap_drop: Some(vec!["ALL".to_owned()]),
                 cap_add: Some(capabilities.into_iter().map(str::to_owned).collect()),
                 ..HostConfig::default()

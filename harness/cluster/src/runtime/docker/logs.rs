@@ -1,11 +1,13 @@
-//! Streams a broker's log to the run's folder, so that it survives a killed harness.
+//! Streams a container's log to the run's folder, so that it survives a killed harness.
 
 use std::path::Path;
 use std::time::Duration;
 
 use bollard::Docker;
+use bollard::container::AttachContainerResults;
 use bollard::query_parameters::AttachContainerOptionsBuilder;
 use futures_util::StreamExt;
+use harness_base::program::Log;
 use tokio::fs::OpenOptions;
 use tokio::io::AsyncWriteExt;
 use tokio::task::JoinHandle;
@@ -26,13 +28,7 @@ pub async fn follow(docker: &Docker, container: &str, file: &Path) -> Result<Out
         .open(file)
         .await;
     let mut file = opened.map_err(|error| format!("{}: {error}", file.display()))?;
-    let options = AttachContainerOptionsBuilder::default()
-        .stdout(true)
-        .stderr(true)
-        .stream(true)
-        .build();
-    let attached = docker.attach_container(container, Some(options)).await;
-    let mut attached = attached.map_err(|error| super::engine::message(&error))?;
+    let mut attached = attach(docker, container).await?;
     let task = tokio::spawn(async move {
         while let Some(Ok(piece)) = attached.output.next().await {
             // A full disk ends the log, but not the run.
@@ -43,6 +39,27 @@ pub async fn follow(docker: &Docker, container: &str, file: &Path) -> Result<Out
         }
     });
     Ok(Output(task))
+}
+
+/// [`follow`] for the bounded log of a user's program.
+pub async fn follow_into(docker: &Docker, container: &str, log: Log) -> Result<Output, String> {
+    let mut attached = attach(docker, container).await?;
+    Ok(Output(tokio::spawn(async move {
+        while let Some(Ok(piece)) = attached.output.next().await {
+            log.write(piece.as_ref());
+        }
+        log.flush();
+    })))
+}
+
+async fn attach(docker: &Docker, container: &str) -> Result<AttachContainerResults, String> {
+    let options = AttachContainerOptionsBuilder::default()
+        .stdout(true)
+        .stderr(true)
+        .stream(true)
+        .build();
+    let attached = docker.attach_container(container, Some(options)).await;
+    attached.map_err(|error| super::engine::message(&error))
 }
 
 /// Waits until a container has exited and its output is in the file, and returns its exit code.

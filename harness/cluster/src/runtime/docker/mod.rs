@@ -6,23 +6,26 @@
 //! only its process, and a network fault is an `exec` of the agent in the sidecar.
 //!
 //! Clients connect to a node's own address if the engine is local, and otherwise to published ports
-//! (`HARNESS_DOCKER_PUBLISH=1` forces that).
+//! (`HARNESS_DOCKER_PUBLISH=1` forces that). A harness in a container joins the nodes' network.
 //!
 //! Every resource is labelled with its run, journal and host, so that it can be removed at the end,
 //! or by the next harness if this one is killed.
 
 mod agent;
+pub mod application;
 pub mod clocks;
 mod compose;
 mod containers;
 pub(super) use containers::check_image;
 mod endpoint;
 mod engine;
+pub mod gateway;
 mod heal;
 mod image;
 mod launcher;
 mod logs;
 mod network;
+mod own_container;
 mod private;
 mod runtime;
 mod sidecars;
@@ -66,6 +69,7 @@ use crate::artifacts::{Artifacts, Executable};
 pub use compose::ComposeDriver;
 pub use heal::{abandoned, heal};
 pub use image::{image_defaults, load_image};
+pub(super) use own_container::why_mounts_are_hidden;
 
 pub(super) const RUNTIME: Definition = Definition {
     auto: true,
@@ -156,6 +160,7 @@ async fn start(layout: Layout, artifacts: &Artifacts) -> Result<Arc<dyn Runtime>
     let labels = engine::labels(&spec.run_id, &spec.journal);
     let begun = async {
         let subnet = network::create(&docker, &name, labels.clone()).await?;
+        let access = Access::to(&docker, &name, subnet, indirect).await?;
         let mut cluster = Containers {
             docker: docker.clone(),
             layout,
@@ -163,10 +168,7 @@ async fn start(layout: Layout, artifacts: &Artifacts) -> Result<Arc<dyn Runtime>
             name,
             labels,
             subnet,
-            access: match network::may_be_direct(subnet) {
-                true => Access::Direct,
-                false => indirect,
-            },
+            access,
             signalled: Mutex::default(),
             nodes: Vec::new(),
             kafka_proxies: ClientProxies::default(),
@@ -201,7 +203,7 @@ impl Containers {
             self.nodes = self.sidecars().await?;
         }
         let layout = &self.layout;
-        if self.access != Access::Direct && layout.advertises_own_address() {
+        if !self.access.is_direct() && layout.advertises_own_address() {
             return Err(RuntimeError::failed(
                 "starting brokers that advertise their containers' addresses",
                 "this engine's containers can be reached only at published ports; give the target \
@@ -327,7 +329,7 @@ impl Cluster for Containers {
         let begin = Instant::now();
         let reaching = async {
             let mut stream = tokio::net::TcpStream::connect(to).await?;
-            if self.access != Access::Direct {
+            if !self.access.is_direct() {
                 // The engine's proxy accepts every connection, so only a response counts.
                 stream.write_all(API_VERSIONS.as_bytes()).await?;
                 stream.read_u8().await?;

@@ -9,7 +9,7 @@ use bollard::models::{Ipam, IpamConfig, NetworkCreateRequest};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::engine;
+use super::{engine, own_container};
 use crate::runtime::{RuntimeError, plan};
 
 /// Subnets are chosen from 10.128.0.0/24 to 10.255.255.0/24.
@@ -24,6 +24,8 @@ pub const SIDECAR_SUFFIX: &str = "-net";
 pub enum Access {
     /// At the nodes' own addresses.
     Direct,
+    /// At the same addresses, from the harness's own container, which has joined their network.
+    Joined,
     /// Through ports that each sidecar publishes.
     Published,
     /// Through ports that a relay publishes. With rootless Podman, traffic to a node's own
@@ -32,12 +34,38 @@ pub enum Access {
 }
 
 impl Access {
-    /// The clients' address as a node sees it: the gateway's, or the relay's.
+    /// Chooses the way to a new network. `indirect` is the way through published ports.
+    pub async fn to(
+        docker: &Docker,
+        network: &str,
+        subnet: Ipv4Addr,
+        indirect: Self,
+    ) -> Result<Self, RuntimeError> {
+        let Some(own) = own_container::get().filter(|own| own.has_own_network()) else {
+            return Ok(if may_be_direct(subnet) {
+                Self::Direct
+            } else {
+                indirect
+            });
+        };
+        let joined = own.join(docker, network, Some(Self::Joined.client_address(subnet)));
+        joined
+            .await
+            .map_err(RuntimeError::at("reaching the brokers"))?;
+        Ok(Self::Joined)
+    }
+
+    /// Whether clients connect to the nodes' own addresses.
+    pub fn is_direct(self) -> bool {
+        matches!(self, Self::Direct | Self::Joined)
+    }
+
+    /// The clients' address as a node sees it: the gateway's, or that of their container.
     pub fn client_address(self, subnet: Ipv4Addr) -> Ipv4Addr {
         let gateway = plan::address_in(subnet, 0);
         match self {
             Self::Direct | Self::Published => gateway,
-            Self::Relayed => Ipv4Addr::from_bits(gateway.to_bits() + 1),
+            Self::Relayed | Self::Joined => Ipv4Addr::from_bits(gateway.to_bits() + 1),
         }
     }
 }
@@ -118,7 +146,7 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Whether containers may be reachable at their own addresses: the network's gateway is a local
 /// address. With Docker Desktop, or a rootless or remote engine, it is not.
-pub fn may_be_direct(subnet: Ipv4Addr) -> bool {
+fn may_be_direct(subnet: Ipv4Addr) -> bool {
     let asked_not_to = std::env::var(PUBLISH).is_ok_and(|value| value == "1");
     !asked_not_to && TcpListener::bind((plan::address_in(subnet, 0), 0)).is_ok()
 }

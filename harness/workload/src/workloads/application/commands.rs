@@ -4,21 +4,30 @@ use std::io::{self, Read as _};
 use std::sync::Arc;
 use std::time::Duration;
 
-use harness_base::limits::{Limit, Limits};
+use harness_base::containers::Deployment;
+use harness_base::limits::{Limit, Limits, Wait};
 use harness_base::program::{Program, quoted};
-use harness_base::template::{Template, Value};
+use harness_base::template::Template;
 use harness_base::threads::on_thread;
 use tokio::time::sleep;
 
+use super::environment::Environment;
 use crate::workloads::Context;
 use crate::workloads::application_file::ids;
 use crate::workloads::context::InterruptCheck;
 
 /// A list that is longer than this is nonsense.
-const OUTPUT_MIB_MAX: u64 = 256;
+const OUTPUT_MIB_MAX: usize = 256;
+/// The shell's exit code for a program that does not exist.
+const NO_SUCH_PROGRAM: i32 = 127;
 const POLL: Duration = Duration::from_millis(20);
 /// Between two attempts.
 pub(super) const RETRY: Duration = Duration::from_millis(500);
+
+struct Ended {
+    code: Option<i32>,
+    output: Vec<u8>,
+}
 
 pub(super) enum Failure {
     /// Another attempt may succeed.
@@ -31,12 +40,6 @@ impl std::fmt::Display for Failure {
         let (Self::Exited(why) | Self::Hopeless(why)) = self;
         f.write_str(why)
     }
-}
-
-/// What one instance of the application knows about the run. Commands share that of the first.
-pub(super) struct Environment {
-    pub variables: Vec<(String, String)>,
-    pub of_templates: Value,
 }
 
 impl Environment {
@@ -56,6 +59,8 @@ impl Environment {
         Ok(Command {
             key,
             program: Arc::new(Program::new(&format!("sh -c {}", quoted(&script)), &log)?),
+            script,
+            service: None,
             variables: self.variables.clone(),
             limits: context.limits().clone(),
             is_interrupted: context.interrupted.clone(),
@@ -67,6 +72,9 @@ impl Environment {
 pub(super) struct Command {
     pub key: &'static str,
     pub program: Arc<Program>,
+    pub script: String,
+    /// The service in which it runs, with that service's own environment.
+    pub service: Option<(Arc<dyn Deployment>, String)>,
     pub variables: Vec<(String, String)>,
     pub limits: Limits,
     pub is_interrupted: InterruptCheck,
@@ -87,19 +95,44 @@ impl Command {
         )
     }
 
+    fn hopeless(&self, what: impl std::fmt::Display) -> Failure {
+        Failure::Hopeless(format!("the `{}` command {what}", self.key))
+    }
+
     /// Runs it for up to the recovery limit, and returns its standard output.
     pub async fn run(&self) -> Result<String, Failure> {
-        let key = self.key;
         let wait = self.limits.recovery().wait(&*self.is_interrupted);
-        let hopeless = |what: String| Failure::Hopeless(format!("the `{key}` command {what}"));
+        let ended = match &self.service {
+            Some((deployment, service)) => self.run_in(&**deployment, service, &wait).await?,
+            None => self.run_here(&wait).await?,
+        };
+        let Some(Ended { code, output }) = ended else {
+            return Err(match (self.is_interrupted)() {
+                true => self.hopeless("was interrupted"),
+                false => self.hopeless(format!("did not end within {}", wait.limit())),
+            });
+        };
+        match code {
+            _ if output.len() == OUTPUT_MIB_MAX << 20 => {
+                Err(self.hopeless(format!("printed over {OUTPUT_MIB_MAX} MiB")))
+            }
+            Some(0) => Ok(String::from_utf8_lossy(&output).into_owned()),
+            Some(NO_SUCH_PROGRAM) => Err(Failure::Hopeless(self.describe_exit(code))),
+            _ => Err(Failure::Exited(self.describe_exit(code))),
+        }
+    }
+
+    /// Returns `None` if the wait is over first.
+    async fn run_here(&self, wait: &Wait<'_>) -> Result<Option<Ended>, Failure> {
+        let key = self.key;
         let (program, variables) = (self.program.clone(), self.variables.clone());
         let started = on_thread(key, move || program.start_piped(&[], &variables)).await;
         let (instance, output) =
-            started.map_err(|it| hopeless(format!("cannot be started: {it}")))?;
+            started.map_err(|error| self.hopeless(format!("cannot be started: {error}")))?;
         let reading = tokio::spawn(on_thread(key, move || {
             let mut bytes = Vec::new();
             output
-                .take(OUTPUT_MIB_MAX << 20)
+                .take((OUTPUT_MIB_MAX << 20) as u64)
                 .read_to_end(&mut bytes)
                 .map(|_| bytes)
         }));
@@ -109,29 +142,42 @@ impl Command {
         }
         let ended = process.ended();
         on_thread(key, || instance.stop(Duration::ZERO)).await;
-        if ended.is_none() {
-            return Err(hopeless(match (self.is_interrupted)() {
-                true => "was interrupted".to_owned(),
-                false => format!("did not end within {}", wait.limit()),
-            }));
-        }
-        let bytes = reading.await.map_err(io::Error::other).flatten();
-        let bytes = bytes.map_err(|it| hopeless(format!("cannot be read: {it}")))?;
-        match ended.flatten() {
-            _ if bytes.len() as u64 == OUTPUT_MIB_MAX << 20 => {
-                Err(hopeless(format!("printed over {OUTPUT_MIB_MAX} MiB")))
+        let Some(code) = ended else {
+            return Ok(None);
+        };
+        let output = reading.await.map_err(io::Error::other).flatten();
+        let output = output.map_err(|error| self.hopeless(format!("cannot be read: {error}")))?;
+        Ok(Some(Ended { code, output }))
+    }
+
+    /// The same in a service, which a fault may keep down for a while.
+    async fn run_in(
+        &self,
+        deployment: &dyn Deployment,
+        service: &str,
+        wait: &Wait<'_>,
+    ) -> Result<Option<Ended>, Failure> {
+        let end_of_wait = async {
+            while !wait.is_over() {
+                sleep(POLL).await;
             }
-            Some(0) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
-            code => {
-                let why = self.describe_exit(code);
-                // The shell's code for a program that does not exist.
-                Err(if code == Some(127) {
-                    Failure::Hopeless(why)
-                } else {
-                    Failure::Exited(why)
-                })
-            }
+        };
+        let executed = tokio::select! {
+            executed = deployment.execute(service, &self.script, OUTPUT_MIB_MAX << 20) => executed,
+            () = end_of_wait => return Ok(None),
+        };
+        let key = self.key;
+        let failed = |why| Failure::Exited(format!("the `{key}` command cannot be started: {why}"));
+        let executed = executed.map_err(failed)?;
+        self.program.log().write(&executed.errors);
+        if executed.code != Some(0) && executed.errors.is_empty() {
+            // The engine says on standard output that an image has no shell.
+            self.program.log().write(&executed.output);
         }
+        Ok(Some(Ended {
+            code: executed.code,
+            output: executed.output,
+        }))
     }
 
     /// Repeats it until it succeeds, within `limit` and until `is_pointless`. A store may

@@ -23,7 +23,8 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use super::codec::{Codec, Direction};
-use super::commands::{Environment, RETRY};
+use super::commands::RETRY;
+use super::environment::Environment;
 use super::feeder::Feeder;
 use super::follower::{BACKOFF, Follower};
 use super::lists::{Lists, Sink};
@@ -96,7 +97,8 @@ async fn open_sinks(context: &Context, environment: &Environment) -> Result<Vec<
         let Some(script) = &output.list else {
             continue;
         };
-        let command = environment.command(context, "list", sinks.len(), script)?;
+        let mut command = environment.command(context, "list", sinks.len(), script)?;
+        command.service = context.deployment.clone().zip(output.list_in.clone());
         let sink = Sink::new(file.clone(), position, command)
             .await
             .map_err(Unchecked::NoList)?;

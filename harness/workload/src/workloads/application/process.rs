@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -13,17 +13,15 @@ use checker_history::observation::{NOTE, TESTBED_FAILURE};
 use futures_util::future::{BoxFuture, join_all};
 use harness_base::history::{Recorder, Stall};
 use harness_base::limits::Expired;
-use harness_base::process::Process;
-use harness_base::program::{Instance, Program};
-use harness_base::signals;
+use harness_base::program::{Log, Program};
 use harness_base::threads::{lock, on_thread};
 use nemesis_core::cluster::ProcessCommand;
-use nemesis_core::{ApplicationControl, NodeState};
-use nix::sys::signal::Signal;
+use nemesis_core::{ApplicationControl, Cluster, NodeState};
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::commands::Environment;
+use super::environment::Environment;
+use super::instance::{Handle, Instance, Launch};
 use super::reach;
 use super::resumption::{Resumption, SESSION};
 use crate::workloads::Context;
@@ -59,7 +57,9 @@ pub(super) enum Ends {
 }
 
 pub(super) struct Application {
-    program: Arc<Program>,
+    launch: Launch,
+    /// Its database and other services, if it runs in a Compose project.
+    services: OnceLock<Arc<dyn Cluster>>,
     /// One for each instance.
     slots: Vec<Slot>,
     recorder: Recorder,
@@ -112,10 +112,8 @@ impl Slot {
         lock(&self.current)
     }
 
-    fn process(&self) -> Option<Process> {
-        self.current()
-            .as_ref()
-            .map(|instance| instance.process.clone())
+    fn process(&self) -> Option<Handle> {
+        self.current().as_ref().map(Instance::handle)
     }
 
     fn has_finished(&self) -> bool {
@@ -143,7 +141,12 @@ impl Application {
         resumption: Option<Resumption>,
     ) -> io::Result<Arc<Self>> {
         let line = context.spec.command().unwrap_or_default();
-        let program = Program::new(line, &context.file("application.log")?)?;
+        let log = context.file("application.log")?;
+        let launch = match &context.deployment {
+            Some(deployment) => Launch::Containers(deployment.clone(), Log::create(&log)?),
+            None => Launch::Command(Arc::new(Program::new(line, &log)?)),
+        };
+        let has_restart_policy = context.deployment.iter().any(|all| all.restarts());
         let application = Arc::new_cyclic(|this| {
             let slots = environments
                 .into_iter()
@@ -158,11 +161,12 @@ impl Application {
                     zombie_since: Mutex::default(),
                 });
             Self {
-                program: Arc::new(program),
+                launch,
+                services: OnceLock::new(),
                 slots: slots.collect(),
                 recorder: context.clients.recorder.clone(),
                 ends,
-                restarts: context.spec.application.restarts,
+                restarts: context.spec.application.restarts || has_restart_policy,
                 restart_count: AtomicU32::new(0),
                 last_start: Mutex::new(Instant::now()),
                 trial: Mutex::new(resumption.is_some().then_some(None)),
@@ -190,17 +194,16 @@ impl Application {
     }
 
     async fn spawn_now(&self, slot: &Slot) -> io::Result<()> {
-        let (program, variables) = (self.program.clone(), slot.variables.clone());
-        let instance = on_thread("application", move || program.start(&variables)).await?;
-        let process = instance.process.clone();
+        let instance = self.launch.start(slot.position, &slot.variables).await?;
+        let process = instance.handle();
         *lock(&slot.zombie_since) = None;
         *lock(&self.last_start) = Instant::now();
         *slot.current() = Some(instance);
         let (this, position) = (slot.application.clone(), slot.position);
         tokio::spawn(async move {
-            process.wait().await;
+            let code = process.exit_code().await;
             if let Some(this) = this.upgrade() {
-                this.exited(&this.slots[position], &process).await;
+                this.exited(&this.slots[position], &process, code).await;
             }
         });
         Ok(())
@@ -214,12 +217,10 @@ impl Application {
         }
     }
 
-    async fn exited(&self, slot: &Slot, process: &Process) {
-        let is_current = |instance: &mut Instance| instance.process.pid() == process.pid();
-        let Some(instance) = slot.current().take_if(is_current) else {
+    async fn exited(&self, slot: &Slot, process: &Handle, code: Option<i32>) {
+        let Some(instance) = slot.current().take_if(|instance| instance.has(process)) else {
             return;
         };
-        let code = process.ended().flatten();
         let seconds = self.began.elapsed().as_secs_f64();
         let has_finished = code == Some(0) && self.ends != Ends::Never;
         slot.has_finished.store(has_finished, Ordering::Release);
@@ -229,7 +230,7 @@ impl Application {
             (false, _) => (APPLICATION_FAILED, self.name(slot, "the application")),
         };
         let how = code.map_or(String::new(), |code| format!(" with code {code}"));
-        on_thread("application", || instance.stop(Duration::ZERO)).await;
+        self.end(instance, Duration::ZERO).await;
         if has_finished && !self.slots.iter().all(Slot::has_finished) {
             return;
         }
@@ -257,7 +258,7 @@ impl Application {
                     json!({"code": code, "seconds": seconds}),
                 ),
             }
-            notice!("{what}; {}", self.program.log().quote(LINES_SHOWN));
+            notice!("{what}; {}", self.launch.log().quote(LINES_SHOWN));
         }
     }
 
@@ -297,7 +298,7 @@ impl Application {
     }
 
     pub fn quote_log(&self) -> String {
-        self.program.log().quote(LINES_SHOWN)
+        self.launch.log().quote(LINES_SHOWN)
     }
 
     pub fn has_failed(&self) -> bool {
@@ -308,7 +309,7 @@ impl Application {
     pub fn give_up(&self, kind: &str, what: &str, hint: &str) {
         if !self.has_ended.swap(true, Ordering::AcqRel) {
             self.recorder.observe(kind, what);
-            notice!("{what} ({hint}); {}", self.program.log().quote(LINES_SHOWN));
+            notice!("{what} ({hint}); {}", self.launch.log().quote(LINES_SHOWN));
         }
     }
 
@@ -329,15 +330,31 @@ impl Application {
     }
 
     async fn stop(&self, slot: &Slot, grace: Duration) {
-        let Some(instance) = slot.current().take() else {
-            return;
-        };
-        if !on_thread("application", move || instance.stop(grace)).await && !grace.is_zero() {
-            let what =
-                format!("The application still ran {grace:?} after SIGTERM, and was killed.");
-            notice!("{what}");
-            self.recorder.observe(NOTE, what);
+        let instance = slot.current().take();
+        if let Some(instance) = instance {
+            self.end(instance, grace).await;
         }
+    }
+
+    async fn end(&self, instance: Instance, grace: Duration) {
+        match instance.stop(grace).await {
+            Ok(false) if !grace.is_zero() => {
+                let what =
+                    format!("The application still ran {grace:?} after SIGTERM, and was killed.");
+                notice!("{what}");
+                self.recorder.observe(NOTE, what);
+            }
+            Ok(_) => {}
+            Err(why) => {
+                let what = format!("the application cannot be stopped: {why}");
+                self.recorder.observe(TESTBED_FAILURE, what);
+            }
+        }
+    }
+
+    /// Lets the nemesis reach the services on which it depends.
+    pub fn add_services(&self, services: Arc<dyn Cluster>) {
+        self.services.get_or_init(|| services);
     }
 
     /// Stops it for good. Returns whether it ran for as long as it was meant to.
@@ -411,8 +428,8 @@ impl ApplicationControl for Slot {
         self.is_held.store(ends_it, Ordering::Release);
         let done = match (command, self.process()) {
             (ProcessCommand::Start, None) => application.spawn(self).await,
-            (ProcessCommand::Pause, Some(process)) => signals::freeze(&process).await,
-            (ProcessCommand::Resume, Some(process)) => signals::send(&process, Signal::SIGCONT),
+            (ProcessCommand::Pause, Some(process)) => process.pause().await,
+            (ProcessCommand::Resume, Some(process)) => process.resume().await,
             (ProcessCommand::Kill | ProcessCommand::Stop, _) => {
                 let grace = GRACE * u32::from(command == ProcessCommand::Stop);
                 application.stop(self, grace).await;
@@ -431,7 +448,7 @@ impl ApplicationControl for Slot {
         if self.application.upgrade()?.has_ended() || self.has_finished() {
             return None;
         }
-        match self.process().map(|process| signals::state_of(&process)) {
+        match self.process().map(|process| process.state()) {
             None if self.is_held.load(Ordering::Acquire) => Some(NodeState::Stopped { code: None }),
             // It has exited by itself, and is about to be recorded or started again.
             None | Some(NodeState::Stopped { .. }) => None,
@@ -455,7 +472,7 @@ impl ApplicationControl for Application {
     async fn why_out_of_reach(&self) -> Option<String> {
         let deadline = Instant::now() + CONNECTED_WITHIN;
         while !self.was_connected.load(Ordering::Acquire) {
-            let supervisor = self.slots.iter().find_map(Slot::process)?.pid();
+            let supervisor = self.slots.iter().find_map(Slot::process)?.supervisor()?;
             let ports = self.broker_ports.clone();
             let found = on_thread("application", move || reach::examine(supervisor, &ports)).await;
             if found.is_connected {
@@ -467,7 +484,7 @@ impl ApplicationControl for Application {
                 return Some(format!(
                     "no process of the command is connected to the cluster, so it only launches \
                      the application{}, and a signal would not reach that; run the application \
-                     itself as the command",
+                     itself as the command, or name its image in [container] of --application FILE",
                     launcher.unwrap_or_default()
                 ));
             } else {
@@ -496,6 +513,10 @@ impl ApplicationControl for Application {
                 return has_resumed;
             }
         }
+    }
+
+    fn services(&self) -> Option<Arc<dyn Cluster>> {
+        self.services.get().cloned()
     }
 
     fn time_awaited(&self) -> Duration {

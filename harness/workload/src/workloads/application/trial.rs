@@ -102,7 +102,7 @@ impl Trial<'_> {
     async fn look_again(&self) -> Result<(), Unchecked> {
         let has_lists = self.lists.source.is_some() || !self.lists.sinks.is_empty();
         sleep(if has_lists { RETRY } else { POLL }).await;
-        let has_failed = || self.application.has_failed();
+        let has_failed = || self.application.has_failed() || self.application.keeps_exiting();
         let mut listed = self.lists.update_sinks(has_failed).await;
         if listed.is_ok() && self.progress().has_output() {
             listed = self.lists.update_source(has_failed).await;
@@ -269,6 +269,9 @@ impl Trial<'_> {
         };
         let within = format!("within {limit}");
         match &self.progress().example {
+            None if self.application.keeps_exiting() => WrongSetUp(format!(
+                "it exited at every start, and wrote nothing {within}{input}"
+            )),
             _ if topics.is_empty() => NoList(format!(
                 "the `list` command printed no input's id {within}{input}; see application.log"
             )),

@@ -8,7 +8,7 @@ use regex_lite::Regex;
 
 use super::ids::{IdPlace, Part};
 
-pub(super) const KEYS: [&str; 11] = [
+pub(super) const KEYS: [&str; 12] = [
     "guarantee",
     "in-order",
     "partitioned-by-key",
@@ -18,6 +18,7 @@ pub(super) const KEYS: [&str; 11] = [
     "restart",
     "setup",
     "env",
+    "container",
     "input",
     "output",
 ];
@@ -92,7 +93,8 @@ pub(super) fn templates(
         let text: &str = name.get_ref();
         let why = match () {
             () if key != "env" => return Ok((text.to_owned(), table.template(value, known)?)),
-            () if KEYS.contains(&text) => {
+            // Released files may set systemd's variable of that name.
+            () if KEYS.contains(&text) && text != "container" => {
                 "this key is inside a table here; move it above the first [table]"
             }
             () if text.is_empty() || text.contains(['=', '\0']) => {

@@ -260,3 +260,47 @@ fn a_total_is_read_as_text_or_as_kafka_serializes_numbers() {
         assert_eq!((total.key.as_str(), total.value), ("a b", 7.0));
     }
 }
+
+const LATEST: &str =
+    "input.key = 'c{{ id % 2 }}'\noutput = { list = 'cat store', latest = true }\n";
+
+#[test]
+fn a_tombstone_has_no_value_and_deletes_its_key() {
+    let text = format!("{LATEST}input.tombstone = 'id > 2'");
+    let inputs = Inputs::new(Arc::new(read(&text, "").unwrap()), 1, 1);
+    let batch = inputs.next_batch(5, |_| Ok(())).unwrap();
+    let updates = Vec::from_iter(batch.iter().filter_map(|input| input.update_in(0)));
+    assert_eq!(
+        updates,
+        [("c1", 1), ("c0", 2), ("c1", 0), ("c0", 0), ("c1", 0)]
+    );
+    let tombstone = inputs.record(5);
+    assert_eq!(tombstone.value, None);
+    assert_eq!(inputs.identify(&tombstone.borrowed(), 0), Some(5));
+}
+
+#[test]
+fn mistakes_about_latest_values_and_containers_come_with_their_fixes() {
+    for (text, fix) in [
+        (
+            "output = { list = 'cat store', latest = true }",
+            "add to [input] a key",
+        ),
+        (
+            "input.key = 'k'\noutput.latest = true",
+            "add a `list` command",
+        ),
+        ("input.tombstone = 'id > 2'", "say `latest = true`"),
+        ("output.deletes = 'id > 2'", "needs `latest = true`"),
+        ("container.service = 'sink'", "a `compose` file"),
+        ("container = { image = 'a', service = 'b' }", "remove one"),
+        ("container.imgae = 'a'", "did you mean `image`"),
+        (
+            "container.image = 'a'\noutput = { list = 'ls', list-in = 'db' }",
+            "add `compose`",
+        ),
+    ] {
+        let why = read(text, "").unwrap_err().what;
+        assert!(why.contains(fix), "{text}: {why}");
+    }
+}

@@ -12,9 +12,10 @@ use super::Input;
 use super::entries::{command, condition, excludes, expression, one_of, place, section, topics};
 use super::ids::{IdPlace, Part};
 
-const KEYS: [&str; 15] = [
+const KEYS: [&str; 16] = [
     "topic",
     "list",
+    "list-in",
     "id",
     "when",
     "guarantee",
@@ -40,6 +41,8 @@ pub(in crate::workloads) struct Output {
     pub id: IdPlace,
     /// The command of a sink.
     pub list: Option<Template>,
+    /// The Compose service in which that command runs.
+    pub list_in: Option<String>,
     /// The condition for the inputs that belong here.
     pub when: Option<Template>,
     /// The command that turns the bytes of a record into text.
@@ -125,6 +128,7 @@ impl Output {
             destination: Destination::default(),
             id: place(table, "id")?.or(input.id.clone()).unwrap_or_default(),
             list: command(table, "list")?,
+            list_in: table.get("list-in", |value| table.string(value).map(str::to_owned))?,
             when: condition(table, "when")?,
             decode: command(table, "decode")?,
             aggregation: Aggregation::read(table)?,
@@ -176,7 +180,7 @@ impl Output {
             "`latest` describes a sink; add a `list` command that prints the id of each key's value"
         } else if input.key.is_none() && input.list.is_none() {
             "`latest` needs inputs with keys; add to [input] a key such as \
-             `key = \"c{{ id // 1000 }}-{{ id % 100 }}\"`"
+             `key = \"c{{ id // 4 - id % 4 * 25 }}\"`"
         } else {
             return Ok(true);
         };
@@ -198,6 +202,13 @@ impl Output {
         {
             let why = "this is the input topic; name the one that the application writes";
             return Err(mistake(table, "topic", why));
+        }
+        if self.list_in.is_some() && self.list.is_none() {
+            return Err(mistake(
+                table,
+                "list-in",
+                "`list-in` needs a `list` command",
+            ));
         }
         if input.list.is_some() && self.list.is_some() {
             let why = "both sides have a `list`; give one of them a `topic`";

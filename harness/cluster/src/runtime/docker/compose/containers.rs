@@ -8,10 +8,11 @@ use bollard::Docker;
 use bollard::models::{ContainerInspectResponse, ContainerSummary, EndpointSettings};
 use bollard::query_parameters::{ListContainersOptionsBuilder, LogsOptionsBuilder};
 use futures_util::StreamExt as _;
+use nemesis_core::NodeState;
 use nemesis_core::cluster::ProcessCommand;
 
 use crate::runtime::docker::engine::{self, ignore_already_in_state};
-use crate::runtime::docker::signals;
+use crate::runtime::docker::{own_container, signals};
 use crate::runtime::driver::addresses::Addresses;
 use crate::runtime::driver::ports::Host;
 
@@ -104,7 +105,11 @@ pub async fn list(docker: &Docker, labels: &[&str], all: bool) -> Result<Vec<Con
 /// relative to an unknown directory, and also the first file's directory.
 pub fn is_of(container: &Container, file: &Path) -> bool {
     let folder = Path::new(container.label(FOLDER));
-    let is_it = |path: PathBuf| path.canonicalize().is_ok_and(|path| path == file);
+    // A harness in a container knows the file under another path than Compose did.
+    let for_user = own_container::path_for_user(file);
+    let is_it = |path: PathBuf| {
+        for_user.as_ref() == Some(&path) || path.canonicalize().is_ok_and(|path| path == file)
+    };
     container
         .label(FILES)
         .split(',')
@@ -122,6 +127,16 @@ fn failed(name: &str) -> impl Fn(bollard::errors::Error) -> String {
 pub async fn inspect(docker: &Docker, name: &str) -> Result<ContainerInspectResponse, String> {
     let found = engine::retry_unparsable(|| docker.inspect_container(name, None)).await;
     found.map_err(failed(name))
+}
+
+pub async fn state(docker: &Docker, name: &str) -> Result<NodeState, String> {
+    let state = inspect(docker, name).await?.state.unwrap_or_default();
+    let code = state.exit_code.and_then(|code| code.try_into().ok());
+    Ok(match (state.running, state.restarting, state.paused) {
+        (Some(false), ..) | (_, Some(true), _) => NodeState::Stopped { code },
+        (.., Some(true)) => NodeState::Paused,
+        _ => NodeState::Running,
+    })
 }
 
 pub async fn act(docker: &Docker, name: &str, action: ProcessCommand) -> Result<(), String> {

@@ -1,11 +1,12 @@
-//! Brings up a private copy of a project with the user's Compose CLI, for disk faults.
+//! Brings up a private copy of a project with the user's Compose CLI, for disk faults and for
+//! applications.
 //!
 //! Everything in the copy has the run's labels, so it is removed like any cluster of ours.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::net::{Ipv4Addr, TcpListener};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
@@ -29,7 +30,7 @@ use super::rewrite::{self, Changes};
 use super::selection;
 use super::storage::{self, DataDirs};
 use crate::runtime::docker::launcher::Launcher;
-use crate::runtime::docker::{endpoint, engine};
+use crate::runtime::docker::{endpoint, engine, own_container};
 
 const PROGRAMS: [&[&str]; 2] = [&["docker", "compose"], &["docker-compose"]];
 const ENV_FILE: &str = "com.docker.compose.project.environment_file";
@@ -44,14 +45,23 @@ const PORTS: std::ops::Range<u16> = 20_000..32_000;
 const LAST_LINES: usize = 8;
 
 /// A project as Compose understands it.
+#[derive(Clone)]
 pub struct Definition {
     program: &'static [&'static str],
+    pub config: Json,
+}
+
+/// A copy of a project, whose containers may not exist yet.
+pub struct ProjectCopy {
+    program: &'static [&'static str],
+    name: String,
     config: Json,
 }
 
 impl Definition {
-    /// Reads `file`, or the files that the `running` containers of the project were created from.
-    pub async fn read(file: &Path, running: &[Container]) -> Result<Self, String> {
+    /// Reads the `given` files, of which there is at least one, or else those that the `running`
+    /// containers of the project were created from.
+    pub async fn read(given: &[PathBuf], running: &[Container]) -> Result<Self, String> {
         let label = |name| running.first().and_then(|it| it.labels.get(name));
         let paths = |name| {
             // A project that was started file by file has other files in each container.
@@ -68,7 +78,7 @@ impl Definition {
         };
         let files = Some(paths(FILES)).filter(|it| !it.is_empty());
         let options = [
-            ("--file", files.unwrap_or(vec![file.to_owned()])),
+            ("--file", files.unwrap_or(given.to_vec())),
             ("--env-file", paths(ENV_FILE)),
             ("--project-directory", paths(FOLDER)),
             (
@@ -85,7 +95,7 @@ impl Definition {
             if run(program, &["version".into()], &[]).await.is_ok() {
                 let config = serde_json::from_slice(&run(program, &arguments, &[]).await?);
                 let mut config = config.map_err(|error| format!("`compose config`: {error}"))?;
-                let profiles = selection::variable("COMPOSE_PROFILES", file)?;
+                let profiles = selection::variable("COMPOSE_PROFILES", &given[0])?;
                 rewrite::activate(&mut config, &profiles.unwrap_or_default());
                 return Ok(Self { program, config });
             }
@@ -150,12 +160,8 @@ impl Definition {
         moves_ports: bool,
         disks: BTreeMap<(String, String), PathBuf>,
     ) -> Result<(), String> {
-        let run_id = launcher.labels.get(engine::RUN).map_or("", String::as_str);
         let mut changes = Changes {
-            name: format!("harness-{run_id}"),
-            labels: launcher.labels.clone(),
             disks,
-            taken: subnets(&launcher.docker).await?,
             ..Changes::default()
         };
         let mut wanted = rewrite::published_ports(&self.config);
@@ -182,15 +188,42 @@ impl Definition {
             changes.ports.insert(port, free);
             reserved.push(listener);
         }
+        let copy = self.copy(launcher, changes).await?;
+        drop(reserved);
+        copy.up(launcher, &["--detach"]).await
+    }
+
+    /// Makes a copy for the run in the launcher's labels, with these further `changes`.
+    pub async fn copy(
+        &self,
+        launcher: &Launcher,
+        mut changes: Changes,
+    ) -> Result<ProjectCopy, String> {
+        let run_id = launcher.labels.get(engine::RUN).map_or("", String::as_str);
+        changes.name = format!("harness-{run_id}");
+        changes.labels = launcher.labels.clone();
+        changes.taken = subnets(&launcher.docker).await?;
         let binds = rewrite::writable_binds(&self.config);
         changes.volumes = storage::replace_binds(launcher, &changes.name, binds).await?;
-        let copy = rewrite::copy(self.config.clone(), &changes)?.to_string();
-        drop(reserved);
+        let mut config = rewrite::copy(self.config.clone(), &changes)?;
+        rewrite::translate_paths(&mut config, own_container::path_for_engine)?;
+        Ok(ProjectCopy {
+            program: self.program,
+            name: changes.name,
+            config,
+        })
+    }
+}
+
+impl ProjectCopy {
+    /// Runs `compose up` with these arguments.
+    pub async fn up(&self, launcher: &Launcher, more: &[&str]) -> Result<(), String> {
         // Through standard input, because the environment in it may hold secrets.
-        let name = format!("--project-name={}", changes.name);
-        let arguments = [name.as_str(), "--file=-", "up", "--detach"].map(OsString::from);
-        if let Err(why) = run(self.program, &arguments, copy.as_bytes()).await {
-            check_alive(launcher).await?;
+        let name = format!("--project-name={}", self.name);
+        let arguments = [&[name.as_str(), "--file=-", "up"], more].concat();
+        let arguments = Vec::from_iter(arguments.into_iter().map(OsString::from));
+        if let Err(why) = run(self.program, &arguments, self.config.to_string().as_bytes()).await {
+            check_alive(launcher, |_| true).await?;
             return Err(why);
         }
         Ok(())
@@ -265,15 +298,20 @@ async fn subnets(docker: &Docker) -> Result<Vec<rewrite::Subnet>, String> {
 }
 
 /// The copy's containers, without agents. With `all`, stopped ones too.
-async fn list(launcher: &Launcher, all: bool) -> Result<Vec<Container>, String> {
+pub async fn list(launcher: &Launcher, all: bool) -> Result<Vec<Container>, String> {
     let run = launcher.labels.get(engine::RUN).map_or("", String::as_str);
     let label = format!("{}={run}", engine::RUN);
     containers::list(&launcher.docker, &[&label, SERVICE], all).await
 }
 
-/// Fails with the end of its log if a container of the copy has failed for good.
-async fn check_alive(launcher: &Launcher) -> Result<(), String> {
-    for container in list(launcher, true).await? {
+/// Fails with the end of its log if a watched container of the copy has failed for good.
+pub async fn check_alive(
+    launcher: &Launcher,
+    is_watched: impl Fn(&Container) -> bool,
+) -> Result<(), String> {
+    let mut watched = list(launcher, true).await?;
+    watched.retain(is_watched);
+    for container in watched {
         let found = containers::inspect(&launcher.docker, &container.name).await?;
         let state = found.state.unwrap_or_default();
         let code = state.exit_code.unwrap_or(0);
@@ -305,7 +343,7 @@ pub async fn started(
     let began = Instant::now();
     let deadline = began + START_TIMEOUT.max(limits.start().time());
     loop {
-        check_alive(launcher).await?;
+        check_alive(launcher, |_| true).await?;
         let running = list(launcher, false).await?;
         for container in &running {
             let named = discovery::named_by(container, connector, limits, began).await;

@@ -13,6 +13,7 @@ use nemesis_core::{Capability, FaultKind, NodeId, Ports, Service};
 use super::containers::{self, Container};
 use super::discovery::Member;
 use crate::runtime::docker::launcher::Launcher;
+use crate::runtime::docker::own_container;
 use crate::runtime::driver::ports::{self, PortRoles, Surveyed};
 
 /// The containers of a project, and the brokers among them.
@@ -111,12 +112,15 @@ impl Project {
         self.containers[index].addresses.values().next().copied()
     }
 
-    /// Published ports are reached from the gateway of a network, or through a proxy container.
+    /// Published ports are reached from the gateway of a network, or through a proxy container. A
+    /// harness in a container comes from its own address.
     pub fn client_addresses(&self) -> Vec<Ipv4Addr> {
         let mut addresses = BTreeSet::new();
         for container in &self.containers {
             if self.is_broker(container) {
                 addresses.extend(&container.gateways);
+                let networks = container.addresses.keys();
+                addresses.extend(networks.filter_map(|name| own_container::get()?.address(name)));
             } else if self.is_proxy(container) {
                 addresses.extend(container.addresses.values());
             }

@@ -52,7 +52,7 @@ pub struct Changes {
     pub volumes: BTreeMap<PathBuf, String>,
 }
 
-fn escaped(text: &str) -> String {
+pub fn escaped(text: &str) -> String {
     text.replace('$', "$$")
 }
 
@@ -64,15 +64,15 @@ fn entries(object: &mut Json) -> impl Iterator<Item = (&String, &mut Json)> {
     object.as_object_mut().into_iter().flatten()
 }
 
-fn items(list: &Json) -> impl Iterator<Item = &Json> {
+pub fn items(list: &Json) -> impl Iterator<Item = &Json> {
     list.as_array().into_iter().flatten()
 }
 
-fn services(config: &Json) -> impl Iterator<Item = (&String, &Json)> {
+pub fn services(config: &Json) -> impl Iterator<Item = (&String, &Json)> {
     config["services"].as_object().into_iter().flatten()
 }
 
-fn remove(object: &mut Json, key: &str) -> Option<Json> {
+pub fn remove(object: &mut Json, key: &str) -> Option<Json> {
     object.as_object_mut()?.remove(key)
 }
 
@@ -82,6 +82,36 @@ pub fn writable_binds(config: &Json) -> Vec<(PathBuf, String)> {
     let binds = mounts.filter(|it| it["type"] == "bind" && it["read_only"] != true);
     let ends = |it: &Json| (unescaped(&it["source"]).into(), unescaped(&it["target"]));
     binds.map(ends).collect()
+}
+
+/// Replaces each path that the engine is to mount: of bind mounts, secrets and configs.
+pub fn translate_paths(
+    config: &mut Json,
+    translate: impl Fn(&Path) -> Result<PathBuf, String>,
+) -> Result<(), String> {
+    let replace = |path: Option<&mut Json>| {
+        if let Some(path) = path {
+            let translated = translate(Path::new(&unescaped(path)))?;
+            *path = json!(escaped(&translated.to_string_lossy()));
+        }
+        Ok::<_, String>(())
+    };
+    for (_, service) in entries(&mut config["services"]) {
+        let mounts = service.get_mut("volumes").and_then(Json::as_array_mut);
+        for mount in mounts
+            .into_iter()
+            .flatten()
+            .filter(|mount| mount["type"] == "bind")
+        {
+            replace(mount.get_mut("source"))?;
+        }
+    }
+    for key in ["secrets", "configs"] {
+        for (_, file) in config.get_mut(key).into_iter().flat_map(entries) {
+            replace(file.get_mut("file"))?;
+        }
+    }
+    Ok(())
 }
 
 /// Another service that can write to what `owner` mounts at `target`.

@@ -27,7 +27,7 @@ use crate::runtime::plan::Disks;
 use crate::runtime::{Healed, data};
 
 /// The engine completes the requests of an interrupted Compose CLI within this time.
-const SETTLE: Duration = Duration::from_secs(2);
+pub const SETTLE: Duration = Duration::from_secs(2);
 const INTERRUPT_POLL: Duration = Duration::from_millis(50);
 
 /// What is needed to copy a project.

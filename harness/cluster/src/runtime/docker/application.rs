@@ -1,0 +1,316 @@
+//! A user's application in containers, which an application file describes with `[container]`.
+//!
+//! It is a container of an image, or a service in a private copy of a Compose [`project`], with the
+//! [`services`] on which it depends. A [`gateway`](super::gateway) stands for the cluster there.
+//! Everything has the labels of a run, so it is removed like any cluster of ours.
+
+mod image;
+mod project;
+mod services;
+mod started;
+
+use std::collections::HashMap;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, OnceLock};
+
+use async_trait::async_trait;
+use bollard::container::LogOutput;
+use bollard::exec::{CreateExecOptions, StartExecResults};
+use futures_util::StreamExt as _;
+use harness_base::containers::{
+    Container, Deployment, Description, Executed, InstanceSettings, Source,
+};
+use harness_base::interrupt::{self, Leftover, Reminder};
+use harness_base::limits::Limits;
+use harness_base::program::Log;
+use harness_base::threads::{block_on_thread, lock};
+use harness_security::secrets;
+use nemesis_core::Cluster;
+use nemesis_core::cluster::ProcessCommand;
+
+use self::project::Excerpt;
+use self::services::Services;
+use self::started::Started;
+use super::compose::{containers, copy, session};
+use super::containers::check_image;
+use super::gateway::Gateway;
+use super::launcher::{AgentImage, Launcher};
+use super::{engine, heal, logs};
+use crate::artifacts::Executable;
+
+/// In the run's folder, the logs of the services.
+const LOGS: &str = "services";
+const LOG_LINES: &str = "20000";
+
+/// What a run starts for a description.
+#[derive(Clone)]
+enum Recipe {
+    Image(String),
+    Project(Arc<Excerpt>),
+}
+
+impl Recipe {
+    /// A project is read once, so that all runs of a hunt test the same one.
+    fn of(description: &Description) -> Result<Self, String> {
+        type Known = Vec<(Description, Result<Recipe, String>)>;
+        static KNOWN: Mutex<Known> = Mutex::new(Vec::new());
+        let mut known = lock(&KNOWN);
+        if let Some((_, recipe)) = known.iter().find(|(other, _)| other == description) {
+            return recipe.clone();
+        }
+        let recipe = block_on_thread(|| Self::read(description));
+        let recipe = recipe.unwrap_or_else(|error| Err(error.to_string()));
+        known.push((description.clone(), recipe.clone()));
+        recipe
+    }
+
+    async fn read(description: &Description) -> Result<Self, String> {
+        engine::connect().await?;
+        match &description.source {
+            Source::Image(image) => check_image(image)
+                .await
+                .map(|()| Self::Image(image.clone())),
+            Source::Service(service) => Ok(Self::Project(Arc::new(Excerpt::read(service).await?))),
+        }
+    }
+}
+
+/// Checks that the application can be started, and returns the services that faults can hit.
+pub fn examine(description: &Description) -> Result<Vec<String>, String> {
+    match Recipe::of(description) {
+        Ok(Recipe::Image(_)) => Ok(Vec::new()),
+        Ok(Recipe::Project(project)) => Ok(project.lasting_services()),
+        Err(why) => Err(format!("the application's container cannot start: {why}")),
+    }
+}
+
+/// The run to which an application belongs.
+pub struct Owner<'a> {
+    /// It differs from the id of the run's cluster.
+    pub id: &'a str,
+    /// The file whose lock shows that the run is alive.
+    pub journal: &'a Path,
+    pub folder: &'a Path,
+    /// `bootstrap.servers`, as the harness reaches the cluster.
+    pub bootstrap: &'a str,
+    pub limits: &'a Limits,
+}
+
+/// The containers of one run. Dropping it does not remove them: call [`Deployed::remove`].
+pub struct Deployed {
+    id: String,
+    recipe: Recipe,
+    command: Option<Vec<String>>,
+    launcher: Launcher,
+    gateway: Gateway,
+    log_folder: PathBuf,
+    limits: Limits,
+    /// The name of each instance's container.
+    instances: OnceLock<Vec<String>>,
+    services: OnceLock<Arc<Services>>,
+    _reminder: Reminder,
+}
+
+impl Deployed {
+    /// Creates no container yet.
+    pub async fn new(description: &Description, owner: &Owner<'_>) -> Result<Self, String> {
+        let recipe = Recipe::of(description)?;
+        let docker = engine::connect().await?;
+        let harness = Executable::this().map_err(|error| error.to_string())?;
+        let launcher = Launcher {
+            image: AgentImage::of(&docker, &harness).await?,
+            docker,
+            labels: engine::labels(owner.id, owner.journal),
+        };
+        let disguise = match &recipe {
+            Recipe::Image(_) => Default::default(),
+            Recipe::Project(project) => project.disguise.clone(),
+        };
+        let gateway = Gateway::new(owner.bootstrap, disguise).await;
+        let leftover = format!("the application's containers, named harness-{}", owner.id);
+        Ok(Self {
+            id: owner.id.to_owned(),
+            recipe,
+            command: description.command.clone(),
+            launcher,
+            gateway: gateway.map_err(|error| format!("opening a Kafka proxy: {error}"))?,
+            log_folder: owner.folder.join(LOGS),
+            limits: owner.limits.clone(),
+            instances: OnceLock::new(),
+            services: OnceLock::new(),
+            _reminder: interrupt::remind_of(Leftover::InEngine(leftover)),
+        })
+    }
+
+    fn instances(&self) -> &[String] {
+        self.instances.get().map_or(&[], Vec::as_slice)
+    }
+
+    fn is_service(&self, container: &containers::Container) -> bool {
+        !self.instances().contains(&container.name) && container.service != project::STARTER
+    }
+
+    /// The run's networks in the engine.
+    async fn networks(&self) -> Result<Vec<String>, String> {
+        let filters: HashMap<_, _> = engine::filter(Some(&self.id));
+        let options = bollard::query_parameters::ListNetworksOptionsBuilder::default();
+        let listed = self
+            .launcher
+            .docker
+            .list_networks(Some(options.filters(&filters).build()));
+        let networks = listed.await.map_err(|error| engine::message(&error))?;
+        Ok(networks
+            .into_iter()
+            .filter_map(|network| network.name)
+            .collect())
+    }
+
+    /// Stores the services' logs, and removes all containers, networks and volumes.
+    pub async fn remove(&self) -> Result<(), String> {
+        if self.instances.get().is_none() && interrupt::is_interrupted() {
+            tokio::time::sleep(session::SETTLE).await;
+        }
+        if let Some(services) = self.services.get() {
+            // Whatever is left of the agents is removed below.
+            let _ = services.agents.close().await;
+        }
+        if let Err(why) = self.store_logs().await {
+            notice!("warning: the logs of the application's services were not stored: {why}");
+        }
+        let removed = heal::remove_run(&self.launcher.docker, &self.id).await;
+        removed.map(drop).map_err(|error| error.to_string())
+    }
+
+    async fn store_logs(&self) -> Result<(), String> {
+        let mut all = copy::list(&self.launcher, true).await?;
+        all.retain(|container| self.is_service(container));
+        for container in all {
+            let log = containers::log(&self.launcher.docker, &container.name, LOG_LINES).await?;
+            let log = secrets::hidden(&String::from_utf8_lossy(&log));
+            let file = self.log_folder.join(format!("{}.log", container.service));
+            let written =
+                std::fs::create_dir_all(&self.log_folder).and_then(|()| std::fs::write(&file, log));
+            written.map_err(|error| format!("{}: {error}", file.display()))?;
+        }
+        Ok(())
+    }
+
+    async fn execute_in(
+        &self,
+        container: &str,
+        script: &str,
+        bytes_max: usize,
+    ) -> Result<Executed, bollard::errors::Error> {
+        let docker = &self.launcher.docker;
+        let options = CreateExecOptions {
+            attach_stdout: Some(true),
+            attach_stderr: Some(true),
+            cmd: Some(vec!["sh", "-c", script]),
+            ..CreateExecOptions::default()
+        };
+        let id = docker.create_exec(container, options).await?.id;
+        let mut executed = Executed::default();
+        if let StartExecResults::Attached { mut output, .. } = docker.start_exec(&id, None).await? {
+            while let Some(piece) = output.next().await {
+                match piece? {
+                    LogOutput::StdErr { message } => executed.errors.extend(message),
+                    piece => executed.output.extend(piece.as_ref()),
+                }
+                if executed.output.len().max(executed.errors.len()) >= bytes_max {
+                    executed.output.truncate(bytes_max);
+                    return Ok(executed);
+                }
+            }
+        }
+        // The engine may learn of the exit a moment after the output has ended.
+        loop {
+            let state = docker.inspect_exec(&id).await?;
+            if state.running != Some(true) {
+                executed.code = state.exit_code.and_then(|code| code.try_into().ok());
+                return Ok(executed);
+            }
+            tokio::time::sleep(super::POLL).await;
+        }
+    }
+}
+
+#[async_trait]
+impl Deployment for Deployed {
+    fn bootstrap(&self) -> &str {
+        &self.gateway.bootstrap
+    }
+
+    fn restarts(&self) -> bool {
+        matches!(&self.recipe, Recipe::Project(project) if project.restarts)
+    }
+
+    async fn prepare(&self, instances: &[InstanceSettings]) -> Result<(), String> {
+        let (launcher, command) = (&self.launcher, self.command.as_deref());
+        match &self.recipe {
+            Recipe::Image(name) => {
+                let names = image::create(launcher, &self.id, name, command, instances).await?;
+                self.instances.get_or_init(|| names);
+                self.gateway.start(launcher, &self.networks().await?).await
+            }
+            Recipe::Project(project) => {
+                let (copy, names) = project.create(launcher, command, instances).await?;
+                self.instances.get_or_init(|| names);
+                // A service may need Kafka to become healthy.
+                self.gateway
+                    .start(launcher, &self.networks().await?)
+                    .await?;
+                copy.up(launcher, &["--detach", project::STARTER]).await
+            }
+        }
+    }
+
+    async fn start(&self, instance: usize, log: &Log) -> Result<Arc<dyn Container>, String> {
+        let docker = &self.launcher.docker;
+        let name = self.instances().get(instance);
+        let name = name.ok_or("its container has not been created")?;
+        let output = logs::follow_into(docker, name, log.clone()).await?;
+        match self.services.get() {
+            Some(services) => services.start_container(name).await?,
+            None => containers::act(docker, name, ProcessCommand::Start).await?,
+        }
+        Ok(Arc::new(Started::watch(
+            docker.clone(),
+            name.clone(),
+            output,
+        )))
+    }
+
+    async fn execute(
+        &self,
+        service: &str,
+        script: &str,
+        bytes_max: usize,
+    ) -> Result<Executed, String> {
+        let running = copy::list(&self.launcher, false).await?;
+        let container = running
+            .iter()
+            .find(|container| container.service == service);
+        let container = container.ok_or(format!("service {service} is not running"))?;
+        let executed = self.execute_in(&container.name, script, bytes_max).await;
+        executed.map_err(|error| engine::message(&error))
+    }
+
+    async fn check_services(&self) -> Result<(), String> {
+        copy::check_alive(&self.launcher, |container| self.is_service(container)).await
+    }
+
+    async fn find_services(&self) -> Result<Option<Arc<dyn Cluster>>, String> {
+        let running = copy::list(&self.launcher, false).await?;
+        if !running.iter().any(|container| self.is_service(container)) {
+            return Ok(None);
+        }
+        let is_service = |container: &containers::Container| self.is_service(container);
+        let found = Services::of(&self.launcher, &running, is_service, &self.limits).await?;
+        Ok(Some(self.services.get_or_init(|| Arc::new(found)).clone()))
+    }
+
+    fn own_failure(&self) -> Option<String> {
+        let why = "the container through which the application reaches the cluster has exited";
+        self.gateway.has_failed().then(|| why.to_owned())
+    }
+}

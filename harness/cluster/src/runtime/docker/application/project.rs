@@ -1,0 +1,233 @@
+//! The part of a Compose project that an application needs, and its copy for a run.
+
+mod dependencies;
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use checker_base::suggest::nearest;
+use harness_base::containers::{ComposeService, InstanceSettings};
+use serde_json::{Map, Value as Json, json};
+
+use crate::runtime::docker::compose::copy::{self, Definition, ProjectCopy};
+use crate::runtime::docker::compose::rewrite::{self, Changes, escaped, remove};
+use crate::runtime::docker::gateway::Disguise;
+use crate::runtime::docker::launcher::Launcher;
+use crate::runtime::docker::{engine, own_container};
+
+/// A service that depends on all that the application does, and exits at once. Compose starts it,
+/// and so waits for the health checks and jobs that the project's author has asked for.
+pub const STARTER: &str = "harness-starter";
+
+pub struct Excerpt {
+    /// It has only the application and its services.
+    definition: Definition,
+    application: String,
+    /// The application's conditions, as in `depends_on`, with those of the services that it names.
+    conditions: Map<String, Json>,
+    pub disguise: Disguise,
+    /// The application has a restart policy, which the harness then follows in the engine's place.
+    pub restarts: bool,
+}
+
+impl Excerpt {
+    /// Fails if a run could not start the application.
+    pub async fn read(wanted: &ComposeService) -> Result<Self, String> {
+        if let Some((file, Err(error))) = wanted
+            .files
+            .iter()
+            .map(|file| (file, file.metadata()))
+            .find(|(_, found)| found.is_err())
+        {
+            return Err(format!(
+                "{}: {error}; correct `compose` in [container]",
+                file.display()
+            ));
+        }
+        let mut definition = Definition::read(&wanted.files, &[]).await?;
+        name_as_for_user(&mut definition.config, &wanted.files[0]);
+        let excerpt = Self::of(definition, wanted)?;
+        let changes = excerpt.changes();
+        let mut copy = rewrite::copy(excerpt.definition.config.clone(), &changes)?;
+        rewrite::translate_paths(&mut copy, own_container::path_for_engine)?;
+        check_images(&copy, &excerpt.definition.config, &wanted.files[0]).await?;
+        Ok(excerpt)
+    }
+
+    fn of(mut definition: Definition, wanted: &ComposeService) -> Result<Self, String> {
+        let config = &mut definition.config;
+        let named = [&wanted.durable, &wanted.listed_in].map(|names| names.iter());
+        let named = Vec::from_iter(named.into_iter().flatten());
+        let replaced = wanted.replaces.iter().flatten();
+        for name in replaced.chain(named.iter().copied()).chain([&wanted.name]) {
+            check_known(config, name, &wanted.files[0])?;
+        }
+        let replaced = match &wanted.replaces {
+            Some(names) => BTreeSet::from_iter(names.iter().cloned()),
+            None => dependencies::brokers(config),
+        };
+        let mut needed = named.iter().copied().chain([&wanted.name]);
+        if let Some(name) = needed.find(|name| replaced.contains(*name)) {
+            return Err(format!(
+                "the cluster takes the place of service {name}, so it does not run; correct \
+                 [container], or name the project's brokers with `replaces`"
+            ));
+        }
+        let disguise = dependencies::disguise(config, &replaced);
+        let conditions = dependencies::keep_needed(config, &wanted.name, &named, &replaced);
+        let policy = remove(&mut config["services"][&wanted.name], "restart");
+        let deployment = config["services"][&wanted.name].get_mut("deploy");
+        let of_deployment = deployment.and_then(|deploy| remove(deploy, "restart_policy"));
+        let restarts = policy.is_some_and(|policy| policy != "no")
+            || of_deployment.is_some_and(|policy| policy["condition"] != "none");
+        Ok(Self {
+            definition,
+            application: wanted.name.clone(),
+            conditions,
+            disguise,
+            restarts,
+        })
+    }
+
+    /// Every service is copied, whatever its profile is.
+    fn changes(&self) -> Changes {
+        let names = rewrite::services(&self.definition.config).map(|(name, _)| name.clone());
+        Changes {
+            running: names.collect(),
+            ..Changes::default()
+        }
+    }
+
+    /// The services, without the jobs that must have completed before the application starts.
+    pub fn lasting_services(&self) -> Vec<String> {
+        let config = &self.definition.config;
+        let names = rewrite::services(config).map(|(name, _)| name.clone());
+        names
+            .filter(|name| *name != self.application && !dependencies::is_job(config, name))
+            .collect()
+    }
+
+    /// Creates the copy's networks and containers. Returns it with the containers of the instances.
+    pub async fn create(
+        &self,
+        launcher: &Launcher,
+        command: Option<&[String]>,
+        instances: &[InstanceSettings],
+    ) -> Result<(ProjectCopy, Vec<String>), String> {
+        let mut definition = self.definition.clone();
+        let mut changes = self.changes();
+        let project = definition.config["name"]
+            .as_str()
+            .unwrap_or_default()
+            .to_owned();
+        let services = &mut definition.config["services"];
+        let mut original = services[&self.application].clone();
+        if original["image"].is_null() {
+            original["image"] = json!(format!("{project}-{}", self.application));
+        }
+        if let Some(words) = command {
+            original["command"] = words.iter().map(|word| escaped(word)).collect();
+        }
+        let mut names = Vec::new();
+        for (number, instance) in (1..).zip(instances) {
+            let name = match number {
+                1 => self.application.clone(),
+                _ => format!("{}-instance-{number}", self.application),
+            };
+            services[&name] = as_instance(original.clone(), instance);
+            if let Some(folder) = &instance.shared_folder {
+                let place = (name.clone(), folder.display().to_string());
+                changes.disks.insert(place, folder.clone());
+            }
+            changes.running.insert(name.clone());
+            names.push(name);
+        }
+        let command = launcher.image.brief_command();
+        services[STARTER] = json!({
+            "image": launcher.image.name,
+            "entrypoint": command,
+            "network_mode": "none",
+            "depends_on": self.conditions,
+        });
+        let copy = definition.copy(launcher, changes).await?;
+        copy.up(launcher, &["--no-start"]).await?;
+
+        let created = copy::list(launcher, true).await?;
+        let container_of = |service: &String| {
+            let found = created
+                .iter()
+                .find(|container| container.service == *service);
+            let missing = || format!("Compose has created no container for service {service}");
+            found
+                .map(|container| container.name.clone())
+                .ok_or_else(missing)
+        };
+        let containers: Result<_, _> = names.iter().map(container_of).collect();
+        Ok((copy, containers?))
+    }
+}
+
+/// The application's service with one container, and the harness's variables.
+fn as_instance(mut service: Json, instance: &InstanceSettings) -> Json {
+    remove(&mut service, "scale");
+    if let Some(deploy) = service.get_mut("deploy") {
+        remove(deploy, "replicas");
+    }
+    for (name, value) in &instance.variables {
+        service["environment"][name] = json!(escaped(value));
+    }
+    service
+}
+
+/// A project is named after its folder by default, and so are the images that it builds. In the
+/// harness's own container, that folder has another name.
+fn name_as_for_user(config: &mut Json, file: &Path) {
+    let name_of = |file: &Path| {
+        let folder = file.parent()?.file_name()?.to_string_lossy().to_lowercase();
+        let is_allowed = |letter: &char| letter.is_ascii_alphanumeric() || "_-".contains(*letter);
+        let name = String::from_iter(folder.chars().filter(is_allowed));
+        Some(name.trim_start_matches(['_', '-']).to_owned())
+    };
+    let for_user = own_container::path_for_user(file).and_then(|file| name_of(&file));
+    if let Some(name) = for_user.filter(|_| config["name"] == json!(name_of(file))) {
+        config["name"] = json!(name);
+    }
+}
+
+fn check_known(config: &Json, name: &str, file: &Path) -> Result<(), String> {
+    let known = Vec::from_iter(rewrite::services(config).map(|(name, _)| name.as_str()));
+    if known.contains(&name) {
+        return Ok(());
+    }
+    let hint = match nearest(name, known.iter().copied()) {
+        Some(near) => format!("did you mean `{near}`?"),
+        None => format!("it has {}", known.join(", ")),
+    };
+    Err(format!(
+        "{} has no service `{name}`; {hint}",
+        file.display()
+    ))
+}
+
+/// The harness neither pulls nor builds an image, so that a run changes nothing of the user's.
+async fn check_images(copy: &Json, original: &Json, file: &Path) -> Result<(), String> {
+    let docker = engine::connect().await?;
+    for (name, service) in rewrite::services(copy) {
+        let image = service["image"].as_str().unwrap_or_default();
+        match docker.inspect_image(image).await {
+            Ok(_) => {}
+            Err(error) if engine::is_missing(&error) => {
+                let is_built = original["services"][name].get("build").is_some();
+                let verb = if is_built { "build" } else { "pull" };
+                let file = own_container::path_for_user(file).unwrap_or(file.to_owned());
+                return Err(format!(
+                    "the engine lacks the image {image} of service {name}; run `docker compose -f \
+                     {} {verb} {name}`",
+                    file.display()
+                ));
+            }
+            Err(error) => return Err(format!("the image {image}: {}", engine::message(&error))),
+        }
+    }
+    Ok(())
+}
