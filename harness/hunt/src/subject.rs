@@ -70,6 +70,8 @@ impl Subject {
             .read_target()
             .and(unsized_args.read_application());
         target.map_err(|error| (Exit::BadInput, error.to_string()))?;
+        let services = unsized_args.application_services();
+        services.map_err(|why| (Exit::Infrastructure, why))?;
         let mut args = unsized_args.sized();
         args.set_nemesis(kinds.to_vec(), Choice::Named);
         args.derive(&flags::OUT, out.to_owned());

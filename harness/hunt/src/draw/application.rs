@@ -1,8 +1,8 @@
 //! Draws the plan of a hunt for an application's bugs.
 //!
 //! An application loses or repeats a record when a request fails, when a broker loses what only it
-//! had, or when its process ends between two steps. Runs are few, so each plan has some of all
-//! that, and consecutive seeds take the likeliest episodes in turn.
+//! had, when its database fails, or when its process ends between two steps. Runs are few, so each
+//! plan has some of all that, and consecutive seeds take the likeliest episodes in turn.
 //!
 //! After a kill, a plan leaves no time for a session to expire, because the nemesis waits until
 //! output resumes.
@@ -13,7 +13,7 @@ use nemesis_core::{Action, Chain, FaultKind, Shape, Target, Trigger};
 use rand::Rng as _;
 
 use super::chains::{pause_of_all_brokers, refusal_of};
-use crate::{Facts, Plan, Step};
+use crate::{Facts, Plan, Service, Step};
 
 const LEAD_IN_MS: u64 = 1_000;
 /// Between two episodes, the application is to get back to work.
@@ -58,6 +58,14 @@ pub const KINDS: [FaultKind; 13] = [
     FaultKind::ApplicationStop,
 ];
 
+/// The further kinds for an application with a database or other services.
+pub const KINDS_FOR_SERVICES: [FaultKind; 2] = [FaultKind::Reset, FaultKind::HalfOpen];
+/// These make the application's writes to a service fail.
+const FAILURES_OF_SERVICE: [FaultKind; 3] = [FaultKind::Reset, FaultKind::Kill, FaultKind::Stop];
+/// These make those writes hang.
+const SILENCES_OF_SERVICE: [FaultKind; 3] =
+    [FaultKind::Partition, FaultKind::Pause, FaultKind::HalfOpen];
+
 /// What the search knows of an application.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
@@ -78,6 +86,8 @@ pub struct Application {
     pub has_several_instances: bool,
     /// Its file makes promises about single outputs, beyond one guarantee.
     pub has_further_promises: bool,
+    /// Those on which it depends, such as its database.
+    pub services: Vec<Service>,
 }
 
 impl Application {
@@ -117,9 +127,10 @@ pub(super) fn draw(
     };
     // One run of an aggregation may take a whole short hunt, so each tries to make it count twice.
     let is_even = seed.is_multiple_of(2);
+    let writes_only_to_services = !application.produces && !application.services.is_empty();
     if application.consumes && (is_even || application.aggregates) {
         episodes.kill_during_refusal(Request::OffsetCommit);
-    } else {
+    } else if !writes_only_to_services {
         episodes.kill_during_refusal(Request::Produce);
     }
     // By now, even an instance that started slowly has joined its group.
@@ -128,6 +139,17 @@ pub(super) fn draw(
     }
     if application.produces {
         episodes.disturb_writes(seed);
+    }
+    episodes.disturb_service(&FAILURES_OF_SERVICE, seed);
+    let silence_end_ms = episodes.disturb_service(&SILENCES_OF_SERVICE, seed);
+    // As during a refusal of Produce, it then has work in hand that it may already have committed.
+    if let Some(end_ms) = silence_end_ms
+        && episodes.offers(FaultKind::ApplicationKill)
+    {
+        let kill = Action::ApplicationKill {};
+        episodes
+            .plan
+            .push(end_ms - BEFORE_THE_END_MS, DOWN_MS, kill);
     }
     episodes.add_any_fault();
     if application.aggregates && !is_even && episodes.offers(FaultKind::ApplicationKill) {
@@ -143,6 +165,15 @@ pub(super) fn draw(
     episodes.plan
 }
 
+fn isolation(target: Target) -> Action {
+    Action::Partition {
+        shape: Shape::Isolate { target },
+        spares: Vec::new(),
+        only: Vec::new(),
+        clients: false,
+    }
+}
+
 impl Episodes<'_> {
     /// Even seeds refuse writes, and odd ones lose a leader. If only one is possible, all do that.
     fn disturb_writes(&mut self, seed: u64) {
@@ -156,6 +187,30 @@ impl Episodes<'_> {
         } else if can_lose_leader {
             self.lose_a_leader();
         }
+    }
+
+    /// Consecutive seeds take the services in turn, and then those of the `kinds` that they
+    /// survive. Returns when the fault ends, if there is one.
+    fn disturb_service(&mut self, kinds: &[FaultKind], seed: u64) -> Option<u64> {
+        let services = &self.application.services;
+        let round = (seed as usize).checked_div(services.len())?;
+        let service = &services[seed as usize % services.len()];
+        let mut kinds = kinds.to_vec();
+        kinds.retain(|kind| self.kinds.contains(kind) && service.survives.contains(kind));
+        let turn = round.checked_rem(kinds.len())?;
+        let (target, listeners) = (service.target(), Vec::new());
+        let action = match kinds[turn] {
+            FaultKind::Reset => Action::Reset { target, listeners },
+            FaultKind::HalfOpen => Action::HalfOpen { target, listeners },
+            FaultKind::Kill => Action::Kill { target },
+            FaultKind::Stop => Action::Stop { target },
+            FaultKind::Pause => Action::Pause { target },
+            _ => isolation(target),
+        };
+        let at_ms = self.next_ms();
+        let for_ms = self.rng.log_uniform(2_000, 8_000);
+        self.plan.push(at_ms, for_ms, action);
+        Some(at_ms + for_ms)
     }
 
     /// An application that is killed while it cannot commit repeats work. One that is killed while
@@ -257,15 +312,7 @@ impl Episodes<'_> {
     /// The leader of an output partition takes writes that no follower gets, and is replaced.
     fn lose_a_leader(&mut self) {
         let partition = self.rng.0.random_range(0..self.facts.partitions.max(1));
-        let shape = Shape::Isolate {
-            target: Target::Leader { partition },
-        };
-        let action = Action::Partition {
-            shape,
-            spares: Vec::new(),
-            only: Vec::new(),
-            clients: false,
-        };
+        let action = isolation(Target::Leader { partition });
         let step = Step::new(action, self.rng.log_uniform(500, 3_000)).until(Trigger::NewLeader);
         let first = self.plan.faults.len();
         let at_ms = self.next_ms();

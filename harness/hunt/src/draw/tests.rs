@@ -432,6 +432,36 @@ fn every_plan_for_an_aggregation_kills_it_while_it_cannot_commit() {
 }
 
 #[test]
+fn every_plan_for_a_sink_kills_it_while_its_database_is_silent() {
+    use crate::draw::application::{Application, KINDS, KINDS_FOR_SERVICES};
+    let database = crate::Service::new("postgres".to_owned(), false, false);
+    let application = Application {
+        consumes: true,
+        services: vec![database],
+        ..Application::default()
+    };
+    let cluster = Capabilities {
+        kinds: [&KINDS[..], &KINDS_FOR_SERVICES].concat(),
+        application: Some(application),
+        ..Capabilities::default()
+    };
+    for plan in plans(&cluster) {
+        let is_hit = |fault: &nemesis_core::Fault| format!("{fault:?}").contains("postgres");
+        let is_killed_meanwhile = plan.faults.windows(2).any(|pair| {
+            let (silence, kill) = (&pair[0], &pair[1]);
+            is_hit(silence)
+                && kill.action.kind() == FaultKind::ApplicationKill
+                && kill.at_ms < silence.at_ms + silence.for_ms
+        });
+        assert!(is_killed_meanwhile, "{plan:?}");
+        // It is not declared durable, so it may lose its data in a restart.
+        let mut kinds = plan.faults.iter().filter(|fault| is_hit(fault));
+        let restarts = [FaultKind::Kill, FaultKind::Stop];
+        assert!(kinds.all(|fault| !restarts.contains(&fault.action.kind())));
+    }
+}
+
+#[test]
 fn any_two_plans_for_an_application_refuse_its_writes_depose_its_leader_and_kill_it() {
     use crate::draw::application::{Application, KINDS};
     let (mut cluster, mut application) = (Capabilities::default(), Application::default());

@@ -4,8 +4,8 @@ use checker_verdict::Conclusion;
 use harness_options::{RunOptions, flags};
 use nemesis_core::FaultKind;
 
-use crate::Ran;
-use crate::draw::application::{Application, KINDS};
+use crate::draw::application::{Application, KINDS, KINDS_FOR_SERVICES};
+use crate::{Ran, Service};
 
 /// `None` without a command.
 #[must_use]
@@ -15,7 +15,10 @@ pub fn of(args: &RunOptions) -> Option<Application> {
     // Of an application without a guarantee, nothing is known but its topics.
     let is_described = args.is_given(&flags::GUARANTEE);
     let file = args.read_application().unwrap_or_default();
+    let names = args.application_services().unwrap_or_default();
+    let service = |name: &String| Service::new(name.clone(), false, args.is_durable(name));
     Some(Application {
+        services: names.iter().map(service).collect(),
         is_described,
         aggregates: file.aggregates(),
         has_several_instances: file.instances() > 1,
@@ -37,7 +40,13 @@ pub fn kinds(args: &RunOptions, of_cluster: &[FaultKind]) -> Vec<FaultKind> {
     let is_service = args.is_given(&flags::GUARANTEE) || args.get(&flags::EXIT_WITHIN).is_zero();
     let is_drawn =
         |kind: &FaultKind| of_cluster.contains(kind) || (kind.is_of_application() && is_service);
-    KINDS.into_iter().filter(is_drawn).collect()
+    let has_services = args.application_services().is_ok_and(|all| !all.is_empty());
+    let for_services = KINDS_FOR_SERVICES.into_iter().filter(|_| has_services);
+    KINDS
+        .into_iter()
+        .chain(for_services)
+        .filter(is_drawn)
+        .collect()
 }
 
 /// Whether the application could not be checked even before the first fault, so that further runs
