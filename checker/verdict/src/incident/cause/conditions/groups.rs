@@ -88,8 +88,8 @@ pub const DATABASE_FAILED: Condition = Condition::new(
     "database-failed",
     "a service of the application had a fault at that time",
     |circumstances| {
-        let likeliest = circumstances.faults_meanwhile().next();
-        likeliest.is_some_and(|fault| fault.is_of_applications_service())
+        let mut faults = circumstances.faults_meanwhile();
+        faults.any(|fault| fault.is_of_applications_service())
     },
 );
 pub const APPLICATION_KILLED: Condition = Condition::new(

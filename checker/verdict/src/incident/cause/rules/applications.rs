@@ -51,16 +51,17 @@ pub const RULES: &[Rule] = &[
         "failed-write-ignored",
         &[MissingOutput],
         &[IS_SINK, DATABASE_FAILED],
-        "The application ignores a failed write to its store and commits the offset all the same, \
-         or the store has lost a write that it had acknowledged. The application's log tells \
-         which.",
+        "The application ignores a failed write to its store, or was ended after it had committed \
+         the offset of an unwritten record; or the store has lost an acknowledged write. A run \
+         with only the faults of the store, and the application's log, tell which.",
     ),
     candidates(
         "failed-write-ignored-or-late",
         &[StaleValue],
         &[DATABASE_FAILED],
-        "The application ignores a failed write to its store, or repeats that write after later \
-         writes of the same key. Its log tells which.",
+        "The application ignores a failed write to its store, repeats that write after later \
+         writes of the same key, or was ended after it had committed the offset of an unwritten \
+         record. A run with only the faults of the store, and the application's log, tell which.",
     ),
     cause(
         "offsets-committed-before-write",
@@ -80,7 +81,7 @@ pub const RULES: &[Rule] = &[
         &[StaleValue, ReorderedOutput],
         &[IS_SINK],
         "The application writes from several threads or instances at once, repeats a write after \
-         later ones, or drops an input. Its log tells which.",
+         later ones, drops an input, or commits an offset before its write. Its log tells which.",
     ),
     cause(
         "sink-not-idempotent",
