@@ -5,6 +5,7 @@
 //! their ports and addresses from [`addresses`].
 
 mod addresses;
+mod application_containers;
 mod applications;
 mod broker_config_file;
 mod capped;

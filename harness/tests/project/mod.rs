@@ -25,6 +25,17 @@ pub fn engine(arguments: &[&str]) -> String {
     output_of(Command::new("docker").args(arguments))
 }
 
+/// The labels of the containers, networks and volumes of the runs whose journals are in `dir`.
+pub fn leftovers(dir: &Path) -> Vec<String> {
+    let listings = [&["ps", "-a"], &["network", "ls"], &["volume", "ls"]];
+    let format = ["--filter=label=harness.run", "--format={{.Labels}}"];
+    let all = listings.map(|words| engine(&[&words[..], &format].concat()));
+    let dir = dir.display().to_string();
+    let lines = all.iter().flat_map(|text| text.lines());
+    let own = lines.filter(|line| line.contains(&dir));
+    own.map(str::to_owned).collect()
+}
+
 fn output_of(command: &mut Command) -> String {
     let output = command.output().expect("it runs");
     let errors = String::from_utf8_lossy(&output.stderr);
@@ -75,15 +86,8 @@ impl ComposeProject {
         output_of(&mut self.command(words))
     }
 
-    /// The containers, networks and volumes of the runs whose journals are in this directory.
     pub fn leftovers(&self) -> Vec<String> {
-        let listings = [&["ps", "-a"], &["network", "ls"], &["volume", "ls"]];
-        let format = ["--filter=label=harness.run", "--format={{.Labels}}"];
-        let all = listings.map(|words| engine(&[&words[..], &format].concat()));
-        let dir = self.dir.path().display().to_string();
-        let lines = all.iter().flat_map(|text| text.lines());
-        let own = lines.filter(|line| line.contains(&dir));
-        own.map(str::to_owned).collect()
+        leftovers(self.dir.path())
     }
 }
 
