@@ -197,7 +197,7 @@ jobs:
       fail-fast: false
       matrix:
         part: [models, checker, simulation, gross, java, upgrade, installed, conform,
-          conform-settings, applications, libraries, reproductions, seeds, latency, error-codes,
+          conform-settings, applications, shop, libraries, reproductions, seeds, latency, error-codes,
           planted]
     steps:
       - uses: actions/checkout@v6
