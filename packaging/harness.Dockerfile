@@ -1,14 +1,49 @@
-# The harness as an image, for a Job of your own. `--kubernetes` needs the image that
-# `harness image` builds instead (docs/many-pods.md). From the top of the repository:
+# The harness, the checker and the reference broker as an image (docs/container-image.md). At the
+# top of the repository, this command builds it, and needs nothing but Docker:
 #
-#   git archive HEAD | docker build -t REGISTRY/harness -f packaging/harness.Dockerfile -
-FROM rust:1-bookworm AS build
+#   docker build -t harness -f packaging/harness.Dockerfile .
+
+# Debian 13 or newer, or an image that is based on it.
+ARG BASE=debian:trixie-slim
+# Any image with Bash and micromamba, which fetches the compilers.
+ARG BUILDER=mambaorg/micromamba:2
+# `built` compiles the checkout. `given` takes the archive that `packaging/build --for` has left in
+# target/packages, so that one machine can put together the images of both architectures.
+ARG PACKAGES=built
+
+FROM ${BUILDER} AS build
+USER root
+ARG TARGETARCH
+ARG PROFILE=release
 WORKDIR /source
 COPY . .
-RUN cargo build --locked --release -p harness && strip --strip-debug target/release/harness
+ENV CARGO_HOME=/cache/cargo CARGO_TARGET_DIR=/cache/target
+RUN --mount=type=cache,target=/cache,sharing=locked \
+    rm -rf /cache/target/packages \
+    && packaging/build --for "$TARGETARCH" --profile "$PROFILE" \
+    && cp -r /cache/target/packages /packages
 
-FROM debian:bookworm-slim
-COPY --from=build /source/target/release/harness /usr/local/bin/
+FROM scratch AS built
+COPY --from=build /packages/*.tar.gz /
+
+FROM scratch AS given
+COPY target/packages/*.tar.gz /
+
+FROM ${PACKAGES} AS packages
+
+FROM ${BASE}
+# What the harness calls to control Compose projects, Kubernetes, namespaces and disks.
+RUN apt-get update -q \
+    && DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends \
+       ca-certificates docker-cli docker-compose fuse3 iproute2 kubectl tini \
+    && rm -rf /var/lib/apt/lists/*
+# The link lets the image serve as `--harness-image` in Kubernetes.
+RUN --mount=from=packages,target=/packages \
+    tar -xzf /packages/harness-*-linux-"$(uname -m)".tar.gz -C /usr/local --strip-components 1 \
+    && mkdir /.harness && ln -s /usr/local/bin/harness /.harness/harness \
+    && install -d -o 65532 -g 65532 /work
 COPY LICENSE NOTICE THIRD-PARTY-LICENSES /licenses/
+COPY packaging/entrypoint /usr/local/bin/harness-entrypoint
 USER 65532:65532
-ENTRYPOINT ["harness"]
+WORKDIR /work
+ENTRYPOINT ["tini", "--", "harness-entrypoint"]

@@ -107,8 +107,20 @@ jobs:
         with:
           path: target/release/harness
           key: harness-${{ runner.os }}-${{ runner.arch }}-${{ job.workflow_sha }}
-      - if: steps.built.outputs.cache-hit != 'true'
-        run: cargo build --locked --release -p harness && strip --strip-debug target/release/harness
+      - name: Fetch a release's package, or compile any other commit
+        if: steps.built.outputs.cache-hit != 'true'
+        env:
+          GH_TOKEN: ${{ secrets.checkout-token || github.token }}
+          GH_REPO: ${{ job.workflow_repository }}
+          WORKFLOW: ${{ job.workflow_ref }}
+        run: |
+          if [[ $WORKFLOW == *@refs/tags/v* ]] &&
+            gh release download "${WORKFLOW#*@refs/tags/}" --pattern "harness-*-linux-$(uname -m).tar.gz"; then
+            mkdir -p target/release
+            tar -xzf harness-*.tar.gz -C target/release --strip-components 2 --wildcards '*/bin/harness'
+          else
+            cargo build --locked --release -p harness && strip --strip-debug target/release/harness
+          fi
       - uses: actions/upload-artifact@v7
         with:
           name: ${{ inputs.name }}.program

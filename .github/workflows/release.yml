@@ -1,15 +1,16 @@
-# Builds the packages for a tag such as v0.1.2, and attaches them to a draft of its release.
+# For a tag such as v0.1.2: builds the packages of both architectures, attaches them to a draft of
+# the release, and pushes the image.
 name: release
 on:
   push:
     tags: ["v*"]
 permissions:
   contents: write
+  packages: write
 jobs:
   packages:
-    # The programs need a C library at least as new as this one's.
-    runs-on: ubuntu-22.04
-    timeout-minutes: 90
+    runs-on: ubuntu-latest
+    timeout-minutes: 180
     steps:
       - uses: actions/checkout@v6
       - name: The tag must be the version, and have an entry in the changelog
@@ -23,7 +24,20 @@ jobs:
           micromamba create -q -y -p "$RUNNER_TEMP/deny" -c conda-forge cargo-deny=0.19.0
           PATH=$RUNNER_TEMP/deny/bin:$PATH packaging/licenses.py --check
       - name: Build the packages, and run what they install
-        run: ci/installed tar deb
+        run: |
+          sudo apt-get update -q
+          sudo apt-get install -q -y qemu-user-static
+          sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
+          RELEASE_FOR=amd64 ci/installed tar deb
+          packaging/build --for arm64
+      - uses: docker/setup-buildx-action@v3
+      - name: Push one image for both architectures
+        env:
+          GH_TOKEN: ${{ github.token }}
+        run: |
+          printf '%s' "$GH_TOKEN" | docker login --username "$GITHUB_ACTOR" --password-stdin ghcr.io
+          docker buildx build --push --platform linux/amd64,linux/arm64 --build-arg PACKAGES=given \
+            -t "ghcr.io/${GITHUB_REPOSITORY,,}:${GITHUB_REF_NAME#v}" -f packaging/harness.Dockerfile .
       - name: Draft the release
         env:
           GH_TOKEN: ${{ github.token }}

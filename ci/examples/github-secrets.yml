@@ -2,7 +2,7 @@ name: consistency
 on: workflow_dispatch
 jobs:
   night:
-    uses: OWNER/REPOSITORY/.github/workflows/broker.yml@main
+    uses: OWNER/REPOSITORY/.github/workflows/broker.yml@vVERSION
     with: { driver: driver.toml, flags: --nemesis kill, hunt: 30m, shards: 1 }
     secrets:
       client-config: ${{ secrets.KAFKA_CLIENT_PROPERTIES }}
