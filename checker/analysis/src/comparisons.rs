@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use checker_history::FaultStage;
 use checker_history::application::{Aggregate, Destination};
 
 use crate::anomalies::shared::aggregation::{self, latest};
@@ -23,9 +24,9 @@ pub struct Comparisons {
     pub in_doubt: u64,
     /// The keys of an aggregation, or else those that have several outputs in a topic.
     pub keys: u64,
-    /// Of the keys of a sink with latest values, those whose last input came before the end of the
-    /// last fault. In any other key, that input has overwritten what the faults may have caused.
-    pub keys_at_rest: u64,
+    /// For a sink with latest values, the faults during which inputs were sent, but no key's last
+    /// one. Later inputs have overwritten whatever such a fault may have caused.
+    pub faults_overwritten: u64,
     /// The topics in which a key has several outputs.
     pub keyed_topics: BTreeSet<String>,
     /// By topic, the number of outputs.
@@ -66,15 +67,27 @@ impl Comparisons {
 
     fn count_latest_values(&mut self, facts: &Facts, losses: &ProvenLosses) {
         let history = facts.history;
-        let end_of_faults = history.nemesis.last().map(|step| step.at.seq);
+        let sent_at = |update: &latest::Update| history.op(update.writer).invoked.seq;
+        let (mut all_sends, mut last_sends) = (BTreeSet::new(), BTreeSet::new());
         for key in latest::keys_of(facts, losses, self.position).values() {
             let Some(latest) = key.latest() else {
                 continue;
             };
-            let sent = history.op(latest.writer).invoked.seq;
             self.keys += 1;
-            self.keys_at_rest += u64::from(end_of_faults.is_none_or(|end| sent < end));
             self.due += key.updates.iter().filter(|update| update.is_due).count() as u64;
+            all_sends.extend(key.updates.iter().map(sent_at));
+            last_sends.insert(sent_at(latest));
+        }
+        let mut beginnings = BTreeMap::new();
+        for step in &history.nemesis {
+            let began = *beginnings.entry(&step.id).or_insert(step.at.seq);
+            let has_any = |sends: &BTreeSet<u32>| {
+                let next = sends.range(began..).next();
+                next.is_some_and(|sent| *sent <= step.at.seq)
+            };
+            if step.step == FaultStage::Verified && has_any(&all_sends) && !has_any(&last_sends) {
+                self.faults_overwritten += 1;
+            }
         }
     }
 

@@ -48,12 +48,13 @@ fn of_latest_values(compared: &Comparisons) -> String {
         plural(compared.keys, "key", "keys"),
         plural(compared.due, "input", "inputs"),
     );
-    match compared.keys_at_rest {
-        0 => format!(
-            "{claim}; but every key was written again after the faults, so a value that they left \
-             stale would not show; let the input's `key` move on to new keys"
+    match compared.faults_overwritten {
+        0 => claim,
+        faults => format!(
+            "{claim}; but later inputs overwrote every key that was written during {}, so a stale \
+             value would not show; let the input's `key` move on to new keys",
+            plural(faults, "fault", "faults")
         ),
-        _ => claim,
     }
 }
 

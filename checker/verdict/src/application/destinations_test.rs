@@ -206,6 +206,28 @@ fn a_sink_must_end_with_the_latest_value_of_each_key() {
 }
 
 #[test]
+fn a_fault_whose_keys_were_all_written_again_is_named_as_unchecked() {
+    let step = |step: &str| {
+        let value = json!({"fault": "pause", "id": 1, "step": step, "targets": ["store"]});
+        json!({"process": "nemesis", "type": "info", "f": "pause", "value": value}).to_string()
+    };
+    let warns = |during: &str, afterwards: &str| {
+        let (began, ended) = (step("effective"), step("verified"));
+        let inputs = format!(
+            "{began}\n0 ok send {during}\n{ended}\n0 ok send {afterwards}\n\
+             1 ok poll in-0:1@0,2@1,3@2"
+        );
+        let verdict = latest_values(&inputs, 2, &[("a", 2), ("b", 3)]);
+        assert_eq!(anomalies(&verdict), "");
+        json!(verdict)
+            .to_string()
+            .contains("written during 1 fault")
+    };
+    assert!(warns("in-0=1@0", "in-0=2@1 in-0=3@2"));
+    assert!(!warns("in-0=1@0 in-0=2@1", "in-0=3@2"));
+}
+
+#[test]
 fn the_offset_of_an_indeterminate_input_decides_whether_it_may_be_the_latest() {
     let with = |sends: &str, polled: &str| {
         let inputs = format!("0 info send in-0=1\n2 ok send {sends}\n1 ok poll in-0:{polled}");

@@ -84,6 +84,18 @@ pub const OUTPUTS_REMOVED: Condition = Condition::new(
             .is_some()
     },
 );
+pub const ONLY_DELETED_KEYS: Condition = Condition::new(
+    "only-deleted-keys",
+    "each of these keys should have been deleted",
+    |circumstances| {
+        // A lost batch may by chance have only one or two last inputs, which are deletions.
+        let members = &circumstances.group.members;
+        members.len() > 2
+            && members
+                .iter()
+                .all(|member| member.details["deleted"] == true)
+    },
+);
 pub const DATABASE_FAILED: Condition = Condition::new(
     "database-failed",
     "a service of the application had a fault at that time",

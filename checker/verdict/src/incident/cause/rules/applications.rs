@@ -48,6 +48,13 @@ pub const RULES: &[Rule] = &[
          [output] table of its application file.",
     ),
     candidates(
+        "deletions-ignored-or-undone",
+        &[StaleValue],
+        &[ONLY_DELETED_KEYS],
+        "The application does not delete keys, or a repeated write brings a deleted key back. A \
+         run with --nemesis none tells which.",
+    ),
+    candidates(
         "failed-write-ignored",
         &[MissingOutput],
         &[IS_SINK, DATABASE_FAILED],
