@@ -25,6 +25,7 @@ pub mod admin;
 mod aim;
 mod capability;
 mod chain;
+mod client;
 pub mod clients;
 pub mod clock;
 pub mod cluster;

@@ -9,7 +9,7 @@ mod request;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 pub use self::request::{Request, UnknownRequest};
-use crate::clients::Client;
+use crate::client::Client;
 
 /// An error code that the proxy returns in place of the broker's response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
