@@ -1,7 +1,7 @@
 //! The objects of a Job. All have its name, and the harness's label.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use harness_base::threads::block_on;
@@ -129,7 +129,7 @@ impl Blueprint {
             "serviceAccountName": if self.rights.is_empty() { "default" } else { &self.name },
             // A Service called `kafka` would set KAFKA_PORT, which images take for a setting.
             "enableServiceLinks": false,
-            "affinity": {"nodeAffinity": preference_for_own_architecture()},
+            "nodeSelector": node_selector(),
             "imagePullSecrets": self.pull_secrets,
             "volumes": volumes,
             "initContainers": init_containers,
@@ -196,11 +196,13 @@ impl Blueprint {
     }
 }
 
-/// An image that the launcher has built has its architecture, but a released image has both.
-fn preference_for_own_architecture() -> Json {
-    let own = json!({"key": "kubernetes.io/arch", "operator": "In", "values": [architecture()]});
-    let preference = json!({"weight": 100, "preference": {"matchExpressions": [own]}});
-    json!({"preferredDuringSchedulingIgnoredDuringExecution": [preference]})
+/// An image that the launcher has built has its architecture. A launcher that runs in the released
+/// image has built none, and that image has both architectures.
+fn node_selector() -> Json {
+    match Path::new(PROGRAM).is_symlink() {
+        true => json!({}),
+        false => json!({"kubernetes.io/arch": architecture()}),
+    }
 }
 
 fn mount(volume: &str, path: &str) -> Json {

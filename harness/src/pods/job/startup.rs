@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use harness_cluster::artifacts::image::architecture;
 use harness_cluster::kubernetes::DEFAULT_IMAGE;
 
 use super::Job;
@@ -130,6 +131,14 @@ impl Startup {
                                  give --harness-image NAME";
         let name = &pod.name;
         match obstacle {
+            Obstacle::Unschedulable(why) if why.contains("affinity/selector") => format!(
+                "the pod {name} cannot be scheduled ({why}); by default it needs a node of this \
+                 machine's architecture, {}; for other nodes, use an image for them \
+                 (docs/container-image.md), and set the nodeSelector kubernetes.io/arch in \
+                 --pod-patch; or else {}",
+                architecture(),
+                fix_for_lack_of_room(job)
+            ),
             Obstacle::Unschedulable(why) => format!(
                 "the pod {name} cannot be scheduled ({why}); {}",
                 fix_for_lack_of_room(job)
