@@ -39,7 +39,8 @@ RUN apt-get update -q \
     && rm -rf /var/lib/apt/lists/*
 # The link lets the image serve as `--harness-image` in Kubernetes.
 RUN --mount=from=packages,target=/packages \
-    tar -xzf /packages/harness-*-linux-"$(uname -m)".tar.gz -C /usr/local --strip-components 1 \
+    newest=$(printf '%s\n' /packages/harness-*-linux-"$(uname -m)".tar.gz | sort -V | tail -n 1) \
+    && tar -xzf "$newest" -C /usr/local --strip-components 1 \
     && mkdir /.harness && ln -s /usr/local/bin/harness /.harness/harness \
     && install -d -o 65532 -g 65532 /work
 COPY LICENSE NOTICE THIRD-PARTY-LICENSES /licenses/

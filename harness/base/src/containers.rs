@@ -70,8 +70,8 @@ pub trait Deployment: Send + Sync {
     /// `bootstrap.servers`, as the containers reach the cluster.
     fn bootstrap(&self) -> &str;
 
-    /// Whether the application has a restart policy.
-    fn restarts(&self) -> bool;
+    /// Whether the application's restart policy starts it again after this exit.
+    fn restarts_after(&self, exit_code: Option<i32>) -> bool;
 
     /// Starts the services, and creates a container for each instance.
     async fn prepare(&self, instances: &[InstanceSettings]) -> Result<(), String>;
@@ -92,9 +92,6 @@ pub trait Deployment: Send + Sync {
 
     /// Returns the services for the nemesis. Call it once, while all instances run.
     async fn find_services(&self) -> Result<Option<Arc<dyn Cluster>>, String>;
-
-    /// Says why the containers have lost their way to the cluster, if they have.
-    fn own_failure(&self) -> Option<String>;
 }
 
 /// One start of an instance's container.

@@ -3,7 +3,7 @@
 use clap::ValueEnum as _;
 use harness_base::flag::{Flag, Settings};
 use harness_cluster::artifacts::lacks_groups;
-use harness_cluster::runtime::disks;
+use harness_cluster::runtime::doctor;
 use harness_cluster::runtime::driver::pods::{Purpose, Selection};
 use harness_kafka::wire::odd::Oddity;
 use harness_run::MIN_ISR;
@@ -81,8 +81,8 @@ impl RunOptions {
             Some(NemesisList(named, Choice::Named)) => NemesisList(named.clone(), Choice::Named),
             Some(NemesisList(_, choice)) => {
                 // Omit disk faults where the harness cannot provide the disks.
-                let disks =
-                    self.platform() == Platform::Sim || disks::possible_on(self.platform()).is_ok();
+                let disks = self.platform() == Platform::Sim
+                    || doctor::disks_possible_on(self.platform()).is_ok();
                 let (driven, target) = (self.driven.as_ref(), self.target_file());
                 let layout = self.layout();
                 let is_described = target.is_some() || !layout.services.is_empty();

@@ -150,7 +150,16 @@ impl RunOptions {
     /// The services on which the application depends. The error says why it cannot be started.
     pub fn application_services(&self) -> Result<Vec<String>, String> {
         let container = self.application_container();
-        container.map_or(Ok(Vec::new()), |container| application::examine(&container))
+        let names =
+            container.map_or(Ok(Vec::new()), |container| application::examine(&container))?;
+        let of_cluster = self.services_of_cluster();
+        match names.iter().find(|name| of_cluster.contains(name)) {
+            Some(name) => Err(format!(
+                "both the cluster and the application have a service `{name}`, so a fault cannot \
+                 name either; rename one of them"
+            )),
+            None => Ok(names),
+        }
     }
 
     /// An application is not to blame for what its database loses, so drawn faults end only those

@@ -22,7 +22,7 @@ impl RunOptions {
         [self.services_of_cluster(), of_application].concat()
     }
 
-    fn services_of_cluster(&self) -> Vec<String> {
+    pub(super) fn services_of_cluster(&self) -> Vec<String> {
         let described = || Some(self.target_file()?.service_instances());
         let found = self.found_services(|_| true);
         found.or_else(described).unwrap_or_default()

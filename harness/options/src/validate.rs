@@ -9,7 +9,7 @@ use super::SubVia;
 use super::Target;
 use super::Workload;
 use super::{NemesisList, RunOptions, flags};
-use harness_cluster::runtime::disks;
+use harness_cluster::runtime::doctor;
 use harness_run::MIN_ISR;
 
 /// Rejects a list without any `HOST:PORT`. Clients skip the unusable addresses of other lists.
@@ -211,7 +211,7 @@ impl RunOptions {
         let (Platform::Docker | Platform::Namespaces, Some(kind)) = (platform, of_disks) else {
             return Ok(());
         };
-        if let Err(why) = disks::possible_on(platform) {
+        if let Err(why) = doctor::disks_possible_on(platform) {
             return Err(format!("--nemesis {kind} is not possible here: {why}"));
         }
         Ok(())

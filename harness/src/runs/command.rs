@@ -5,7 +5,7 @@ use std::sync::Arc;
 use harness_base::exit::{Exit, exit_of};
 use harness_base::folder::Folder;
 use harness_base::seed;
-use harness_cluster::runtime::{disks, namespaces};
+use harness_cluster::runtime::{doctor, namespaces};
 use harness_hunt::investigation::Reproduction;
 use harness_options::Plan;
 use harness_options::store::Stored;
@@ -144,7 +144,7 @@ fn run_one(
     if args.nemesis().1 != Choice::Named
         && matches!(args.platform(), Platform::Docker | Platform::Namespaces)
         && !namespaces::inside()
-        && let Err(why) = disks::possible_on(args.platform())
+        && let Err(why) = doctor::disks_possible_on(args.platform())
     {
         to_stderr!("disk faults are left out: {why}");
     }

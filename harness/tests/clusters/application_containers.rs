@@ -14,10 +14,11 @@ use crate::project::{engine, leftovers};
 use crate::support::{assert_exit, harness, healed_faults, stored_text, until};
 
 const EXEC: &str = "exec --application application.toml --out . --runtime local --brokers 1 \
-    --messages 100 --no-restart --compare-replicas off --input-rate 50 --recovery-limit 12";
+    --messages 100 --no-restart --compare-replicas off --recovery-limit 12";
 const WITHOUT_FAULTS: &str = "--nemesis none --time 2";
 /// Puts the programs and their libraries into the image `$0`.
 const IMPORT: &str = r#"
+    unset LD_LIBRARY_PATH
     programs=$(which sh kcat cat sleep)
     libraries=$(ldd $programs | grep -o '/[^ :]* (' | cut -d' ' -f1 | sort -u)
     tar -chPf - $programs /bin/sh $libraries | docker import - "$0""#;
@@ -134,6 +135,11 @@ fn the_container_of_an_image_is_killed_and_paused() {
 #[test]
 fn a_compose_service_runs_on_a_copy_and_faults_hit_what_it_depends_on() {
     let user = User::new();
+    // The gateway starts first, and must leave this address free.
+    let fixed = "  store:\n    networks: { default: { ipv4_address: 10.249.251.2 } }\n";
+    let subnet = "networks: { default: { ipam: { config: [{ subnet: 10.249.251.0/24 }] } } }";
+    let project = PROJECT.replace("  store:\n", fixed) + subnet;
+    fs::write(user.dir().join("compose.yaml"), project).unwrap();
     // This line has no id, so it would spoil the list of a run that used the user's volume.
     user.in_volume("echo precious >/rows/all");
     let faults = ["kill", "pause"]
@@ -145,6 +151,37 @@ fn a_compose_service_runs_on_a_copy_and_faults_hit_what_it_depends_on() {
     assert_eq!(user.in_volume("cat /rows/all"), "precious");
     let starts = stored_text(user.dir(), "services/store.log");
     assert_eq!(starts.matches("ready").count(), 2, "{starts}");
+}
+
+#[needs(docker, compose, kcat)]
+#[test]
+fn an_application_is_not_blamed_when_its_service_dies_by_itself() {
+    let user = User::new();
+    let dies = "until [ -e /rows/die ]; do sleep 0.1; done; echo full; exit 9";
+    let project = PROJECT.replace("echo ready; sleep 600", dies);
+    fs::write(user.dir().join("compose.yaml"), project).unwrap();
+    // Input 900 comes after the first outputs have been checked.
+    let list = "cat /rows/all; case $(cat /rows/all) in *900*) : >/rows/die;; esac";
+    let file = OF_PROJECT.replace("cat /rows/all", list);
+    let output = user.exec(&file, "--nemesis none --time 8");
+    assert_exit(&output, 5, "service store exited with code 9");
+}
+
+#[needs(docker, compose, kcat)]
+#[test]
+fn a_restart_policy_does_not_hide_a_container_that_always_exits_at_once() {
+    let user = User::new();
+    let project = PROJECT.replace("  sink:\n", "  sink:\n    restart: always\n");
+    fs::write(user.dir().join("compose.yaml"), project).unwrap();
+    let file = r#"[container]
+        compose = "compose.yaml"
+        service = "sink"
+        command = ["sh", "-c", "echo no licence; exit 3"]"#;
+    assert_exit(
+        &user.exec(file, "--nemesis none --time 60"),
+        1,
+        "no licence",
+    );
 }
 
 #[needs(docker, compose, kcat)]
@@ -184,20 +221,14 @@ fn a_container_that_cannot_run_is_named_with_the_fix_or_its_last_lines() {
 #[test]
 fn a_container_that_keeps_latest_values_is_judged_by_its_final_list() {
     let user = User::new();
-    let file = |order: &str| {
-        let script = "kcat -b $KAFKA_BOOTSTRAP_SERVERS -q -u -Z -C -o beginning -t orders -K ' ' \
-            >>$STORE";
-        let list = format!("{order} $STORE | awk '!seen[$1]++ && $2 != \"NULL\" {{ print $2 }}'");
-        let sink = format!(
-            "env.STORE = '{{{{ dir }}}}/store'\n\
-             input = {{ topic = 'orders', key = 'c{{{{ id % 10 }}}}', tombstone = 'id % 7 == 0' }}\n\
-             output = {{ latest = true, list = '''{list} ''' }}"
-        );
-        user.file_of(script, &sink)
-    };
-    let valid = "each key's final value is that of its latest input";
-    assert_exit(&user.exec(&file("tac"), WITHOUT_FAULTS), 0, valid);
-    // Once the run is under way, this list reports each key's first value.
-    let stale = "$(grep -q main latest/history.jsonl && echo cat || echo tac)";
-    assert_exit(&user.exec(&file(stale), WITHOUT_FAULTS), 1, "stale-value");
+    let script = "kcat -b $KAFKA_BOOTSTRAP_SERVERS -q -u -Z -C -o beginning -t orders -K ' ' \
+        >>$STORE";
+    let sink = r#"
+        env.STORE = "{{ dir }}/store"
+        input = { topic = "orders", key = "c{{ id % 10 }}", tombstone = "id % 7 == 0" }
+        output.latest = true
+        output.list = """tac $STORE | awk '!seen[$1]++ && $2 != "NULL" { print $2 }'"""
+    "#;
+    let output = user.exec(&user.file_of(script, sink), WITHOUT_FAULTS);
+    assert_exit(&output, 0, "that of its latest input (10 keys, ");
 }

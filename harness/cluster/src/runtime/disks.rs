@@ -58,11 +58,6 @@ pub fn possible() -> Result<(), String> {
 /// [`possible`] for one runtime. In namespaces every user is root, but a container's broker runs as
 /// a different user from the one who mounts, which needs `user_allow_other`.
 pub fn possible_on(platform: Platform) -> Result<(), String> {
-    if platform == Platform::Docker
-        && let Some(why) = super::docker::why_mounts_are_hidden()
-    {
-        return Err(why.to_owned());
-    }
     possible()?;
     if platform != Platform::Docker || nix::unistd::geteuid().is_root() {
         return Ok(());

@@ -109,7 +109,7 @@ fn netfilter() -> Result<String, String> {
 }
 
 fn fuse(platform: Platform) -> Result<String, String> {
-    disks::possible_on(platform)
+    disks_possible_on(platform)
         .map(|()| "supported by the kernel, and accessible to this user".to_owned())
         .map_err(|why| format!("{why}; simulated disk faults work without it"))
 }
@@ -117,6 +117,14 @@ fn fuse(platform: Platform) -> Result<String, String> {
 async fn clocks() -> Result<String, String> {
     let found = docker::clocks::examine().await;
     found.map_err(|why| format!("{why}; simulated clock faults work without it"))
+}
+
+/// Why brokers of this runtime cannot get fault-injecting disks here, if they cannot.
+pub fn disks_possible_on(platform: Platform) -> Result<(), String> {
+    match platform {
+        Platform::Docker => super::docker::disks_possible(),
+        _ => disks::possible_on(platform),
+    }
 }
 
 #[cfg(test)]

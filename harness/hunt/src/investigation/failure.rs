@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use checker_verdict::Verdict;
 use harness_base::flag::{Definition, Scope, Settings};
 use harness_base::folder::Folder;
-use harness_cluster::runtime::disks;
+use harness_cluster::runtime::doctor;
 use harness_options::{
     Ambush, RunOptions, RuntimeName, Workload, chains_of, flags, repeat, schedule_of,
 };
@@ -192,7 +192,9 @@ impl Failure {
         let platform = self.subject.args.platform();
         let mut kinds = stored.cluster.fault_kinds.clone();
         kinds.retain(|kind| kind.fidelity(platform).is_some());
-        if kinds.iter().any(|kind| kind.is_of_disks()) && disks::possible_on(platform).is_err() {
+        if kinds.iter().any(|kind| kind.is_of_disks())
+            && doctor::disks_possible_on(platform).is_err()
+        {
             kinds.retain(|kind| !kind.is_of_disks());
         }
         kinds

@@ -37,6 +37,10 @@ const OTHER_FLAGS: &[&str] = &[
     "--session-timeout",
     "--test-threads",
     "--retries",
+    "--build-arg",
+    "--user",
+    "--entrypoint",
+    "--network",
 ];
 
 fn wrong_commands(page: &Page) -> Vec<String> {

@@ -202,7 +202,7 @@ impl Exec {
         context: &Context,
         topics: &Topics,
         deployment: &dyn Deployment,
-    ) -> anyhow::Result<()> {
+    ) -> Result<(), Unchecked> {
         let instances = environment::of_containers(context, topics, deployment.bootstrap())?;
         notice!("starting the application's containers");
         let interrupt = async {
@@ -211,8 +211,8 @@ impl Exec {
             }
         };
         tokio::select! {
-            prepared = deployment.prepare(&instances) => prepared.map_err(anyhow::Error::msg),
-            () = interrupt => Err(anyhow!("the run was interrupted")),
+            prepared = deployment.prepare(&instances) => prepared.map_err(Unchecked::WrongSetUp),
+            () = interrupt => Err(Unchecked::NoList("the run was interrupted".to_owned())),
         }
     }
 
@@ -285,7 +285,7 @@ impl Exec {
             .recorder
             .observe(history::APPLICATION_UNCHECKED, why);
         if let Some(application) = &self.application {
-            if !application.has_ended() {
+            if !application.has_ended() && !context.is_interrupted() {
                 notice!("{}", application.quote_log());
             }
             application.finish().await;
@@ -348,10 +348,10 @@ impl Activity for Exec {
             },
             (Stage::Finish, pipeline) => {
                 let had_its_time = application.finish().await;
-                if let Some(why) = context
-                    .deployment
-                    .as_ref()
-                    .and_then(|all| all.own_failure())
+                // An application cannot be blamed for what it does without its database.
+                if let Some(deployment) = &context.deployment
+                    && !self.is_unchecked
+                    && let Err(why) = deployment.check_services().await
                 {
                     context.clients.recorder.observe(TESTBED_FAILURE, why);
                 }

@@ -9,13 +9,17 @@ mod project;
 mod services;
 mod started;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use async_trait::async_trait;
 use bollard::container::LogOutput;
 use bollard::exec::{CreateExecOptions, StartExecResults};
+use bollard::models::Network;
+use bollard::query_parameters::ListNetworksOptionsBuilder;
 use futures_util::StreamExt as _;
 use harness_base::containers::{
     Container, Deployment, Description, Executed, InstanceSettings, Source,
@@ -31,7 +35,7 @@ use nemesis_core::cluster::ProcessCommand;
 use self::project::Excerpt;
 use self::services::Services;
 use self::started::Started;
-use super::compose::{containers, copy, session};
+use super::compose::{containers, copy, rewrite, session};
 use super::containers::check_image;
 use super::gateway::Gateway;
 use super::launcher::{AgentImage, Launcher};
@@ -40,6 +44,7 @@ use crate::artifacts::Executable;
 
 /// In the run's folder, the logs of the services.
 const LOGS: &str = "services";
+const COMPOSE_NETWORK_LABEL: &str = "com.docker.compose.network";
 const LOG_LINES: &str = "20000";
 
 /// What a run starts for a description.
@@ -108,6 +113,8 @@ pub struct Deployed {
     /// The name of each instance's container.
     instances: OnceLock<Vec<String>>,
     services: OnceLock<Arc<Services>>,
+    /// No request to the engine is under way that would create something.
+    is_prepared: AtomicBool,
     _reminder: Reminder,
 }
 
@@ -138,6 +145,7 @@ impl Deployed {
             limits: owner.limits.clone(),
             instances: OnceLock::new(),
             services: OnceLock::new(),
+            is_prepared: AtomicBool::new(false),
             _reminder: interrupt::remind_of(Leftover::InEngine(leftover)),
         })
     }
@@ -150,24 +158,32 @@ impl Deployed {
         !self.instances().contains(&container.name) && container.service != project::STARTER
     }
 
-    /// The run's networks in the engine.
-    async fn networks(&self) -> Result<Vec<String>, String> {
+    /// The run's networks in the engine. Where services may have fixed addresses, which mostly are
+    /// low ones, a network comes with a high address for the gateway.
+    async fn networks(&self) -> Result<BTreeMap<String, Option<Ipv4Addr>>, String> {
         let filters: HashMap<_, _> = engine::filter(Some(&self.id));
-        let options = bollard::query_parameters::ListNetworksOptionsBuilder::default();
-        let listed = self
-            .launcher
-            .docker
-            .list_networks(Some(options.filters(&filters).build()));
+        let options = ListNetworksOptionsBuilder::default().filters(&filters);
+        let listed = self.launcher.docker.list_networks(Some(options.build()));
         let networks = listed.await.map_err(|error| engine::message(&error))?;
-        Ok(networks
-            .into_iter()
-            .filter_map(|network| network.name)
-            .collect())
+        let high_address = |network: &Network| {
+            let Recipe::Project(project) = &self.recipe else {
+                return None;
+            };
+            let name = network.labels.as_ref()?.get(COMPOSE_NETWORK_LABEL)?;
+            let ranges = network.ipam.as_ref()?.config.iter().flatten();
+            let mut subnets = ranges.filter_map(|range| rewrite::subnet(range.subnet.as_ref()?));
+            let (first, length) = subnets.next().filter(|_| project.has_fixed_subnet(name))?;
+            let broadcast = first.to_bits() | u32::MAX.checked_shr(length)?;
+            // The last address is often the router's.
+            Some(Ipv4Addr::from_bits(broadcast - 2))
+        };
+        let named = |network: &Network| Some((network.name.clone()?, high_address(network)));
+        Ok(networks.iter().filter_map(named).collect())
     }
 
     /// Stores the services' logs, and removes all containers, networks and volumes.
     pub async fn remove(&self) -> Result<(), String> {
-        if self.instances.get().is_none() && interrupt::is_interrupted() {
+        if !self.is_prepared.load(Ordering::Acquire) && interrupt::is_interrupted() {
             tokio::time::sleep(session::SETTLE).await;
         }
         if let Some(services) = self.services.get() {
@@ -240,8 +256,11 @@ impl Deployment for Deployed {
         &self.gateway.bootstrap
     }
 
-    fn restarts(&self) -> bool {
-        matches!(&self.recipe, Recipe::Project(project) if project.restarts)
+    fn restarts_after(&self, exit_code: Option<i32>) -> bool {
+        match &self.recipe {
+            Recipe::Image(_) => false,
+            Recipe::Project(project) => project.restart_policy.applies_to(exit_code),
+        }
     }
 
     async fn prepare(&self, instances: &[InstanceSettings]) -> Result<(), String> {
@@ -250,7 +269,9 @@ impl Deployment for Deployed {
             Recipe::Image(name) => {
                 let names = image::create(launcher, &self.id, name, command, instances).await?;
                 self.instances.get_or_init(|| names);
-                self.gateway.start(launcher, &self.networks().await?).await
+                self.gateway
+                    .start(launcher, &self.networks().await?)
+                    .await?;
             }
             Recipe::Project(project) => {
                 let (copy, names) = project.create(launcher, command, instances).await?;
@@ -259,9 +280,11 @@ impl Deployment for Deployed {
                 self.gateway
                     .start(launcher, &self.networks().await?)
                     .await?;
-                copy.up(launcher, &["--detach", project::STARTER]).await
+                copy.up(launcher, &["--detach", project::STARTER]).await?;
             }
         }
+        self.is_prepared.store(true, Ordering::Release);
+        Ok(())
     }
 
     async fn start(&self, instance: usize, log: &Log) -> Result<Arc<dyn Container>, String> {
@@ -296,6 +319,10 @@ impl Deployment for Deployed {
     }
 
     async fn check_services(&self) -> Result<(), String> {
+        if self.gateway.has_failed() {
+            let why = "the container through which the application reaches the cluster has exited";
+            return Err(why.to_owned());
+        }
         copy::check_alive(&self.launcher, |container| self.is_service(container)).await
     }
 
@@ -307,10 +334,5 @@ impl Deployment for Deployed {
         let is_service = |container: &containers::Container| self.is_service(container);
         let found = Services::of(&self.launcher, &running, is_service, &self.limits).await?;
         Ok(Some(self.services.get_or_init(|| Arc::new(found)).clone()))
-    }
-
-    fn own_failure(&self) -> Option<String> {
-        let why = "the container through which the application reaches the cluster has exited";
-        self.gateway.has_failed().then(|| why.to_owned())
     }
 }

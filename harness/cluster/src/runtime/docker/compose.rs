@@ -49,7 +49,7 @@ use super::launcher::{AgentImage, Launcher, Network};
 use crate::artifacts::{Executable, Role};
 use crate::runtime::driver::file::NodeEntry;
 use crate::runtime::driver::{Driver, DriverRun, NodeNetwork};
-use crate::runtime::{disks, lock, refused};
+use crate::runtime::{lock, refused};
 
 /// How much is fetched of the log of a container, which may have run for months.
 const LOG_LINES: &str = "20000";
@@ -143,7 +143,7 @@ impl ComposeDriver {
             return Err(not_running(&file, name.as_deref(), &engine));
         }
         if !is_running {
-            disks::possible_on(Platform::Docker)?;
+            super::disks_possible()?;
             published::check_copy_is_reachable()?;
         }
         let definition = Definition::read(std::slice::from_ref(&file), &containers);
@@ -176,7 +176,7 @@ impl ComposeDriver {
             .await?
         };
         driver.template = definition.and_then(|definition| {
-            disks::possible_on(Platform::Docker)?;
+            super::disks_possible()?;
             published::check_copy_is_reachable()?;
             definition.check(&driver.found)?;
             Ok(Template {

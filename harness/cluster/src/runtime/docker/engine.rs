@@ -1,6 +1,8 @@
 //! The container engine: connecting, interpreting its errors, and the labels that identify a run's
 //! resources.
 
+pub(super) mod own_container;
+
 use std::collections::HashMap;
 use std::path::Path;
 use std::time::Duration;
@@ -11,7 +13,7 @@ use bollard::models::{ContainerState, ContainerSummary};
 use nemesis_core::{ClusterError, NodeId};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{endpoint, own_container};
+use super::endpoint;
 use crate::runtime::local::ledger::ProcessId;
 use crate::runtime::{RuntimeError, refused};
 

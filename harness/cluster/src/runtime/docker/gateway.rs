@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use bollard::container::{AttachContainerResults, LogOutput};
-use bollard::models::EndpointSettings;
+use bollard::models::{EndpointIpamConfig, EndpointSettings};
 use futures_util::StreamExt as _;
 use harness_base::threads::{block_on, lock};
 use harness_kafka::wire::{self, Addresses};
@@ -115,13 +115,23 @@ impl Gateway {
         })
     }
 
-    /// Starts the container on these networks.
-    pub async fn start(&self, launcher: &Launcher, networks: &[String]) -> Result<(), String> {
-        let endpoint = EndpointSettings {
+    /// Starts the container on these networks, with the address that is given for each, if any.
+    pub async fn start(
+        &self,
+        launcher: &Launcher,
+        networks: &BTreeMap<String, Option<Ipv4Addr>>,
+    ) -> Result<(), String> {
+        let endpoint = |address: Option<Ipv4Addr>| EndpointSettings {
             aliases: Some(self.hosts.clone()),
+            ipam_config: address.map(|address| EndpointIpamConfig {
+                ipv4_address: Some(address.to_string()),
+                ..EndpointIpamConfig::default()
+            }),
             ..EndpointSettings::default()
         };
-        let endpoints = networks.iter().map(|name| (name.clone(), endpoint.clone()));
+        let endpoints = networks
+            .iter()
+            .map(|(name, address)| (name.clone(), endpoint(*address)));
         let endpoints = BTreeMap::from_iter(endpoints);
         let container = launcher.serve(COMMAND, Network::Own(&endpoints)).await?;
         let outgoing = lock(&self.outgoing).take();

@@ -25,7 +25,6 @@ mod image;
 mod launcher;
 mod logs;
 mod network;
-mod own_container;
 mod private;
 mod runtime;
 mod sidecars;
@@ -67,9 +66,17 @@ use super::{changes, disks, lock, patience, refused, startup};
 use crate::artifacts::{Artifacts, Executable};
 
 pub use compose::ComposeDriver;
+use engine::own_container;
 pub use heal::{abandoned, heal};
 pub use image::{image_defaults, load_image};
-pub(super) use own_container::why_mounts_are_hidden;
+
+/// Why the engine's containers cannot get fault-injecting disks, if they cannot.
+pub(super) fn disks_possible() -> Result<(), String> {
+    match own_container::why_mounts_are_hidden() {
+        Some(why) => Err(why.to_owned()),
+        None => disks::possible_on(Platform::Docker),
+    }
+}
 
 pub(super) const RUNTIME: Definition = Definition {
     auto: true,
@@ -78,7 +85,7 @@ pub(super) const RUNTIME: Definition = Definition {
         Box::pin(async move {
             let engine = probe_engine().await?;
             if faults.iter().any(|kind| kind.is_of_disks()) {
-                disks::possible_on(Platform::Docker)?;
+                disks_possible()?;
             }
             Ok(engine)
         })

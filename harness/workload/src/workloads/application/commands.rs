@@ -86,8 +86,11 @@ impl Command {
         let how = code.map_or("was killed".to_owned(), |code| {
             format!("exited with code {code}")
         });
-        let said = self.program.log().last_line();
-        let said = said.map(|line| format!(": {}", ids::quoted(&line)));
+        // Clients of databases follow their error with the statement, and a mark below it.
+        let lines = self.program.log().last_lines(3);
+        let error = lines.iter().find(|line| line.starts_with("ERROR"));
+        let said = error.or(lines.first());
+        let said = said.map(|line| format!(": {}", ids::quoted(line)));
         format!(
             "the `{}` command {how}{}",
             self.key,

@@ -35,6 +35,8 @@ const LINES_SHOWN: usize = 10;
 const RESTART_DELAY: Duration = Duration::from_millis(500);
 /// After so many restarts it is not merely slow to start.
 const RESTARTS_AT_START: u32 = 5;
+/// A container that exits sooner than this after each start cannot run at all.
+const NOT_AT_ONCE: Duration = Duration::from_secs(5);
 /// A zombie may exit for this long after its pause. Kafka's clients treat being fenced as fatal
 /// (`ProducerFencedException`, `FencedInstanceIdException`), so a correct application may give up.
 const FENCED_WITHIN: Duration = Duration::from_secs(30);
@@ -66,6 +68,8 @@ pub(super) struct Application {
     ends: Ends,
     /// It is started again after it has failed.
     restarts: bool,
+    /// It has once run for [`NOT_AT_ONCE`] before it exited.
+    has_lasted: AtomicBool,
     restart_count: AtomicU32,
     /// When an instance was last started.
     last_start: Mutex<Instant>,
@@ -146,7 +150,6 @@ impl Application {
             Some(deployment) => Launch::Containers(deployment.clone(), Log::create(&log)?),
             None => Launch::Command(Arc::new(Program::new(line, &log)?)),
         };
-        let has_restart_policy = context.deployment.iter().any(|all| all.restarts());
         let application = Arc::new_cyclic(|this| {
             let slots = environments
                 .into_iter()
@@ -166,7 +169,8 @@ impl Application {
                 slots: slots.collect(),
                 recorder: context.clients.recorder.clone(),
                 ends,
-                restarts: context.spec.application.restarts || has_restart_policy,
+                restarts: context.spec.application.restarts,
+                has_lasted: AtomicBool::new(false),
                 restart_count: AtomicU32::new(0),
                 last_start: Mutex::new(Instant::now()),
                 trial: Mutex::new(resumption.is_some().then_some(None)),
@@ -235,7 +239,7 @@ impl Application {
             return;
         }
         let is_zombie = slot.may_have_been_fenced();
-        if !has_finished && (self.restarts || is_zombie) {
+        if !has_finished && (self.restarts || is_zombie || self.has_policy_for(code)) {
             let when = if is_zombie { " as a zombie" } else { "" };
             let what = format!("{subject} exited{how}{when}, and was started again.");
             return self.restart(slot, &capitalised(&what)).await;
@@ -260,6 +264,19 @@ impl Application {
             }
             notice!("{what}; {}", self.launch.log().quote(LINES_SHOWN));
         }
+    }
+
+    /// Whether a container's restart policy starts it again. One that always exits at once is given
+    /// up, unless a trial will do that.
+    fn has_policy_for(&self, code: Option<i32>) -> bool {
+        let Launch::Containers(deployment, _) = &self.launch else {
+            return false;
+        };
+        if self.last_start().elapsed() >= NOT_AT_ONCE {
+            self.has_lasted.store(true, Ordering::Release);
+        }
+        let may_recover = self.resumption.is_some() || self.has_lasted.load(Ordering::Acquire);
+        deployment.restarts_after(code) && (may_recover || !self.keeps_exiting())
     }
 
     async fn restart(&self, slot: &Slot, what: &str) {

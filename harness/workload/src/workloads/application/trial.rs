@@ -148,7 +148,11 @@ impl Trial<'_> {
             } else {
                 &after_start
             };
-            notice.print_if_due(wait, "the application's first output; see application.log");
+            let awaited = match self.application.keeps_exiting() {
+                true => "the application, which exits at every start; see application.log",
+                false => "the application's first output; see application.log",
+            };
+            notice.print_if_due(wait, awaited);
             if wait.is_over() && !self.context.is_interrupted() {
                 return Err(self.never_began(wait.limit()));
             }

@@ -161,7 +161,7 @@ fn a_mistake_has_its_line_and_a_suggestion() {
         (
             "allow-existing = true\noutput.count = true",
             2,
-            "must begin at 0",
+            "must begin without a value",
         ),
         (
             "input.list = 'ls'\noutput.when = 'id'",

@@ -3,7 +3,7 @@
 mod dependencies;
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use checker_base::suggest::nearest;
 use harness_base::containers::{ComposeService, InstanceSettings};
@@ -26,8 +26,42 @@ pub struct Excerpt {
     /// The application's conditions, as in `depends_on`, with those of the services that it names.
     conditions: Map<String, Json>,
     pub disguise: Disguise,
-    /// The application has a restart policy, which the harness then follows in the engine's place.
-    pub restarts: bool,
+    pub restart_policy: RestartPolicy,
+    /// The services that are expected to exit, such as a migration.
+    jobs: BTreeSet<String>,
+}
+
+/// That of the application, which the harness follows in the engine's place.
+#[derive(Clone, Copy)]
+pub enum RestartPolicy {
+    Never,
+    OnFailure,
+    Always,
+}
+
+impl RestartPolicy {
+    /// Removes the policy from a service. As in Compose, that of `deploy` takes precedence.
+    fn take_from(service: &mut Json) -> Self {
+        let plain = remove(service, "restart");
+        let deployment = service.get_mut("deploy");
+        let condition = match deployment.and_then(|deploy| remove(deploy, "restart_policy")) {
+            Some(policy) => policy["condition"].clone(),
+            None => plain.unwrap_or(json!("no")),
+        };
+        match condition.as_str() {
+            Some("no" | "none") => Self::Never,
+            Some(word) if word.starts_with("on-failure") => Self::OnFailure,
+            _ => Self::Always,
+        }
+    }
+
+    pub fn applies_to(self, exit_code: Option<i32>) -> bool {
+        match self {
+            Self::Never => false,
+            Self::OnFailure => exit_code != Some(0),
+            Self::Always => true,
+        }
+    }
 }
 
 impl Excerpt {
@@ -44,13 +78,14 @@ impl Excerpt {
                 file.display()
             ));
         }
+        warn_of_override(&wanted.files);
         let mut definition = Definition::read(&wanted.files, &[]).await?;
         name_as_for_user(&mut definition.config, &wanted.files[0]);
         let excerpt = Self::of(definition, wanted)?;
         let changes = excerpt.changes();
         let mut copy = rewrite::copy(excerpt.definition.config.clone(), &changes)?;
         rewrite::translate_paths(&mut copy, own_container::path_for_engine)?;
-        check_images(&copy, &excerpt.definition.config, &wanted.files[0]).await?;
+        check_images(&copy, &excerpt.definition.config, &wanted.files).await?;
         Ok(excerpt)
     }
 
@@ -69,23 +104,22 @@ impl Excerpt {
         let mut needed = named.iter().copied().chain([&wanted.name]);
         if let Some(name) = needed.find(|name| replaced.contains(*name)) {
             return Err(format!(
-                "the cluster takes the place of service {name}, so it does not run; correct \
-                 [container], or name the project's brokers with `replaces`"
+                "the cluster takes the place of service {name}, so it does not run; remove it from \
+                 `service`, `durable` or `list-in`, or name the project's brokers with `replaces`"
             ));
         }
         let disguise = dependencies::disguise(config, &replaced);
+        let mut jobs = dependencies::jobs(config);
+        jobs.retain(|job| !named.contains(&job));
         let conditions = dependencies::keep_needed(config, &wanted.name, &named, &replaced);
-        let policy = remove(&mut config["services"][&wanted.name], "restart");
-        let deployment = config["services"][&wanted.name].get_mut("deploy");
-        let of_deployment = deployment.and_then(|deploy| remove(deploy, "restart_policy"));
-        let restarts = policy.is_some_and(|policy| policy != "no")
-            || of_deployment.is_some_and(|policy| policy["condition"] != "none");
+        let restart_policy = RestartPolicy::take_from(&mut config["services"][&wanted.name]);
         Ok(Self {
             definition,
             application: wanted.name.clone(),
             conditions,
             disguise,
-            restarts,
+            restart_policy,
+            jobs,
         })
     }
 
@@ -98,13 +132,17 @@ impl Excerpt {
         }
     }
 
-    /// The services, without the jobs that must have completed before the application starts.
+    /// The services, without the jobs.
     pub fn lasting_services(&self) -> Vec<String> {
         let config = &self.definition.config;
         let names = rewrite::services(config).map(|(name, _)| name.clone());
         names
-            .filter(|name| *name != self.application && !dependencies::is_job(config, name))
+            .filter(|name| *name != self.application && !self.jobs.contains(name))
             .collect()
+    }
+
+    pub fn has_fixed_subnet(&self, network: &str) -> bool {
+        self.definition.config["networks"][network]["ipam"]["config"].is_array()
     }
 
     /// Creates the copy's networks and containers. Returns it with the containers of the instances.
@@ -135,6 +173,14 @@ impl Excerpt {
                 _ => format!("{}-instance-{number}", self.application),
             };
             services[&name] = as_instance(original.clone(), instance);
+            if number > 1 {
+                let networks = services[&name]
+                    .get_mut("networks")
+                    .and_then(Json::as_object_mut);
+                for network in networks.into_iter().flat_map(Map::values_mut) {
+                    remove(network, "ipv4_address");
+                }
+            }
             if let Some(folder) = &instance.shared_folder {
                 let place = (name.clone(), folder.display().to_string());
                 changes.disks.insert(place, folder.clone());
@@ -164,6 +210,20 @@ impl Excerpt {
         };
         let containers: Result<_, _> = names.iter().map(container_of).collect();
         Ok((copy, containers?))
+    }
+}
+
+/// Compose reads such a file by itself, but not when it is given its files.
+fn warn_of_override(files: &[PathBuf]) {
+    let overrides = ["override.yml", "override.yaml"].map(|end| files[0].with_extension(end));
+    for file in overrides
+        .iter()
+        .filter(|file| file.exists() && !files.contains(file))
+    {
+        notice!(
+            "warning: {} is not read; to test with it, add it to `compose` in [container]",
+            file.display()
+        );
     }
 }
 
@@ -210,7 +270,7 @@ fn check_known(config: &Json, name: &str, file: &Path) -> Result<(), String> {
 }
 
 /// The harness neither pulls nor builds an image, so that a run changes nothing of the user's.
-async fn check_images(copy: &Json, original: &Json, file: &Path) -> Result<(), String> {
+async fn check_images(copy: &Json, original: &Json, files: &[PathBuf]) -> Result<(), String> {
     let docker = engine::connect().await?;
     for (name, service) in rewrite::services(copy) {
         let image = service["image"].as_str().unwrap_or_default();
@@ -219,11 +279,14 @@ async fn check_images(copy: &Json, original: &Json, file: &Path) -> Result<(), S
             Err(error) if engine::is_missing(&error) => {
                 let is_built = original["services"][name].get("build").is_some();
                 let verb = if is_built { "build" } else { "pull" };
-                let file = own_container::path_for_user(file).unwrap_or(file.to_owned());
+                let flag = |file: &PathBuf| {
+                    let file = own_container::path_for_user(file).unwrap_or(file.clone());
+                    format!("-f {} ", file.display())
+                };
+                let flags = String::from_iter(files.iter().map(flag));
                 return Err(format!(
-                    "the engine lacks the image {image} of service {name}; run `docker compose -f \
-                     {} {verb} {name}`",
-                    file.display()
+                    "the engine lacks the image {image} of service {name}; run `docker compose \
+                     {flags}{verb} {name}`"
                 ));
             }
             Err(error) => return Err(format!("the image {image}: {}", engine::message(&error))),

@@ -15,7 +15,7 @@ use bollard::models::{
 };
 use harness_base::threads::{block_on_thread, lock};
 
-use super::engine;
+use crate::runtime::docker::engine;
 
 /// Docker Desktop's virtual machine has the user's folders below this one.
 const OF_DESKTOP: &str = "/host_mnt";
@@ -55,7 +55,7 @@ fn own_id() -> Option<String> {
 }
 
 /// Asks an engine that responds whether it knows this container.
-pub(super) async fn learn_from(docker: &Docker) {
+pub async fn learn_from(docker: &Docker) {
     if OWN.get().is_some() {
         return;
     }
@@ -80,7 +80,7 @@ pub fn get() -> Option<&'static OwnContainer> {
 }
 
 /// The path under which the engine can mount a file of the harness.
-pub(super) fn path_for_engine(path: &Path) -> Result<PathBuf, String> {
+pub fn path_for_engine(path: &Path) -> Result<PathBuf, String> {
     let Some(own) = get() else {
         return Ok(path.to_owned());
     };
@@ -94,7 +94,7 @@ pub(super) fn path_for_engine(path: &Path) -> Result<PathBuf, String> {
 }
 
 /// The path that a file of the harness has on the user's machine.
-pub(super) fn path_for_user(path: &Path) -> Option<PathBuf> {
+pub fn path_for_user(path: &Path) -> Option<PathBuf> {
     let for_engine = get()?.translate(path)?;
     let below = for_engine.strip_prefix(OF_DESKTOP).unwrap_or(&for_engine);
     Some(Path::new("/").join(below))
@@ -144,12 +144,12 @@ impl OwnContainer {
     }
 
     /// Whether it reaches other containers only on networks that it has joined.
-    pub(super) fn has_own_network(&self) -> bool {
+    pub fn has_own_network(&self) -> bool {
         self.has_own_network
     }
 
     /// Joins a network, and returns whether this container was not on it before.
-    pub(super) async fn join(
+    pub async fn join(
         &self,
         docker: &Docker,
         network: &str,
@@ -197,11 +197,11 @@ impl OwnContainer {
     }
 
     /// Its address on a network that it has joined.
-    pub(super) fn address(&self, network: &str) -> Option<Ipv4Addr> {
+    pub fn address(&self, network: &str) -> Option<Ipv4Addr> {
         lock(&self.joined).get(network).copied()
     }
 
-    pub(super) async fn leave(&self, docker: &Docker, network: &str) {
+    pub async fn leave(&self, docker: &Docker, network: &str) {
         lock(&self.joined).remove(network);
         let request = NetworkDisconnectRequest {
             container: self.id.clone(),
@@ -232,16 +232,13 @@ mod tests {
     #[test]
     fn a_path_is_translated_by_its_innermost_mount() {
         let found = json!({"Mounts": [
-            {"Source": "/home/me/shop", "Destination": "/work"},
-            {"Source": "/scratch", "Destination": "/work/results"},
+            {"Source": "/srv/shop", "Destination": "/mount"},
+            {"Source": "/scratch", "Destination": "/mount/results"},
         ]});
         let own = OwnContainer::of(String::new(), serde_json::from_value(found).unwrap());
         let translated = |path: &str| own.translate(Path::new(path));
-        assert_eq!(
-            translated("/work/a.sql"),
-            Some("/home/me/shop/a.sql".into())
-        );
-        assert_eq!(translated("/work/results/1"), Some("/scratch/1".into()));
-        assert_eq!(translated("/workshop"), None);
+        assert_eq!(translated("/mount/a.sql"), Some("/srv/shop/a.sql".into()));
+        assert_eq!(translated("/mount/results/1"), Some("/scratch/1".into()));
+        assert_eq!(translated("/mountshop"), None);
     }
 }

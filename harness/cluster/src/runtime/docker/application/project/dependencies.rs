@@ -185,8 +185,25 @@ pub fn keep_needed(
     conditions
 }
 
+/// The services that are expected to exit. Many projects do not wait for their jobs. Such a job is
+/// a command that needs another service, and that nothing addresses or watches.
+pub fn jobs(config: &Json) -> BTreeSet<String> {
+    let is_unwaited_job = |name: &str, service: &Json| {
+        let has_any = |keys: &[&str]| keys.iter().any(|key| !service[*key].is_null());
+        let own_hosts = hosts(name, service);
+        let addresses_it = |other: &Json| own_hosts.iter().any(|host| uses_host(other, host));
+        has_any(&["command", "entrypoint"])
+            && has_any(&["depends_on"])
+            && !has_any(&["ports", "expose", "healthcheck"])
+            && !services(config).any(|(_, other)| addresses_it(other))
+    };
+    let found = services(config)
+        .filter(|(name, service)| is_job(config, name) || is_unwaited_job(name, service));
+    found.map(|(name, _)| name.clone()).collect()
+}
+
 /// Whether another service waits until this one has exited.
-pub fn is_job(config: &Json, name: &str) -> bool {
+fn is_job(config: &Json, name: &str) -> bool {
     services(config).any(|(_, service)| {
         service["depends_on"][name]["condition"] == "service_completed_successfully"
     })
@@ -195,6 +212,16 @@ pub fn is_job(config: &Json, name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_migration_is_a_job_even_if_nothing_waits_for_it() {
+        let config = json!({"services": {
+            "migrate": {"command": ["up", "pool:5432"], "depends_on": {"pool": {}}},
+            "pool": {"command": ["serve"], "depends_on": {"db": {}}},
+            "db": {"command": ["postgres"]},
+        }});
+        assert_eq!(Vec::from_iter(jobs(&config)), ["migrate"]);
+    }
 
     fn shop() -> Json {
         let started = json!({"condition": "service_started"});
