@@ -23,14 +23,14 @@ def store(batch: list[Message]) -> None:
     with closing(database), database, database.cursor() as cursor:
         cursor.execute("create table if not exists customers (name text primary key, body json)")
         for message in batch:
-            name = message.key().decode()
-            if message.value() is None:
+            name, body = (message.key() or b"").decode(), message.value()
+            if body is None:
                 cursor.execute("delete from customers where name = %s", [name])
             else:
                 cursor.execute(
                     "insert into customers values (%s, %s)"
                     " on conflict (name) do update set body = excluded.body",
-                    [name, message.value().decode()],
+                    [name, body.decode()],
                 )
 
 
