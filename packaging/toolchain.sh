@@ -32,4 +32,6 @@ use_toolchain() {
   export CC=$tools-gcc CXX=$tools-g++ AR=$tools-ar RANLIB=$tools-ranlib NM=$tools-nm
   export STRIP=$tools-strip OBJDUMP=$tools-objdump LD=$tools-ld
   export QEMU_LD_PREFIX=$prefix/$machine-conda-linux-gnu/sysroot
+  QEMU_SET_ENV=LD_LIBRARY_PATH=$(dirname "$("$CC" -print-libgcc-file-name)")
+  export QEMU_SET_ENV
 }
