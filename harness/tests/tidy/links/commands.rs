@@ -41,6 +41,9 @@ const OTHER_FLAGS: &[&str] = &[
     "--user",
     "--entrypoint",
     "--network",
+    "--device",
+    "--cap-add",
+    "--security-opt",
 ];
 
 fn wrong_commands(page: &Page) -> Vec<String> {
