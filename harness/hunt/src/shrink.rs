@@ -8,6 +8,7 @@
 mod candidates;
 pub(crate) mod frequent;
 pub(crate) mod rounds;
+pub(crate) mod story;
 
 use harness_base::flag::Registry;
 

@@ -14,8 +14,8 @@ use super::files::{CAUSE_FILE, SHRINK_FILE, SHRUNK, ShrinkFile, publish, shrunk_
 use super::finding::Finding;
 use super::{Failure, Investigation, usual_time};
 use crate::executor::Executor;
-use crate::shrink::frequent::{self, Story};
-use crate::shrink::{Effort, rounds};
+use crate::shrink::story::Story;
+use crate::shrink::{Effort, frequent, rounds};
 use crate::statistics::Rate;
 use crate::{Estimate, Event, Observer, Plan, Ran, Refusal, Trial, infrastructure};
 
@@ -41,12 +41,13 @@ pub fn shrink(
     let is_simulated = failure.subject.is_simulated();
     let time = time.unwrap_or(usual_time(is_simulated));
     if !is_simulated {
-        let time_per_run = match is_of_application(failure) {
-            true => failure.took,
-            false => failure.took.max(Duration::from_millis(frequent::USUAL_MS)),
+        let plan = &failure.trial.plan;
+        let (runs, time_per_run) = match is_of_application(failure) {
+            true => (effort(failure).runs_for(plan), failure.took),
+            false => (frequent::usual_runs(plan), frequent::USUAL_RUN),
         };
         observer(Event::Estimated(Estimate::Shrinking {
-            runs: effort(failure).runs_for(&failure.trial.plan),
+            runs,
             time_per_run,
             limit: time,
         }));

@@ -4,37 +4,33 @@
 //! failure stays frequent without it.
 
 use std::cmp::Reverse;
+use std::time::Duration;
 
 use harness_base::flag::Registry;
 use nemesis_core::FaultKind;
-use nemesis_core::executor::ExecutedFault;
 
+use super::story::Story;
 use super::{Effort, Shrunk, candidates, rounds};
-use crate::statistics::Rate;
 use crate::{Experiments, Plan, Trial};
 
 /// The rounds of a run take about this long together.
-pub(crate) const USUAL_MS: u64 = 45_000;
+const USUAL_MS: u64 = 45_000;
+/// The time of such a run, with its start and its final reads.
+pub(crate) const USUAL_RUN: Duration = Duration::from_secs(60);
+/// A first round typically has this many faults.
+const USUAL_FAULTS: u64 = 4;
 /// The rounds of a rare failure are doubled for as long as they take at most this long.
 const LONGEST_MS: u64 = 120_000;
 /// The most runs in the search for a plan that fails often.
 const SEARCH_RUNS: u64 = 40;
 /// The rounds of a plan that has failed, but not often, are doubled after this many runs.
 const RUNS_BEFORE_DOUBLING: u64 = 3;
+/// The whole plan takes longest, and has the faults of the incident only once.
+const DOUBT_OF_WHOLE_PLAN: u64 = 1;
 /// Once any plan has failed, the search leaves this share of the time.
 const LEFT_AFTER_SEARCH: f64 = 0.45;
 /// The share of the time that is kept for measuring the final plan.
 const RESERVE: f64 = 0.25;
-
-/// What the stored run tells about its failure.
-#[derive(Default)]
-pub(crate) struct Story {
-    /// The ids of the faults around the incident, the most suspect first.
-    pub suspects: Vec<u32>,
-    pub executed: Vec<ExecutedFault>,
-    /// Set if the run is the result of earlier shrinking.
-    pub earlier_rate: Option<Rate>,
-}
 
 /// How often a smaller plan must fail to be kept.
 #[derive(Clone, Copy)]
@@ -66,6 +62,8 @@ struct Candidate {
     rounds: u32,
     failed: u64,
     runs: u64,
+    /// The number of clean runs that it is taken to have had before its first.
+    doubt: u64,
 }
 
 impl Candidate {
@@ -75,6 +73,7 @@ impl Candidate {
             rounds,
             failed: 0,
             runs: 0,
+            doubt: 0,
         }
     }
 
@@ -93,7 +92,7 @@ impl Candidate {
 
     /// The probability that its next run fails, by Laplace's rule of succession.
     fn promise(&self) -> f64 {
-        (self.failed + 1) as f64 / (self.runs + 2) as f64
+        (self.failed + 1) as f64 / (self.runs + self.doubt + 2) as f64
     }
 
     fn is_frequent(&self) -> bool {
@@ -109,6 +108,13 @@ impl Candidate {
     }
 }
 
+/// Roughly how many runs it takes to shrink this plan. Most of them go to its settings.
+pub(crate) fn usual_runs(plan: &Plan) -> u64 {
+    let of_faults = (1 + USUAL_FAULTS) * OFTEN.failures;
+    let of_settings = plan.optional_settings().count() as u64 * REGULARLY.failures;
+    of_faults + ALWAYS.failures + of_settings + Effort::REAL.confirm
+}
+
 /// Shrinks the plan of a trial that failed.
 pub(crate) fn shrink(
     original: Trial,
@@ -116,7 +122,7 @@ pub(crate) fn shrink(
     flags: Registry,
     experiments: &mut dyn Experiments,
 ) -> Shrunk {
-    let suspect_kinds = suspect_kinds(&original.plan, story);
+    let suspect_kinds = story.suspect_kinds(&original.plan);
     let mut shrinker = Shrinker {
         best: original,
         is_out_of_time: false,
@@ -190,8 +196,8 @@ impl Shrinker<'_> {
                 ..Candidate::new(rounds::first(plan, self.best.rounds), self.best.rounds)
             });
         }
-        for episodes in episodes_to_try(plan, &story.suspects) {
-            let round = rounds::of_episodes(plan, &episodes, &story.executed);
+        for faults in story.faults_to_try(plan) {
+            let round = rounds::of_faults(plan, &faults, &story.executed);
             let unprolonged = candidates::without_prolonging_settings(&round, flags);
             let round = match self.experiments.admits(&unprolonged) {
                 true => unprolonged,
@@ -203,7 +209,11 @@ impl Shrinker<'_> {
             let mut whole = plan.clone();
             let ends_ms = story.executed.iter().filter_map(|done| done.healed_ms);
             whole.time_ms = ends_ms.fold(whole.time_ms, u64::max);
-            self.add(&mut all, Candidate::of_usual_length(whole));
+            let whole = Candidate {
+                doubt: DOUBT_OF_WHOLE_PLAN,
+                ..Candidate::of_usual_length(whole)
+            };
+            self.add(&mut all, whole);
         }
         all
     }
@@ -280,31 +290,6 @@ impl Shrinker<'_> {
 
 /// Makes the smaller candidates of one.
 type Pass<'a> = &'a dyn Fn(&Candidate) -> Vec<Candidate>;
-
-/// The episode of the most suspect fault; the episodes of all suspects with the one before them,
-/// which may have prepared the failure; and no episode, since the clients' requests may suffice.
-fn episodes_to_try(plan: &Plan, suspects: &[u32]) -> Vec<Vec<Vec<u32>>> {
-    let episodes = plan.episodes();
-    let position_of = |id: &u32| episodes.iter().position(|episode| episode.contains(id));
-    let mut positions = Vec::from_iter(suspects.iter().filter_map(position_of));
-    let Some(&most_suspect) = positions.first() else {
-        return vec![Vec::new()];
-    };
-    let earliest = positions.iter().copied().fold(most_suspect, usize::min);
-    positions.extend(earliest.checked_sub(1));
-    let with_context = Vec::from_iter(positions.iter().map(|at| episodes[*at].clone()));
-    vec![
-        vec![episodes[most_suspect].clone()],
-        with_context,
-        Vec::new(),
-    ]
-}
-
-fn suspect_kinds(plan: &Plan, story: &Story) -> Vec<FaultKind> {
-    let fault_of = |id: &u32| plan.faults.iter().find(|fault| fault.id == *id);
-    let suspects = story.suspects.iter().filter_map(fault_of);
-    suspects.map(|fault| fault.action.kind()).collect()
-}
 
 fn ids_of(round: &Plan, kind: FaultKind) -> Vec<u32> {
     let faults = round.faults.iter();

@@ -1,4 +1,4 @@
-use nemesis_core::{Action, Chain, Target};
+use nemesis_core::{Action, Chain, NodeId, Target, Trigger};
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
@@ -64,6 +64,49 @@ fn a_rare_failure_becomes_frequent_and_keeps_one_kind_within_forty_runs() {
 }
 
 #[test]
+fn the_first_run_has_only_the_suspects_their_twins_and_what_they_wait_for() {
+    let pause_of = |node| {
+        let target = Target::Node { node: NodeId(node) };
+        Step::new(Action::Pause { target }, 100).until(Trigger::LastFault)
+    };
+    let target = Target::Controller;
+    let power_loss = Action::PowerLoss { target, torn: true };
+    let steps = vec![
+        pause_of(1),
+        pause_of(2),
+        Step::new(power_loss.clone(), 1_000).when(Trigger::PreviousFault, 9_000),
+        Step::new(kill(), 2_000).when(Trigger::PreviousHealed, 500),
+        Step::new(kill(), 1_000).when(Trigger::NewLeader, 7),
+        Step::new(power_loss, 1_000).when(Trigger::PreviousHealed, 0),
+    ];
+    let mut plan = Plan::default();
+    plan.push_chain(1_000, Chain::new(0, 1_000), steps);
+    plan.fit_time();
+    let starts_ms = [1_000, 1_000, 10_000, 11_500, 13_000, 14_000];
+    let faults = plan.faults.iter().zip(starts_ms);
+    let story = Story {
+        suspects: vec![5, 1],
+        executed: Vec::from_iter(faults.map(|(fault, start_ms)| executed(fault, Some(start_ms)))),
+        earlier_rate: None,
+    };
+
+    let mut experiments = model(|_: &Trial| true);
+    experiments.runs_left = 1;
+    let best = shrink(Trial::new(plan, 1), &story, FLAGS, &mut experiments).best;
+    let round = rounds::first(&best.plan, best.rounds);
+    let kinds = Vec::from_iter(round.faults.iter().map(|fault| fault.action.kind()));
+    let (pause, kill) = (FaultKind::Pause, FaultKind::Kill);
+    assert_eq!(kinds, [pause, pause, kill, kill]);
+    let timings = round.chains[0].faults.iter();
+    let waits = Vec::from_iter(timings.map(|timing| (timing.when, timing.wait_ms)));
+    assert_eq!(
+        waits[2..],
+        [(Trigger::PreviousFault, 0), (Trigger::NewLeader, 7)]
+    );
+    assert!(round.time_ms < 6_000, "{} ms", round.time_ms);
+}
+
+#[test]
 fn the_episode_before_the_story_is_tried_too() {
     let (original, story) = long_run();
     let needs_both =
@@ -119,7 +162,7 @@ fn shrinking_continues_with_the_rounds_of_an_earlier_result() {
     let first = shrink(original, &story, FLAGS, &mut experiments);
     assert!(!first.finished && !first.are_kinds_needed);
     let round = rounds::first(&first.best.plan, first.best.rounds);
-    assert_eq!(round.faults.len(), 3);
+    assert_eq!(round.faults.len(), 1);
     assert_eq!(rounds::repeated(&round, first.best.rounds), first.best.plan);
 
     let story = Story {
