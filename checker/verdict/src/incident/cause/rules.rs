@@ -32,6 +32,9 @@ const WATERMARK: &[Kind] = &[StaleWatermark, WatermarkRegression, VisibleAboveWa
 const ENDED_BY_LATE_MARKER: &str = "A late marker of the producer's earlier transaction ended \
     this one. In transaction version 1, a partition cannot tell their markers apart (KAFKA-19446).";
 
+const OVERTAKEN_FIRST_BATCH: &str = "The broker stored a later batch of the producer before an \
+    earlier one, and the client concluded that both were stored (KAFKA-15591).";
+
 const MISSED_ABORT_MARKER: &str = "The other replicas removed an abort marker before that broker \
     had fetched it, so it took the aborted write for committed.";
 

@@ -113,6 +113,12 @@ impl<'a> Coordinator<'a> {
         !self.moves(span).is_empty()
     }
 
+    /// The brokers from which another one took over.
+    pub fn deposed(&self, span: (Moment, Moment)) -> impl Iterator<Item = i64> {
+        let moves = self.moves(span).into_iter();
+        moves.filter(|one| one.old != one.new).map(|one| one.old)
+    }
+
     pub fn last_move_before(&self, event: Moment) -> Option<Moment> {
         let beginning = Moment { seq: 0, time: 0 };
         Some(self.moves((beginning, event)).pop()?.seen)

@@ -1,6 +1,7 @@
 //! The preconditions that rest on what the harness has asked the cluster at the end of the run.
 
 use checker_analysis::Kind;
+use checker_history::fault_effects::FaultEffect;
 
 use super::transactions::has_late_produce;
 use super::{Circumstances, Condition, DISK_INTACT, UNCLEAN_ELECTIONS};
@@ -9,6 +10,12 @@ use crate::incident::inspected::{BatchKind, TransactionPhase};
 
 /// A new coordinator has loaded its log within this time.
 const LOADED_WITHIN_NS: i64 = 10_000_000_000;
+/// After these, a broker may not know that it has been replaced.
+const CUTS_OFF: &[FaultEffect] = &[
+    FaultEffect::Partition,
+    FaultEffect::PartialPartition,
+    FaultEffect::Pause,
+];
 
 pub const SERVICE_STOPPED: Condition = Condition::new(
     "service-stopped",
@@ -112,6 +119,37 @@ pub const LEFT_OUT: Condition = Condition::new(
     |circumstances| {
         is_unmarked(circumstances, |own, ending| {
             own.is_left_out(ending) == Some(true)
+        })
+    },
+);
+/// The cleaner may have removed the transaction from the coordinator's log.
+pub const UNMARKED: Condition = Condition::new(
+    "unmarked",
+    "a partition has the transaction's records without its marker",
+    |circumstances| {
+        is_unmarked(circumstances, |own, ending| {
+            own.is_left_out(ending) != Some(false)
+        })
+    },
+);
+pub const ALL_MARKED: Condition = Condition::new(
+    "all-marked",
+    "a coordinator knew the transaction, because each of its partitions got its marker",
+    |circumstances| {
+        transaction(circumstances)
+            .is_some_and(|own| own.endings.iter().all(|ending| !ending.lacks_own_marker))
+    },
+);
+pub const OLD_COORDINATOR_CUT_OFF: Condition = Condition::new(
+    "old-coordinator-cut-off",
+    "a fault had cut off or paused a coordinator that was then replaced",
+    |circumstances| {
+        let coordinator = circumstances.inspected.coordinator.iter();
+        let mut deposed =
+            coordinator.flat_map(|one| one.deposed(circumstances.span_of_coordinator));
+        deposed.any(|broker| {
+            let mut faults = circumstances.faults_of_writer();
+            faults.any(|fault| fault.has_any(CUTS_OFF) && fault.brokers().contains(&broker))
         })
     },
 );

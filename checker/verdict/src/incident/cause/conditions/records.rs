@@ -1,6 +1,7 @@
 //! The preconditions that concern the missing records.
 
 use checker_analysis::Kind;
+use checker_history::RunKind;
 
 use super::{Circumstances, Condition};
 use crate::incident::records::Fate;
@@ -38,6 +39,24 @@ pub const NO_OFFSET: Condition = Condition::new(
     |circumstances| {
         *circumstances.setting("ignore-acked-offsets") != true
             && circumstances.rewrite(|records| records.displaced.is_empty())
+    },
+);
+pub const NO_OFFSET_BEFORE_LATER_ONE: Condition = Condition::new(
+    "no-offset-before-later-one",
+    "the client reported success without an offset for the missing message, and with one for a \
+     later message of that partition",
+    |circumstances| {
+        let Some(transaction) = circumstances.writer() else {
+            return false;
+        };
+        let facts = circumstances.sources.facts;
+        let runs = facts.history.runs_of(transaction, RunKind::Send);
+        let runs = runs.filter(|run| Some(run.key) == circumstances.group.key);
+        let sent = runs.flat_map(|run| facts.messages_of(run));
+        let from_missing =
+            sent.skip_while(|(_, number)| Some(*number) != circumstances.lead.message);
+        let mut offsets = from_missing.map(|(record, _)| record.offset());
+        offsets.next() == Some(None) && offsets.any(|offset| offset.is_some())
     },
 );
 pub const ACKNOWLEDGED: Condition = Condition::new(

@@ -103,6 +103,11 @@ pub const LATE_END_TXN: Condition =
                 })
         },
     );
+pub const TRANSACTION_VERSION_2: Condition = Condition::new(
+    "transaction-version-2",
+    "the transaction version is 2, in which the partitions' leaders begin a transaction",
+    |circumstances| *circumstances.setting("transaction-version") == 2,
+);
 pub const LATE_END_TXN_IN_V2: Condition =
     Condition::new(
         "late-end-txn-in-v2",

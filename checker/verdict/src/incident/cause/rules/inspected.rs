@@ -75,6 +75,31 @@ pub const RULES: &[Rule] = &[
     )
     .distinguished_by(&[COORDINATOR_MOVED_TWICE]),
     cause(
+        "coordinator-forgot-partition",
+        &[G1a, HangingTransaction, FatalError],
+        &[
+            UNKNOWN_TO_COORDINATOR,
+            UNMARKED,
+            COORDINATOR_MOVED,
+            LOGS_DURABLE,
+            NO_PRODUCE_FAULT,
+        ],
+        FORGOT_PARTITION,
+    )
+    .distinguished_by(&[COORDINATOR_MOVED_TWICE]),
+    cause(
+        "deposed-coordinator-refuses",
+        &[FatalError],
+        &[
+            TRANSACTION_VERSION_2,
+            UNKNOWN_TO_COORDINATOR,
+            ALL_MARKED,
+            OLD_COORDINATOR_CUT_OFF,
+        ],
+        "The transaction began at a new coordinator. The old one had not learnt of its \
+         replacement, and refused to end a transaction that it did not know.",
+    ),
+    cause(
         "unverified-transaction",
         &[FatalError],
         &[UNKNOWN_TO_COORDINATOR, NOT_LOGGED, BEFORE_ANY_FAULT],

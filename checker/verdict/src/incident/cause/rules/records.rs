@@ -4,7 +4,9 @@ use checker_analysis::Kind::*;
 
 use super::super::Rule;
 use super::super::conditions::*;
-use super::{ENDED_BY_LATE_MARKER, MISSED_ABORT_MARKER, REWRITE, candidates, cause};
+use super::{
+    ENDED_BY_LATE_MARKER, MISSED_ABORT_MARKER, OVERTAKEN_FIRST_BATCH, REWRITE, candidates, cause,
+};
 
 pub const RULES: &[Rule] = &[
     cause(
@@ -93,8 +95,7 @@ pub const RULES: &[Rule] = &[
         "overtaken-first-batch",
         REWRITE,
         &[NO_OFFSET, IDEMPOTENT, SEND_MET_FAULT, UNKNOWN_PRODUCER],
-        "The broker stored a later batch of the producer before an earlier one, and the client \
-         concluded that both were stored (KAFKA-15591).",
+        OVERTAKEN_FIRST_BATCH,
     )
     .published_as("KAFKA-15591"),
     candidates(

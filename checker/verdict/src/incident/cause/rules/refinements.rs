@@ -5,7 +5,7 @@ use checker_analysis::Kind::*;
 
 use super::super::Rule;
 use super::super::conditions::*;
-use super::{MISSED_ABORT_MARKER, cause};
+use super::{MISSED_ABORT_MARKER, OVERTAKEN_FIRST_BATCH, cause};
 
 pub const RULES: &[Rule] = &[
     cause(
@@ -33,6 +33,18 @@ pub const RULES: &[Rule] = &[
         "That broker lost the tombstone in its power loss, or had not fetched it yet. The other \
          replicas removed it before that broker was back.",
     ),
+    cause(
+        "overtaken-first-batch",
+        &[TornTransaction],
+        &[
+            COMMITTED,
+            NO_OFFSET_BEFORE_LATER_ONE,
+            SEND_MET_FAULT,
+            UNKNOWN_PRODUCER,
+        ],
+        OVERTAKEN_FIRST_BATCH,
+    )
+    .published_as("KAFKA-15591"),
     cause(
         "search-stops-in-cleaned-segment",
         &[SearchSkip],
