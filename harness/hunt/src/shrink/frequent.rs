@@ -19,14 +19,12 @@ const USUAL_MS: u64 = 45_000;
 pub(crate) const USUAL_RUN: Duration = Duration::from_secs(60);
 /// A first round typically has this many faults.
 const USUAL_FAULTS: u64 = 4;
-/// The rounds of a rare failure are doubled for as long as they take at most this long.
-const LONGEST_MS: u64 = 120_000;
+/// The rounds of a plan that has both failed and passed are doubled, up to this length.
+const LONGEST_MS: u64 = 110_000;
 /// The most runs in the search for a plan that fails often.
 const SEARCH_RUNS: u64 = 40;
-/// The rounds of a plan that has failed, but not often, are doubled after this many runs.
-const RUNS_BEFORE_DOUBLING: u64 = 3;
 /// The whole plan takes longest, and has the faults of the incident only once.
-const DOUBT_OF_WHOLE_PLAN: u64 = 1;
+const EXPECTED_OF_WHOLE_PLAN: Tally = Tally { failed: 0, runs: 1 };
 /// Once any plan has failed, the search leaves this share of the time.
 const LEFT_AFTER_SEARCH: f64 = 0.45;
 /// The share of the time that is kept for measuring the final plan.
@@ -55,15 +53,28 @@ const ALWAYS: Bar = Bar {
     most_clean_runs: 0,
 };
 
+#[derive(Clone, Copy, Default)]
+struct Tally {
+    failed: u64,
+    runs: u64,
+}
+
+impl Tally {
+    fn clean_runs(self) -> u64 {
+        self.runs - self.failed
+    }
+}
+
 /// A round, its repetitions, and its results so far.
 #[derive(Clone)]
 struct Candidate {
     round: Plan,
     rounds: u32,
-    failed: u64,
-    runs: u64,
-    /// The number of clean runs that it is taken to have had before its first.
-    doubt: u64,
+    results: Tally,
+    /// The results that it is taken to have had before its first run.
+    expected: Tally,
+    /// Whether a candidate with twice its rounds runs in its place.
+    is_replaced: bool,
 }
 
 impl Candidate {
@@ -71,9 +82,9 @@ impl Candidate {
         Self {
             round,
             rounds,
-            failed: 0,
-            runs: 0,
-            doubt: 0,
+            results: Tally::default(),
+            expected: Tally::default(),
+            is_replaced: false,
         }
     }
 
@@ -90,21 +101,34 @@ impl Candidate {
         self.round == other.round && self.rounds == other.rounds
     }
 
+    fn evidence(&self) -> Tally {
+        Tally {
+            failed: self.expected.failed + self.results.failed,
+            runs: self.expected.runs + self.results.runs,
+        }
+    }
+
     /// The probability that its next run fails, by Laplace's rule of succession.
     fn promise(&self) -> f64 {
-        (self.failed + 1) as f64 / (self.runs + self.doubt + 2) as f64
+        let Tally { failed, runs } = self.evidence();
+        (failed + 1) as f64 / (runs + 2) as f64
     }
 
     fn is_frequent(&self) -> bool {
-        self.failed >= OFTEN.failures && 2 * self.failed >= self.runs
+        let Tally { failed, runs } = self.results;
+        failed >= OFTEN.failures && 2 * failed >= runs
     }
 
-    /// The same with twice the rounds, if it fails too rarely and there is room for them.
+    /// The same with twice the rounds, if it fails only sometimes and there is room for them. A few
+    /// runs cannot tell a rate of a third from one of two thirds, and more rounds raise both.
     fn doubled(&self) -> Option<Self> {
-        let is_rare = self.failed > 0 && self.runs >= RUNS_BEFORE_DOUBLING && !self.is_frequent();
+        let fails_sometimes = self.results.failed > 0 && self.results.clean_runs() > 0;
         let rounds = 2 * self.rounds;
         let has_room = u64::from(rounds) * self.round.time_ms.max(1_000) <= LONGEST_MS;
-        (is_rare && has_room).then(|| Self::new(self.round.clone(), rounds))
+        (fails_sometimes && has_room).then(|| Self {
+            expected: self.evidence(),
+            ..Self::new(self.round.clone(), rounds)
+        })
     }
 }
 
@@ -136,7 +160,9 @@ pub(crate) fn shrink(
         shrinker.reduce(&mut kept, &fewer_kinds, OFTEN);
         are_kinds_needed = kept.is_frequent() && !shrinker.is_out_of_time;
         shrinker.reduce(&mut kept, &fewer_faults, OFTEN);
-        shrinker.reduce(&mut kept, &fewer_rounds, ALWAYS);
+        if kept.results.clean_runs() == 0 {
+            shrinker.reduce(&mut kept, &fewer_rounds, ALWAYS);
+        }
         shrinker.reduce(&mut kept, &|from| fewer_settings(from, flags), REGULARLY);
     }
     // The runs that chose the plan would overstate its rate.
@@ -163,14 +189,17 @@ impl Shrinker<'_> {
         let mut best = story.earlier_rate.map(|_| 0);
         for _ in 0..SEARCH_RUNS {
             let is_done = |position: usize| {
-                all[position].is_frequent() || self.experiments.time_left() <= LEFT_AFTER_SEARCH
+                let best: &Candidate = &all[position];
+                best.is_frequent() && !best.is_replaced
+                    || self.experiments.time_left() <= LEFT_AFTER_SEARCH
             };
             if best.is_some_and(is_done) || self.is_out_of_time {
                 break;
             }
             // Of equals, `max_by` takes the last.
             let by_promise = |a: &usize, b: &usize| all[*a].promise().total_cmp(&all[*b].promise());
-            let next = (0..all.len()).rev().max_by(by_promise)?;
+            let running = (0..all.len()).filter(|position| !all[*position].is_replaced);
+            let next = running.rev().max_by(by_promise)?;
             if let Some(failure) = self.run(&mut all[next]) {
                 let is_no_better = |best: usize| all[best].promise() <= all[next].promise();
                 if all[next].is_frequent() || best.is_none_or(is_no_better) {
@@ -179,7 +208,7 @@ impl Shrinker<'_> {
                 }
             }
             if let Some(doubled) = all[next].doubled() {
-                self.add(&mut all, doubled);
+                all[next].is_replaced = self.add(&mut all, doubled);
             }
         }
         Some(all.swap_remove(best?))
@@ -191,8 +220,10 @@ impl Shrinker<'_> {
         let mut all = Vec::new();
         if let Some(rate) = story.earlier_rate {
             all.push(Candidate {
-                failed: rate.failed,
-                runs: rate.runs,
+                results: Tally {
+                    failed: rate.failed,
+                    runs: rate.runs,
+                },
                 ..Candidate::new(rounds::first(plan, self.best.rounds), self.best.rounds)
             });
         }
@@ -210,7 +241,7 @@ impl Shrinker<'_> {
             let ends_ms = story.executed.iter().filter_map(|done| done.healed_ms);
             whole.time_ms = ends_ms.fold(whole.time_ms, u64::max);
             let whole = Candidate {
-                doubt: DOUBT_OF_WHOLE_PLAN,
+                expected: EXPECTED_OF_WHOLE_PLAN,
                 ..Candidate::of_usual_length(whole)
             };
             self.add(&mut all, whole);
@@ -218,11 +249,14 @@ impl Shrinker<'_> {
         all
     }
 
-    fn add(&self, all: &mut Vec<Candidate>, new: Candidate) {
+    /// Returns whether the candidate is new, and can be run.
+    fn add(&self, all: &mut Vec<Candidate>, new: Candidate) -> bool {
         let is_known = all.iter().any(|known| known.is_same_plan(&new));
-        if !is_known && self.experiments.admits(&new.plan()) {
+        let is_added = !is_known && self.experiments.admits(&new.plan());
+        if is_added {
             all.push(new);
         }
+        is_added
     }
 
     /// Tries each candidate of a pass once, and goes on from each that clears the bar.
@@ -240,13 +274,13 @@ impl Shrinker<'_> {
 
     /// Runs a candidate until it has cleared the bar and is accepted, or has missed it.
     fn clears(&mut self, candidate: &mut Candidate, bar: Bar) -> bool {
-        while candidate.runs - candidate.failed <= bar.most_clean_runs {
+        while candidate.results.clean_runs() <= bar.most_clean_runs {
             self.is_out_of_time |= self.experiments.time_left() <= RESERVE;
             if self.is_out_of_time {
                 break;
             }
             if let Some(failure) = self.run(candidate)
-                && candidate.failed >= bar.failures
+                && candidate.results.failed >= bar.failures
             {
                 self.accept(failure);
                 return true;
@@ -257,7 +291,7 @@ impl Shrinker<'_> {
 
     /// Runs a candidate once, and returns the trial if it has failed.
     fn run(&mut self, candidate: &mut Candidate) -> Option<Trial> {
-        let seed = match candidate.runs {
+        let seed = match candidate.results.runs {
             0 => self.best.seed,
             _ => self.experiments.fresh_seed(),
         };
@@ -277,8 +311,8 @@ impl Shrinker<'_> {
             return None;
         }
         let has_failed = result == Some(true);
-        candidate.runs += 1;
-        candidate.failed += u64::from(has_failed);
+        candidate.results.runs += 1;
+        candidate.results.failed += u64::from(has_failed);
         has_failed.then_some(trial)
     }
 

@@ -107,6 +107,19 @@ fn the_first_run_has_only_the_suspects_their_twins_and_what_they_wait_for() {
 }
 
 #[test]
+fn a_plan_that_has_passed_once_gets_twice_the_rounds() {
+    let (original, story) = long_run();
+    let usual_kills = USUAL_MS.div_ceil(4_000) as usize;
+    let needs_luck_or_time = |trial: &Trial| {
+        let kills = count(trial, FaultKind::Kill);
+        kills > usual_kills || kills > 0 && trial.seed.is_multiple_of(2)
+    };
+    let shrunk = shrink(original, &story, FLAGS, &mut model(needs_luck_or_time));
+    assert_eq!(count(&shrunk.best, FaultKind::Kill), 2 * usual_kills);
+    assert_eq!((shrunk.rate.failed, shrunk.rate.runs), (10, 10));
+}
+
+#[test]
 fn the_episode_before_the_story_is_tried_too() {
     let (original, story) = long_run();
     let needs_both =
