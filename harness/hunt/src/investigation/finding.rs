@@ -65,14 +65,12 @@ impl Finding {
         serde_json::from_slice(&std::fs::read(run.join(FINDING_FILE)).ok()?).ok()
     }
 
-    /// The first incident with this anomaly.
+    /// The first incident that this anomaly leads, or else the first that has it as an effect.
     pub(super) fn of(verdict: &Verdict, anomaly: &str) -> Self {
-        let mut incidents = verdict.incidents.iter();
-        let incident = incidents.find(|incident| incident.has(anomaly));
-        Self {
-            anomaly: anomaly.to_owned(),
-            fingerprint: incident.and_then(|incident| incident.fingerprint.clone()),
-        }
+        let incidents = verdict.incidents.iter();
+        let with_anomaly = incidents.filter(|incident| incident.has(anomaly));
+        let fingerprints = with_anomaly.filter_map(|incident| incident.fingerprint.clone());
+        Self::reported(anomaly, &Vec::from_iter(fingerprints))
     }
 
     /// Any occurrence of an anomaly.

@@ -43,6 +43,18 @@ fn after(earlier_rate: Option<Rate>, valid_runs: u64, others: &[Verdict]) -> Rep
 }
 
 #[test]
+fn an_anomaly_chooses_the_incident_that_it_leads_before_one_of_which_it_is_an_effect() {
+    let mut verdict = failure(LOST, &["truncation"]);
+    verdict.incidents[0].findings.push("duplicate/1".to_owned());
+    let rule = |verdict: &Verdict| Finding::of(verdict, "duplicate").fingerprint.unwrap().rule;
+    assert_eq!(rule(&verdict), "truncation");
+
+    let own_incidents = failure("duplicate", &["retry"]).incidents;
+    verdict.incidents.extend(own_incidents);
+    assert_eq!(rule(&verdict), "retry");
+}
+
+#[test]
 fn only_an_incident_with_the_same_fingerprint_is_the_same_finding() {
     for (verdict, expected) in [
         (
