@@ -87,6 +87,9 @@ class Connection:
 
     def request(self, request: Any) -> Any:
         self.send(request)
+        return self.receive()
+
+    def receive(self) -> Any:
         while data := self.socket.recv(65536):
             for _, response in self.protocol.receive_bytes(data):
                 return response
@@ -278,9 +281,9 @@ class Log:
 class Writer:
     """An idempotent producer. With a name, it is transactional, in transaction version 1."""
 
-    def __init__(self, log: Log, name: str | None = None) -> None:
+    def __init__(self, log: Log, name: str | None = None, coordinator: int = 1) -> None:
         self.log, self.name, self.id, self.sequence = log, name, -1, 0
-        self.coordinator = 1
+        self.coordinator = coordinator
         wait_until("the producer has an id", self.init)
 
     def ask(self, kind: Any, **fields: Any) -> Any:
