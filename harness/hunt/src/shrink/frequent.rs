@@ -3,7 +3,7 @@
 //! repeating the faults of its incident many times in each run. A part is then removed only if the
 //! failure stays frequent without it.
 
-use std::cmp::Reverse;
+use std::cmp::{Ordering, Reverse};
 use std::time::Duration;
 
 use harness_base::flag::Registry;
@@ -20,23 +20,28 @@ pub(crate) const USUAL_RUN: Duration = Duration::from_secs(60);
 /// A first round typically has this many faults.
 const USUAL_FAULTS: u64 = 4;
 /// The rounds of a plan that has both failed and passed are doubled, up to this length.
-const LONGEST_MS: u64 = 110_000;
+const LONGEST_MS: u64 = 100_000;
 /// The most runs in the search for a plan that fails often.
 const SEARCH_RUNS: u64 = 40;
 /// The whole plan takes longest, and has the faults of the incident only once.
-const EXPECTED_OF_WHOLE_PLAN: Tally = Tally { failed: 0, runs: 1 };
+const PRIOR_OF_WHOLE_PLAN: Tally = Tally { failed: 0, runs: 1 };
 /// Once any plan has failed, the search leaves this share of the time.
 const LEFT_AFTER_SEARCH: f64 = 0.45;
 /// The share of the time that is kept for measuring the final plan.
 const RESERVE: f64 = 0.25;
 
-/// How often a smaller plan must fail to be kept.
+/// How often another plan must fail to be kept.
 #[derive(Clone, Copy)]
 struct Bar {
     failures: u64,
     most_clean_runs: u64,
 }
 
+/// More rounds cannot make a failure rarer, so they only need a failed run that can be stored.
+const ONCE: Bar = Bar {
+    failures: 1,
+    most_clean_runs: 1,
+};
 /// Fewer faults are worth a somewhat rarer failure.
 const OFTEN: Bar = Bar {
     failures: 2,
@@ -72,7 +77,7 @@ struct Candidate {
     rounds: u32,
     results: Tally,
     /// The results that it is taken to have had before its first run.
-    expected: Tally,
+    prior: Tally,
     /// Whether a candidate with twice its rounds runs in its place.
     is_replaced: bool,
 }
@@ -83,7 +88,7 @@ impl Candidate {
             round,
             rounds,
             results: Tally::default(),
-            expected: Tally::default(),
+            prior: Tally::default(),
             is_replaced: false,
         }
     }
@@ -103,8 +108,8 @@ impl Candidate {
 
     fn evidence(&self) -> Tally {
         Tally {
-            failed: self.expected.failed + self.results.failed,
-            runs: self.expected.runs + self.results.runs,
+            failed: self.prior.failed + self.results.failed,
+            runs: self.prior.runs + self.results.runs,
         }
     }
 
@@ -114,19 +119,25 @@ impl Candidate {
         (failed + 1) as f64 / (runs + 2) as f64
     }
 
+    /// Of two that are as promising, one that has shown the failure is the better.
+    fn compare_promise(&self, other: &Self) -> Ordering {
+        let by_failures = self.evidence().failed.cmp(&other.evidence().failed);
+        self.promise().total_cmp(&other.promise()).then(by_failures)
+    }
+
     fn is_frequent(&self) -> bool {
         let Tally { failed, runs } = self.results;
         failed >= OFTEN.failures && 2 * failed >= runs
     }
 
-    /// The same with twice the rounds, if it fails only sometimes and there is room for them. A few
-    /// runs cannot tell a rate of a third from one of two thirds, and more rounds raise both.
+    /// The same with up to twice the rounds, if it fails only sometimes. A few runs cannot tell a
+    /// rate of a third from one of two thirds, and more rounds raise both.
     fn doubled(&self) -> Option<Self> {
         let fails_sometimes = self.results.failed > 0 && self.results.clean_runs() > 0;
-        let rounds = 2 * self.rounds;
-        let has_room = u64::from(rounds) * self.round.time_ms.max(1_000) <= LONGEST_MS;
-        (fails_sometimes && has_room).then(|| Self {
-            expected: self.evidence(),
+        let most_rounds = LONGEST_MS / self.round.time_ms.max(1_000);
+        let rounds = (2 * self.rounds).min(most_rounds as u32);
+        (fails_sometimes && rounds > self.rounds).then(|| Self {
+            prior: self.evidence(),
             ..Self::new(self.round.clone(), rounds)
         })
     }
@@ -160,7 +171,8 @@ pub(crate) fn shrink(
         shrinker.reduce(&mut kept, &fewer_kinds, OFTEN);
         are_kinds_needed = kept.is_frequent() && !shrinker.is_out_of_time;
         shrinker.reduce(&mut kept, &fewer_faults, OFTEN);
-        if kept.results.clean_runs() == 0 {
+        shrinker.reduce(&mut kept, &|from| Vec::from_iter(from.doubled()), ONCE);
+        if kept.evidence().clean_runs() == 0 {
             shrinker.reduce(&mut kept, &fewer_rounds, ALWAYS);
         }
         shrinker.reduce(&mut kept, &|from| fewer_settings(from, flags), REGULARLY);
@@ -197,7 +209,7 @@ impl Shrinker<'_> {
                 break;
             }
             // Of equals, `max_by` takes the last.
-            let by_promise = |a: &usize, b: &usize| all[*a].promise().total_cmp(&all[*b].promise());
+            let by_promise = |a: &usize, b: &usize| all[*a].compare_promise(&all[*b]);
             let running = (0..all.len()).filter(|position| !all[*position].is_replaced);
             let next = running.rev().max_by(by_promise)?;
             if let Some(failure) = self.run(&mut all[next]) {
@@ -241,7 +253,7 @@ impl Shrinker<'_> {
             let ends_ms = story.executed.iter().filter_map(|done| done.healed_ms);
             whole.time_ms = ends_ms.fold(whole.time_ms, u64::max);
             let whole = Candidate {
-                expected: EXPECTED_OF_WHOLE_PLAN,
+                prior: PRIOR_OF_WHOLE_PLAN,
                 ..Candidate::of_usual_length(whole)
             };
             self.add(&mut all, whole);

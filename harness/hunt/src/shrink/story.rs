@@ -41,7 +41,7 @@ impl Story {
         let mut ids = self.suspects.clone();
         for chain in &plan.chains {
             ids.extend(self.twins_in(chain, plan));
-            // Backwards, because the fault that provokes an event may wait for an event too.
+            // An event is usually provoked by the previous fault, which may wait for an event too.
             for pair in chain.faults.windows(2).rev() {
                 let [previous, next] = pair else { continue };
                 if ids.contains(&next.fault) && is_provoked(next.when) {

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A deposed transaction coordinator refuses the commit of a valid transaction with a fatal error."""
+"""A deposed transaction coordinator refuses a valid commit with a fatal error."""
 
 import signal
 
