@@ -96,12 +96,15 @@ pub struct Coordinator {
     pub(super) assignor: Option<&'static str>,
     /// The API of the last request that got a response.
     last_api: &'static str,
+    /// The broker that was last found to be the coordinator.
+    broker: Option<i32>,
     on_error: Option<ErrorListener>,
     client: Option<Client>,
 }
 
-/// It is told the names of an API and of the error code in its response.
-type ErrorListener = Box<dyn Fn(&str, &str) + Send + Sync>;
+/// It is told the names of an API and of the error code in its response, and which coordinator
+/// has responded.
+type ErrorListener = Box<dyn Fn(&str, &str, Option<i32>) + Send + Sync>;
 
 impl Coordinator {
     /// Connects on first use.
@@ -127,6 +130,7 @@ impl Coordinator {
             instance: None,
             assignor: None,
             last_api: "",
+            broker: None,
             on_error: None,
             client: None,
         }
@@ -161,9 +165,12 @@ impl Coordinator {
     }
 
     /// Calls `listener` with Kafka's names of the API and the code when a request fails with an
-    /// error code, including FindCoordinator.
+    /// error code, and with the coordinator's id unless the request was FindCoordinator.
     #[must_use]
-    pub fn on_error(self, listener: impl Fn(&str, &str) + Send + Sync + 'static) -> Self {
+    pub fn on_error(
+        self,
+        listener: impl Fn(&str, &str, Option<i32>) + Send + Sync + 'static,
+    ) -> Self {
         Self {
             on_error: Some(Box::new(listener)),
             ..self
@@ -272,9 +279,11 @@ impl Coordinator {
         };
         let located = locate(&mut conn, key, self.within).await;
         if let Err(RequestError::Refused { what, code, .. }) = &located {
-            self.report(what, code);
+            self.report(what, code, None);
         }
-        match located? {
+        let located = located?;
+        self.broker = located.as_ref().map(|found| found.id);
+        match located {
             Some(found) if found.address == *address => Ok(conn),
             Some(found) => Ok(Conn::in_run(&found.address, None, within, &self.limits)
                 .await?
@@ -300,16 +309,16 @@ impl Coordinator {
         Ok(response)
     }
 
-    fn report(&self, api: &str, code: &str) {
+    fn report(&self, api: &str, code: &str, broker: Option<i32>) {
         if let Some(listener) = &self.on_error {
-            listener(api, code);
+            listener(api, code, broker);
         }
     }
 
     /// Like [`Coordinator::result_of`], and tells the listener of an error.
     pub(super) fn accepted(&mut self, code: i16) -> Result<(), GroupError> {
         if code != 0 {
-            self.report(self.last_api, &name_of(code));
+            self.report(self.last_api, &name_of(code), self.broker);
         }
         self.result_of(code)
     }

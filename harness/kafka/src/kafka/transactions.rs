@@ -138,7 +138,10 @@ impl TransactionCoordinator {
 
     /// See [`Coordinator::on_error`].
     #[must_use]
-    pub fn on_error(self, listener: impl Fn(&str, &str) + Send + Sync + 'static) -> Self {
+    pub fn on_error(
+        self,
+        listener: impl Fn(&str, &str, Option<i32>) + Send + Sync + 'static,
+    ) -> Self {
         Self {
             inner: self.inner.on_error(listener),
             ..self

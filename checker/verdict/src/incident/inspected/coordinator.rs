@@ -113,10 +113,11 @@ impl<'a> Coordinator<'a> {
         !self.moves(span).is_empty()
     }
 
-    /// The brokers from which another one took over.
-    pub fn deposed(&self, span: (Moment, Moment)) -> impl Iterator<Item = i64> {
-        let moves = self.moves(span).into_iter();
-        moves.filter(|one| one.old != one.new).map(|one| one.old)
+    /// Whether another broker is the coordinator at the end of that time.
+    pub fn is_deposed(&self, broker: i64, span: (Moment, Moment)) -> bool {
+        let mut latest_first = self.during(span).iter().rev();
+        let leader = latest_first.find_map(|(_, change)| change.leader);
+        leader.is_some_and(|leader| leader != broker)
     }
 
     pub fn last_move_before(&self, event: Moment) -> Option<Moment> {

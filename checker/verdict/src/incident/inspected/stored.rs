@@ -57,6 +57,8 @@ pub enum Logged<'a> {
     Unknown,
     /// The complete log has no transaction of that producer at that time.
     Absent,
+    /// The log lacks the transaction's beginning, but is not complete.
+    Cleaned,
     Found {
         /// The decision, or without one the last record.
         last: &'a CoordinatorRecord<TransactionChange>,
@@ -220,6 +222,7 @@ fn logged<'a>(sources: &Sources<'a>, op: &Op, producer: Producer) -> Option<Logg
             let has_none = own.all(|record| record.value.state != TransactionPhase::Ongoing);
             return has_none.then_some(Logged::Absent);
         }
+        [] => return Some(Logged::Cleaned),
         _ => return None,
     };
     let ended = (first..records.len()).find(|position| !is_ongoing(*position));
@@ -242,7 +245,7 @@ impl Transaction<'_> {
     /// Whether the coordinator's log lacks this partition; `None` if it cannot tell.
     pub fn is_left_out(&self, ending: &Ending) -> Option<bool> {
         match &self.logged {
-            Logged::Unknown => None,
+            Logged::Unknown | Logged::Cleaned => None,
             Logged::Absent => Some(true),
             Logged::Found { last, .. } => Some(last.value.keys.iter().all(|key| key != ending.key)),
         }
@@ -271,7 +274,7 @@ impl Transaction<'_> {
 
     fn decision(&self, history: &History) -> Option<String> {
         let (last, is_complete) = match self.logged {
-            Logged::Unknown => return None,
+            Logged::Unknown | Logged::Cleaned => return None,
             Logged::Absent => return Some("The coordinator's log lacks it.".to_owned()),
             Logged::Found { last, is_complete } => (last, is_complete),
         };

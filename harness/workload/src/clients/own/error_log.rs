@@ -50,7 +50,9 @@ impl ErrorLog {
     }
 
     /// A listener for the errors of a coordinator.
-    pub fn into_listener(self) -> impl Fn(&str, &str) + Send + Sync + 'static {
-        move |api: &str, code: &str| self.note(api, code)
+    pub fn into_listener(self) -> impl Fn(&str, &str, Option<i32>) + Send + Sync + 'static {
+        move |api: &str, code: &str, broker: Option<i32>| {
+            self.clone().with("broker", json!(broker)).note(api, code);
+        }
     }
 }

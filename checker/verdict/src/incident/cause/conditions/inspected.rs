@@ -122,35 +122,27 @@ pub const LEFT_OUT: Condition = Condition::new(
         })
     },
 );
-/// The cleaner may have removed the transaction from the coordinator's log.
-pub const UNMARKED: Condition = Condition::new(
-    "unmarked",
-    "a partition has the transaction's records without its marker",
+pub const UNMARKED_AND_CLEANED: Condition = Condition::new(
+    "unmarked-and-cleaned",
+    "a partition has the transaction's records without its marker, and the coordinator's log has \
+     been compacted since",
     |circumstances| {
-        is_unmarked(circumstances, |own, ending| {
-            own.is_left_out(ending) != Some(false)
+        is_unmarked(circumstances, |own, _| {
+            matches!(own.logged, Logged::Cleaned)
         })
     },
 );
-pub const ALL_MARKED: Condition = Condition::new(
-    "all-marked",
-    "a coordinator knew the transaction, because each of its partitions got its marker",
+pub const REFUSED_BY_DEPOSED_COORDINATOR: Condition = Condition::new(
+    "refused-by-deposed-coordinator",
+    "a fault had cut off or paused the broker that responded, and another coordinator had taken over",
     |circumstances| {
-        transaction(circumstances)
-            .is_some_and(|own| own.endings.iter().all(|ending| !ending.lacks_own_marker))
-    },
-);
-pub const OLD_COORDINATOR_CUT_OFF: Condition = Condition::new(
-    "old-coordinator-cut-off",
-    "a fault had cut off or paused a coordinator that was then replaced",
-    |circumstances| {
-        let coordinator = circumstances.inspected.coordinator.iter();
-        let mut deposed =
-            coordinator.flat_map(|one| one.deposed(circumstances.span_of_coordinator));
-        deposed.any(|broker| {
-            let mut faults = circumstances.faults_of_writer();
-            faults.any(|fault| fault.has_any(CUTS_OFF) && fault.brokers().contains(&broker))
-        })
+        let Some(broker) = circumstances.lead.field("broker") else {
+            return false;
+        };
+        let coordinator = circumstances.inspected.coordinator.as_ref();
+        let mut faults = circumstances.faults_of_writer();
+        coordinator.is_some_and(|one| one.is_deposed(broker, circumstances.span_of_coordinator))
+            && faults.any(|fault| fault.has_any(CUTS_OFF) && fault.brokers().contains(&broker))
     },
 );
 pub const NOT_LOGGED: Condition = Condition::new(

@@ -79,8 +79,9 @@ pub const RULES: &[Rule] = &[
         &[G1a, HangingTransaction, FatalError],
         &[
             UNKNOWN_TO_COORDINATOR,
-            UNMARKED,
+            UNMARKED_AND_CLEANED,
             COORDINATOR_MOVED,
+            NOT_COMPACTED,
             LOGS_DURABLE,
             NO_PRODUCE_FAULT,
         ],
@@ -93,8 +94,7 @@ pub const RULES: &[Rule] = &[
         &[
             TRANSACTION_VERSION_2,
             UNKNOWN_TO_COORDINATOR,
-            ALL_MARKED,
-            OLD_COORDINATOR_CUT_OFF,
+            REFUSED_BY_DEPOSED_COORDINATOR,
         ],
         "The transaction began at a new coordinator. The old one had not learnt of its \
          replacement, and refused to end a transaction that it did not know.",
