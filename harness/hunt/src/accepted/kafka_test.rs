@@ -59,10 +59,16 @@ struct Recorded {
 
 impl Recorded {
     fn open(name: &str) -> Self {
+        Self::with_history(name, |history| history)
+    }
+
+    fn with_history(name: &str, edit: impl Fn(String) -> String) -> Self {
         let directory = tempfile::tempdir().expect("a folder");
         unpack(&Path::new(RUNS).join(name), directory.path());
         let folder = Folder::open(directory.path()).expect("it opens");
         let history = folder.file("history.jsonl");
+        let recorded = fs::read_to_string(&history).expect("a history");
+        fs::write(&history, edit(recorded)).expect("written");
         let mut verdict = checker_verdict::check_path(&history, &Options::default()).unwrap();
         checker_report::add_quotes(&mut verdict, folder.path());
         let verdict = serde_json::to_vec(&verdict).expect("JSON");
@@ -187,6 +193,13 @@ fn an_entry_with_a_line_of_a_log_needs_that_line_about_its_partition() {
         run.replace_in_logs(old, new);
         assert!(!run.is_accepted(), "{name} without `{old}`");
     }
+}
+
+#[test]
+fn a_commit_that_the_new_coordinator_refuses_is_not_the_bug_of_the_old_one() {
+    let (of_old, of_new) = (r#""EndTxn","broker":1"#, r#""EndTxn","broker":3"#);
+    let edit = |history: String| history.replace(of_old, of_new);
+    assert!(!Recorded::with_history("stale-coordinator", edit).is_accepted());
 }
 
 #[test]
