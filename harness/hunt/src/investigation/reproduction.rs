@@ -3,12 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use checker_base::text::plural;
-use checker_verdict::{Fingerprint, Verdict};
+use checker_verdict::{Conclusion, Criterion, Fingerprint, Verdict};
 use harness_results::confidence::bound;
 use serde_json::{Value as Json, json};
 
 use super::finding::{Finding, Recurrence, anomalies};
 use crate::statistics::Rate;
+
+/// A cluster that is available for less than this share of the time without faults shows nothing.
+const LEAST_AVAILABILITY: f64 = 0.5;
 
 /// The results of the replays so far.
 #[derive(Clone, Debug)]
@@ -42,7 +45,10 @@ impl Reproduction {
 
     /// Takes in the verdict of one replay.
     pub fn count(&mut self, verdict: &Verdict) {
-        let recurrence = self.finding.recurrence_in(verdict);
+        let recurrence = match self.has_earlier_rate() && lacks_only_availability(verdict) {
+            true => Recurrence::Clean,
+            false => self.finding.recurrence_in(verdict),
+        };
         *self.runs.entry(recurrence).or_default() += 1;
         if recurrence == Recurrence::SameAnomaly {
             let other = Finding::of(verdict, &self.finding.anomaly).fingerprint;
@@ -70,7 +76,7 @@ impl Reproduction {
         Rate::new(self.runs_with(Recurrence::SameFinding), self.all_runs())
     }
 
-    /// The runs that speak against the finding. Only valid ones do, and none does if the anomaly
+    /// The runs that speak against the finding. Only clean ones do, and none does if the anomaly
     /// has shown: another fingerprint may be the same bug with other evidence.
     fn clean_runs(&self) -> Option<u64> {
         let has_anomaly = self.has_shown_again() || self.runs_with(Recurrence::SameAnomaly) > 0;
@@ -160,7 +166,7 @@ impl Reproduction {
         let Some(clean) = self.clean_runs() else {
             return Vec::new();
         };
-        let runs = plural(clean, "valid run", "valid runs");
+        let runs = plural(clean, "clean run", "clean runs");
         let bound = bound::sentence("a replay", 0, clean);
         let mut sentences = vec![format!("After {runs}, and {bound}.")];
         let Some(earlier) = self.earlier_rate else {
@@ -174,13 +180,25 @@ impl Reproduction {
         let conclusion = match self.is_rarer_than_before() {
             Some(true) => "It is now significantly rarer, or gone.".to_owned(),
             _ => format!(
-                "It takes {} valid runs to show that it is now rarer; --for allows more.",
+                "It takes {} clean runs to show that it is now rarer; --for allows more.",
                 earlier.clean_runs_to_reject()
             ),
         };
         sentences.push(format!("Before, it showed in {earlier} runs. {conclusion}"));
         sentences
     }
+}
+
+/// A shrunk run is hardly more than its faults, and a fix may rightly refuse the writes that meet
+/// them. Its schedule is known to provoke the bug, so it is enough that the faults took effect.
+fn lacks_only_availability(verdict: &Verdict) -> bool {
+    let is_enough = |criterion: &Criterion| match criterion.name.as_str() {
+        "acks-in-faults" => true,
+        "available-outside-faults" => criterion.achieved >= LEAST_AVAILABILITY,
+        _ => criterion.met,
+    };
+    let has_unmet = verdict.criteria.iter().any(|criterion| !criterion.met);
+    verdict.verdict == Conclusion::Vacuous && has_unmet && verdict.criteria.iter().all(is_enough)
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-use checker_verdict::{Conclusion, Fingerprint, Incident};
+use checker_verdict::{Fingerprint, Incident};
 
 use super::*;
 
@@ -107,13 +107,35 @@ fn clean_runs_prove_a_change_only_if_they_are_unlikely_at_the_earlier_rate() {
     let earlier = Some(Rate::new(5, 10));
     let too_few = after(earlier, 11, &[]);
     assert_eq!(too_few.is_rarer_than_before(), Some(false));
-    assert!(too_few.lines()[3].contains("It takes 12 valid runs"));
+    assert!(too_few.lines()[3].contains("It takes 12 clean runs"));
     assert_eq!(after(earlier, 12, &[]).is_rarer_than_before(), Some(true));
 
     let unmeasured = after(None, 12, &[]);
     assert_eq!(unmeasured.is_rarer_than_before(), None);
     assert!(unmeasured.lines()[2].ends_with("probability below 23 %."));
     assert!(unmeasured.lines()[3].contains("proves no fix"));
+}
+
+#[test]
+fn a_measured_schedule_needs_effective_faults_but_not_the_usual_availability() {
+    let vacuous = |name: &str, achieved: f64| {
+        let unmet =
+            json!({"name": name, "achieved": achieved, "required": 1, "met": false, "says": ""});
+        let mut verdict = ended(Conclusion::Vacuous);
+        verdict.criteria = vec![serde_json::from_value(unmet).expect("a criterion")];
+        verdict
+    };
+    let measured = Some(Rate::new(5, 10));
+    for (earlier_rate, name, achieved, clean_runs) in [
+        (measured, "acks-in-faults", 0.0, Some(1)),
+        (measured, "available-outside-faults", 0.5, Some(1)),
+        (measured, "available-outside-faults", 0.49, None),
+        (measured, "faults-effective", 0.9, None),
+        (None, "acks-in-faults", 0.0, None),
+    ] {
+        let reproduction = after(earlier_rate, 0, &[vacuous(name, achieved)]);
+        assert_eq!(reproduction.clean_runs(), clean_runs, "{name} {achieved}");
+    }
 }
 
 #[test]
