@@ -3,7 +3,15 @@
 
 import signal
 
-from common import FILLER, TRANSACTION_STATE, Cluster, Log, Version2Writer, reproduce, wait_until
+from common import (
+    FILLER,
+    TRANSACTION_STATE,
+    Cluster,
+    Log,
+    Version2Writer,
+    reproduce,
+    wait_until,
+)
 from kafka import errors
 
 
