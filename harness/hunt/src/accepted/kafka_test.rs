@@ -185,6 +185,7 @@ fn an_entry_with_a_line_of_a_log_needs_that_line_about_its_partition() {
     for (name, old, new) in [
         ("skipped-marker", "find leader endpoint", "connect"),
         ("skipped-marker", "Set(batch-", "Set(other-"),
+        ("repeated-abort", "Swapping in", "Discarding"),
         ("full-index", "a full time index", "a closed log"),
         ("lone-marker-and-fenced-retry", ", -1 (cur", ", 7 (cur"),
     ] {
