@@ -7,9 +7,10 @@ pub(super) const RETENTION_BY_AGE: Definition = Definition {
     is_harmful: false,
     what: "A record is deleted by age.",
     only_if: "`cleanup.policy` includes `delete`, and the record and all records before it had \
-              reached the age of `retention.ms` when a read first passed the record. To allow for \
-              clock skew, they may be younger by a quarter of `retention.ms`; this margin is at \
-              least 1 s and at most 60 s.",
+              reached the age of `retention.ms` when a read first passed the record. Earlier \
+              records that DeleteRecords or `retention.bytes` may delete do not count. To allow \
+              for clock skew, a record may be younger by a quarter of `retention.ms`; this margin \
+              is at least 1 s and at most 60 s.",
     refuted_if: "The history shows that [the record was still there](#reads-that-miss-a-record): \
                  by a later log start offset, by a later read, or because the consumer cannot \
                  pass deleted records. A deletion explains only the beginning of a log, and never \

@@ -78,15 +78,9 @@ impl Sends {
         let mut latest = NONE;
         let mut latest_seq = 0;
         let all = (0..).zip(&log.log.order).map(|(index, &number)| {
-            let message = &log.messages[number as usize];
-            let is_committed = message.read() || facts.acks == Acks::All;
-            if let Some(writer) = message.writer()
+            if let Some(writer) = log.messages[number as usize].writer()
                 && history.op(writer).invoked.seq > latest_seq
-                && is_committed
-                && message.sends == 1
-                && log.first(message) == log.last(message)
-                && !log.log.has_conflict(index)
-                && !facts.compaction().may_have_removed(key, number, END)
+                && is_certainly_kept(facts, key, index)
             {
                 latest = writer.0;
                 latest_seq = history.op(writer).invoked.seq;
@@ -109,6 +103,19 @@ impl Sends {
     }
 }
 
+/// Whether the record at this index of a log is in every later leader's log.
+fn is_certainly_kept(facts: &Facts, key: KeyId, index: u32) -> bool {
+    let log = facts.key(key);
+    let number = log.log.order[index as usize];
+    let message = &log.messages[number as usize];
+    let is_committed = message.read() || facts.acks == Acks::All;
+    is_committed
+        && message.sends == 1
+        && log.first(message) == log.last(message)
+        && !log.log.has_conflict(index)
+        && !facts.compaction().may_have_removed(key, number, END)
+}
+
 impl Excuses<'_> {
     /// What is due at a moment by each rule, the most ordinary one first.
     pub(super) fn due(&self, limits: Retention, key: KeyId, at: Moment) -> Vec<Due> {
@@ -127,7 +134,10 @@ impl Excuses<'_> {
         } else if !self.deletions().has_times || now < 0 {
             all.push(Due::undecided(Lack::Times, i64::MAX));
         } else if let Some(sent_by) = limits.expired_if_sent_by(now) {
-            all.insert(0, self.sent_by(Excuse::RetentionByAge, key, sent_by));
+            let requested = self.watermarks.of(key).requested_below(at.seq);
+            let by_size = all.first().map(|due| due.below);
+            let start = requested.max(by_size).unwrap_or(0);
+            all.insert(0, self.sent_by(Excuse::RetentionByAge, key, start, sent_by));
             let timeline = self.timeline();
             let faults = timeline.faults.of_clocks(self.sends(key).first, at.seq);
             // A follower deletes by its own clock too, which shows when it becomes the leader.
@@ -138,10 +148,10 @@ impl Excuses<'_> {
             };
             all.extend(faults.filter(hits_leader).map(|fault| {
                 let sent_by = self.expired_by_wrong_clock(limits, fault, now);
-                let due = self.sent_by(Excuse::RetentionByClock, key, sent_by);
-                let start = self.log_start_after(fault, key).unwrap_or(i64::MAX);
+                let due = self.sent_by(Excuse::RetentionByClock, key, start, sent_by);
+                let later_start = self.log_start_after(fault, key).unwrap_or(i64::MAX);
                 Due {
-                    below: due.below.min(start),
+                    below: due.below.min(later_start),
                     cause: Some(fault.event),
                     ..due
                 }
@@ -150,12 +160,29 @@ impl Excuses<'_> {
         all
     }
 
-    /// The beginning of a log that consists of records that were sent by that time.
-    fn sent_by(&self, excuse: Excuse, key: KeyId, time: i64) -> Due {
+    /// The beginning of a log that consists of records that were sent by that time. A young record
+    /// protects the older ones after it, unless it lies below `start` and is deleted anyway.
+    fn sent_by(&self, excuse: Excuse, key: KeyId, start: i64, time: i64) -> Due {
         let history = self.facts.history;
         let latest = &self.sends(key).latest;
         let is_old = |&send: &u32| send == NONE || history.op(OpId(send)).invoked.time <= time;
-        let below = self.offset_at(key, latest.partition_point(is_old));
+        let log = self.facts.key(key);
+        let was_sent_early = |index: u32| {
+            let writer = log.messages[log.log.order[index as usize] as usize].writer();
+            writer.map(|writer| is_old(&writer.0))
+        };
+        let is_young = |index: &u32| {
+            was_sent_early(*index) == Some(false) && is_certainly_kept(self.facts, key, *index)
+        };
+        let mut below = self.offset_at(key, latest.partition_point(is_old));
+        if below < start
+            && let Some(first_kept) = log.log.offsets.after(start - 1)
+            && let Some(from) = log.log.index_of(first_kept)
+            && was_sent_early(from) == Some(true)
+        {
+            let young = (from..latest.len() as u32).find(is_young);
+            below = young.map_or(i64::MAX, |index| log.log.offsets.at(index));
+        }
         Due {
             below,
             sent_by: time,
