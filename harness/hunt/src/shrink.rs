@@ -6,6 +6,7 @@
 //! of a real cluster.
 
 mod candidates;
+mod clients;
 pub(crate) mod frequent;
 pub(crate) mod rounds;
 pub(crate) mod story;

@@ -153,6 +153,18 @@ impl Failure {
         self.subject.args.runtime() != RuntimeName::External
     }
 
+    /// The load on a user's own cluster is the user's choice, and each client of a library or a
+    /// tool is a process.
+    pub(super) fn may_add_load(&self) -> bool {
+        let has_programs = |settings: &Settings| {
+            settings.is_given(&flags::CLIENT_COMMAND)
+                || settings.is_given(&flags::VERIFIABLE_PRODUCER)
+        };
+        self.starts_clusters()
+            && !has_programs(&self.subject.given)
+            && !has_programs(&self.trial.plan.settings)
+    }
+
     /// Starts or joins a cluster like the one that the failure had.
     pub(super) fn executor(&self, observer: &Observer) -> Result<Executor, Refusal> {
         let prepared = self.subject.prepare_with_secrets(&self.trial);

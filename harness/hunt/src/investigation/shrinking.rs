@@ -169,6 +169,7 @@ impl<'a> Results<'a> {
             suspects: suspects.filter_map(|id| id.parse().ok()).collect(),
             executed: Execution::read(&smallest.folder).executed,
             earlier_rate: continued.as_ref().map(|earlier| earlier.rate),
+            may_add_load: failure.may_add_load(),
         };
         // A fingerprint that names no cause may merely say that the faults have obscured it.
         let mut finding = smallest.finding;

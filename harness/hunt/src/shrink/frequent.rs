@@ -1,7 +1,7 @@
 //! Shrinks a failure on a real cluster, where there is time for only a few dozen runs. So few runs
 //! cannot tell which parts a rare failure needs. The failure is therefore first made frequent, by
-//! repeating the faults of its incident many times in each run. A part is then removed only if the
-//! failure stays frequent without it.
+//! repeating the faults of its incident many times in each run, and by making the clients busier. A
+//! part is then removed only if the failure stays frequent without it.
 
 use std::cmp::{Ordering, Reverse};
 use std::time::Duration;
@@ -10,7 +10,7 @@ use harness_base::flag::Registry;
 use nemesis_core::FaultKind;
 
 use super::story::Story;
-use super::{Effort, Shrunk, candidates, rounds};
+use super::{Effort, Shrunk, candidates, clients, rounds};
 use crate::{Experiments, Plan, Trial};
 
 /// The rounds of a run take about this long together.
@@ -78,8 +78,10 @@ struct Candidate {
     results: Tally,
     /// The results that it is taken to have had before its first run.
     prior: Tally,
-    /// Whether a candidate with twice its rounds runs in its place.
+    /// Whether a candidate with twice its rounds, or with busier clients, runs in its place.
     is_replaced: bool,
+    /// Whether the same with busier clients is a candidate too.
+    has_busier_twin: bool,
 }
 
 impl Candidate {
@@ -90,6 +92,7 @@ impl Candidate {
             results: Tally::default(),
             prior: Tally::default(),
             is_replaced: false,
+            has_busier_twin: false,
         }
     }
 
@@ -221,12 +224,15 @@ impl Shrinker<'_> {
             }
             if let Some(doubled) = all[next].doubled() {
                 all[next].is_replaced = self.add(&mut all, doubled);
+            } else if all[next].results.failed == 0 {
+                all[next].is_replaced = all[next].has_busier_twin;
             }
         }
         Some(all.swap_remove(best?))
     }
 
-    /// The result of earlier shrinking, the parts of the story, and at last the whole plan.
+    /// The result of earlier shrinking, the parts of the story, and at last the whole plan. Only
+    /// the smallest part is also tried with the clients as they were, which is often enough.
     fn first_candidates(&self, story: &Story, flags: Registry) -> Vec<Candidate> {
         let plan = &self.best.plan;
         let mut all = Vec::new();
@@ -239,14 +245,26 @@ impl Shrinker<'_> {
                 ..Candidate::new(rounds::first(plan, self.best.rounds), self.best.rounds)
             });
         }
-        for faults in story.faults_to_try(plan) {
+        for (position, faults) in story.faults_to_try(plan).into_iter().enumerate() {
             let round = rounds::of_faults(plan, &faults, &story.executed);
             let unprolonged = candidates::without_prolonging_settings(&round, flags);
             let round = match self.experiments.admits(&unprolonged) {
                 true => unprolonged,
                 false => round,
             };
-            self.add(&mut all, Candidate::of_usual_length(round));
+            let busy = Candidate::of_usual_length(clients::busier(&round));
+            let has_busier_twin =
+                story.may_add_load && busy.round != round && self.experiments.admits(&busy.plan());
+            if position == 0 || !has_busier_twin {
+                let usual = Candidate {
+                    has_busier_twin,
+                    ..Candidate::of_usual_length(round)
+                };
+                self.add(&mut all, usual);
+            }
+            if has_busier_twin {
+                self.add(&mut all, busy);
+            }
         }
         if story.earlier_rate.is_none() {
             let mut whole = plan.clone();

@@ -1,3 +1,4 @@
+use harness_options::flags::{BATCH, PRODUCERS};
 use nemesis_core::{Action, Chain, NodeId, Target, Trigger};
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
@@ -30,7 +31,7 @@ fn long_run() -> (Trial, Story) {
     let story = Story {
         suspects: vec![KILL],
         executed: Vec::from_iter(faults.map(|fault| executed(fault, Some(fault.at_ms)))),
-        earlier_rate: None,
+        ..Story::default()
     };
     (Trial::new(plan, 1_000_000), story)
 }
@@ -87,7 +88,7 @@ fn the_first_run_has_only_the_suspects_their_twins_and_what_they_wait_for() {
     let story = Story {
         suspects: vec![5, 1],
         executed: Vec::from_iter(faults.map(|(fault, start_ms)| executed(fault, Some(start_ms)))),
-        earlier_rate: None,
+        ..Story::default()
     };
 
     let mut experiments = model(|_: &Trial| true);
@@ -117,6 +118,25 @@ fn a_plan_that_has_passed_once_gets_twice_the_rounds() {
     let shrunk = shrink(original, &story, FLAGS, &mut model(needs_luck_or_time));
     assert_eq!(count(&shrunk.best, FaultKind::Kill), 2 * usual_kills);
     assert_eq!((shrunk.rate.failed, shrunk.rate.runs), (10, 10));
+}
+
+#[test]
+fn a_race_that_repeated_faults_do_not_show_gets_busier_clients() {
+    let has_busy_clients = |trial: &Trial| trial.plan.settings.get(&PRODUCERS) > 8;
+    let race = |trial: &Trial| count(trial, FaultKind::Kill) > 0 && has_busy_clients(trial);
+
+    let (original, mut story) = long_run();
+    let unshrunk = shrink(original.clone(), &story, FLAGS, &mut model(race));
+    assert_eq!(unshrunk.best.plan, original.plan);
+
+    story.may_add_load = true;
+    let shrunk = shrink(original.clone(), &story, FLAGS, &mut model(race));
+    assert_eq!(shrunk.best.plan.kinds(), [FaultKind::Kill]);
+    assert_eq!((shrunk.rate.failed, shrunk.rate.runs), (10, 10));
+
+    let needs_kill = |trial: &Trial| count(trial, FaultKind::Kill) > 0;
+    let shrunk = shrink(original, &story, FLAGS, &mut model(needs_kill));
+    assert!(!shrunk.best.plan.settings.is_given(&BATCH));
 }
 
 #[test]

@@ -14,6 +14,8 @@ pub(crate) struct Story {
     pub executed: Vec<ExecutedFault>,
     /// Set if the run is the result of earlier shrinking.
     pub earlier_rate: Option<Rate>,
+    /// Whether the clients may put more load on the cluster than they did.
+    pub may_add_load: bool,
 }
 
 impl Story {
