@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use checker_verdict::Verdict;
+use checker_verdict::{Fingerprint, Verdict};
 use harness_base::flag::{Setting, Speed};
 use harness_base::folder::Folder;
 use harness_results::stored::Suspicion;
@@ -69,6 +69,8 @@ pub enum Event<'a> {
         faults: usize,
         /// The anomaly, if this run has shown it.
         reproduced: Option<&'a str>,
+        /// The fingerprint of the run's first incident, if it has one.
+        first_incident: Option<&'a Fingerprint>,
         is_simulated: bool,
     },
     /// The stored seed does not fail with this build, so its failure has no moment to find.

@@ -154,12 +154,17 @@ impl Terminal {
                 elapsed,
                 faults,
                 reproduced,
+                first_incident,
                 is_simulated,
             } => {
                 let is_in_hunt = self.hunt_time.is_some();
                 if !is_simulated || (!is_in_hunt && self.is_periodic_line_due()) {
                     self.restart_period();
-                    let result = reproduced.unwrap_or("not reproduced");
+                    let result = match (reproduced, first_incident) {
+                        (Some(anomaly), _) => anomaly.to_owned(),
+                        (None, Some(other)) => format!("not reproduced, but it has {other}"),
+                        (None, None) => "not reproduced".to_owned(),
+                    };
                     let time = shown_time(elapsed);
                     to_stderr!("[{time:>6}] run {runs}, faults: {faults}, {result}");
                 }

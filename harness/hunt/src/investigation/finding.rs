@@ -44,6 +44,10 @@ pub(super) fn anomalies(verdict: &Verdict) -> Vec<String> {
     names
 }
 
+pub(super) fn first_incident(verdict: &Verdict) -> Option<&Fingerprint> {
+    verdict.incidents.first()?.fingerprint.as_ref()
+}
+
 impl Finding {
     /// `fingerprints` are those of a run's incidents that are not accepted, the reported one first.
     pub(crate) fn reported(anomaly: &str, fingerprints: &[Fingerprint]) -> Self {

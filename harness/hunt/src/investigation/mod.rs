@@ -143,6 +143,7 @@ impl Experiments for Investigation<'_> {
                     elapsed: self.began.elapsed(),
                     faults: ran.trial.plan.faults.len(),
                     reproduced: fails.then_some(&self.finding.anomaly),
+                    first_incident: finding::first_incident(&ran.outcome.verdict),
                     is_simulated: self.subject.is_simulated(),
                 });
                 if fails {

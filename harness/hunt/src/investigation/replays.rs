@@ -157,6 +157,7 @@ impl Replay {
                 elapsed: began.elapsed(),
                 faults: ran.trial.plan.faults.len(),
                 reproduced: has_shown.then_some(&self.failure.anomaly),
+                first_incident: super::finding::first_incident(&ran.outcome.verdict),
                 is_simulated: subject.is_simulated(),
             });
             if closest
