@@ -15,7 +15,7 @@ pub(super) const RETENTION_BY_AGE: Definition = Definition {
                  by a later log start offset, by a later read, or because the consumer cannot \
                  pass deleted records. A deletion explains only the beginning of a log, and never \
                  a read that had ended before the record was due.",
-    source: "Topic config `retention.ms`",
+    source: "Topic config `retention.ms`, which `UnifiedLog.deleteOldSegments` applies last",
     because: "retention deleted it by age",
     events: &["{} sent the record", "{} showed the deletion"],
     inside: "hard-cases/retention-by-age",
