@@ -106,7 +106,16 @@ pub(super) fn parse(name: &str, text: &str) -> Result<(Vec<Entry>, Vec<String>),
         )
     };
     let blank_texts = entries.iter().flat_map(Entry::blank_texts);
-    let warnings = blank_texts.map(warning).collect();
+    let mut warnings = Vec::from_iter(blank_texts.map(warning));
+    for Entry { reason, .. } in &entries {
+        if reason.get_ref().trim().is_empty() {
+            warnings.push(format!(
+                "{name}:{}: the reason is empty, so summaries and the index cannot name this bug; \
+                 write its name or its ticket there",
+                source.line(&reason.span())
+            ));
+        }
+    }
     Ok((entries, warnings))
 }
 
@@ -307,6 +316,16 @@ mod tests {
             assert!(error.contains("a.toml:4"), "{error}");
             assert!(error.contains(advice), "{error}");
         }
+    }
+
+    #[test]
+    fn an_empty_reason_causes_a_warning_with_its_line() {
+        let warnings = |reason: &str| {
+            let text = format!("[[accepted]]\nanomalies = ['G1a']\nreason = '{reason}'\n");
+            parse("a.toml", &text).expect("a valid file").1.join("\n")
+        };
+        assert!(warnings(" ").starts_with("a.toml:3: the reason is empty"));
+        assert_eq!(warnings("KAFKA-19446"), "");
     }
 
     #[test]
