@@ -41,7 +41,10 @@ fn a_replay_has_the_other_workload_and_the_warm_cluster_of_a_finding() {
     let progress = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{progress}");
     let result: Json = serde_json::from_slice(&output.stdout).expect("JSON");
-    assert_eq!(result["reproduction"]["showed-again"], true, "{result}");
+    // If a more severe anomaly leads its incident, the replay has another fingerprint.
+    let runs = &result["reproduction"]["runs"];
+    let has_anomaly = runs["same-finding"] == 1 || runs["same-anomaly"] == 1;
+    assert!(has_anomaly, "{result}");
     let restored = read(&again.path().join(CIRCUMSTANCES));
     assert_eq!(restored["cluster"]["earlier-runs"], 1, "{progress}");
     assert_eq!(restored["workloads"][0]["seed"], 7);
