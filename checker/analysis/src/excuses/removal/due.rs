@@ -134,9 +134,7 @@ impl Excuses<'_> {
         } else if !self.deletions().has_times || now < 0 {
             all.push(Due::undecided(Lack::Times, i64::MAX));
         } else if let Some(sent_by) = limits.expired_if_sent_by(now) {
-            let requested = self.watermarks.of(key).requested_below(at.seq);
-            let by_size = all.first().map(|due| due.below);
-            let start = requested.max(by_size).unwrap_or(0);
+            let start = self.start_by_other_rules(limits, key, at);
             all.insert(0, self.sent_by(Excuse::RetentionByAge, key, start, sent_by));
             let timeline = self.timeline();
             let faults = timeline.faults.of_clocks(self.sends(key).first, at.seq);
@@ -148,6 +146,8 @@ impl Excuses<'_> {
             };
             all.extend(faults.filter(hits_leader).map(|fault| {
                 let sent_by = self.expired_by_wrong_clock(limits, fault, now);
+                let settled = self.settled(fault).filter(|settled| settled.seq < at.seq);
+                let start = self.start_by_other_rules(limits, key, settled.unwrap_or(at));
                 let due = self.sent_by(Excuse::RetentionByClock, key, start, sent_by);
                 let later_start = self.log_start_after(fault, key).unwrap_or(i64::MAX);
                 Due {
@@ -158,6 +158,23 @@ impl Excuses<'_> {
             }));
         }
         all
+    }
+
+    /// The offset below which DeleteRecords or `retention.bytes` may have deleted a log by then.
+    fn start_by_other_rules(&self, limits: Retention, key: KeyId, at: Moment) -> i64 {
+        let requested = self.watermarks.of(key).requested_below(at.seq);
+        let by_size = self.due_by_size(limits, key, at).map(|due| due.below);
+        requested.max(by_size).unwrap_or(0)
+    }
+
+    /// The moment after which a clock fault that has ended deletes nothing more.
+    fn settled(&self, fault: &Fault) -> Option<Moment> {
+        /// A deletion that the wrong clock began may take this many ns to show.
+        const DELETING: i64 = 1_000_000_000;
+        let ended = fault.ended.filter(|_| !self.backdates(fault))?;
+        let time = ended.time.saturating_add(DELETING);
+        let seq = self.facts.history.first_event_from(time);
+        Some(Moment { seq, time })
     }
 
     /// The beginning of a log that consists of records that were sent by that time. A young record
@@ -222,11 +239,8 @@ impl Excuses<'_> {
 
     /// The highest log start offset that the brokers of a clock fault reported when it was over.
     fn log_start_after(&self, fault: &Fault, key: KeyId) -> Option<i64> {
-        /// A deletion that the wrong clock began may take this many ns to show.
-        const DELETING: i64 = 1_000_000_000;
-        let history = self.facts.history;
-        let ended = fault.ended.filter(|_| !self.backdates(fault))?;
-        let settled = history.first_event_from(ended.time.saturating_add(DELETING));
+        let ended = fault.ended?;
+        let settled = self.settled(fault)?.seq;
         let all = &self.watermarks.of(key).answers;
         let later = &all[all.partition_point(|it| it.completed < settled)..];
         let mut highest = 0;
