@@ -73,6 +73,7 @@ pub fn conclude(
         worst_realtime_lag: Some(counts::worst_lag(history, evidence)),
         info_txn_causes: info_txn_causes(history),
         library_fatal_errors: client_library::fatal_errors(history),
+        doubt: (decision.doubt).filter(|_| decision.conclusion == Conclusion::Vacuous),
         profile: profile.profile.name.to_owned(),
         clauses: listings::clauses(profile, findings),
         stories: story::stories(facts, findings, evidence, &checked.faults, options.stories),

@@ -328,6 +328,9 @@ pub struct Verdict {
     /// What the run had to exercise, and whether it did.
     #[serde(default)]
     pub criteria: Vec<Criterion>,
+    /// Why a `vacuous` run would have been `unknown`, and not `valid`, had it met its criteria.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub doubt: Option<String>,
     /// The faults.
     #[serde(default)]
     pub faults: Vec<FaultWindow>,

@@ -41,3 +41,15 @@ fn every_hard_case_is_judged_as_it_should_be() {
         .collect();
     assert!(unlisted.is_empty(), "not in expected.txt: {unlisted:?}");
 }
+
+#[test]
+fn a_vacuous_verdict_says_whether_the_run_would_otherwise_be_valid() {
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/hard-cases");
+    let doubt_of = |name: &str| {
+        let verdict = check_path(&dir.join(name), &Options::default());
+        verdict.expect("a good history").doubt
+    };
+    assert_eq!(doubt_of("rolling-restart.jsonl"), None);
+    let doubt = doubt_of("compaction-lag-lowered-from-the-default.jsonl");
+    assert!(doubt.is_some_and(|reason| reason.contains("could not be judged")));
+}

@@ -10,7 +10,7 @@ use serde_json::{Value as Json, json};
 use super::finding::{Finding, Recurrence, anomalies};
 use crate::statistics::Rate;
 
-/// A cluster that is available for less than this share of the time without faults shows nothing.
+/// A run shows nothing if less than this share of the messages outside faults was acknowledged.
 const LEAST_AVAILABILITY: f64 = 0.5;
 
 /// The results of the replays so far.
@@ -198,7 +198,11 @@ fn lacks_only_availability(verdict: &Verdict) -> bool {
         _ => criterion.met,
     };
     let has_unmet = verdict.criteria.iter().any(|criterion| !criterion.met);
-    verdict.verdict == Conclusion::Vacuous && has_unmet && verdict.criteria.iter().all(is_enough)
+    let is_otherwise_valid = verdict.doubt.is_none() && verdict.anomalies.is_empty();
+    verdict.verdict == Conclusion::Vacuous
+        && is_otherwise_valid
+        && has_unmet
+        && verdict.criteria.iter().all(is_enough)
 }
 
 #[cfg(test)]

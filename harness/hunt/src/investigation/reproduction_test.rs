@@ -136,6 +136,10 @@ fn a_measured_schedule_needs_effective_faults_but_not_the_usual_availability() {
         let reproduction = after(earlier_rate, 0, &[vacuous(name, achieved)]);
         assert_eq!(reproduction.clean_runs(), clean_runs, "{name} {achieved}");
     }
+
+    let mut unjudged = vacuous("acks-in-faults", 0.0);
+    unjudged.doubt = Some("the final read ended early".to_owned());
+    assert_eq!(after(measured, 0, &[unjudged]).clean_runs(), None);
 }
 
 #[test]
