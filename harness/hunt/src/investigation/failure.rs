@@ -153,16 +153,22 @@ impl Failure {
         self.subject.args.runtime() != RuntimeName::External
     }
 
-    /// The load on a user's own cluster is the user's choice, and each client of a library or a
-    /// tool is a process.
+    /// The load on a user's own cluster is the user's choice, and so is one that a hunt was given.
+    /// Each client of a library or a tool is a process, and a named workload has its own load.
     pub(super) fn may_add_load(&self) -> bool {
-        let has_programs = |settings: &Settings| {
+        let has_own_clients = |settings: &Settings| {
             settings.is_given(&flags::CLIENT_COMMAND)
                 || settings.is_given(&flags::VERIFIABLE_PRODUCER)
+                || settings.get(&flags::WORKLOAD) != Workload::Batch
         };
+        let given = &self.subject.given;
+        let is_load_chosen = given.is_given(&flags::RATE)
+            || given.is_given(&flags::PRODUCERS)
+            || given.is_given(&flags::PROCESSORS);
         self.starts_clusters()
-            && !has_programs(&self.subject.given)
-            && !has_programs(&self.trial.plan.settings)
+            && !is_load_chosen
+            && !has_own_clients(given)
+            && !has_own_clients(&self.trial.plan.settings)
     }
 
     /// Starts or joins a cluster like the one that the failure had.

@@ -25,6 +25,8 @@ const LONGEST_MS: u64 = 100_000;
 const SEARCH_RUNS: u64 = 40;
 /// The whole plan takes longest, and has the faults of the incident only once.
 const PRIOR_OF_WHOLE_PLAN: Tally = Tally { failed: 0, runs: 1 };
+/// Busier clients meet more races, but they send less data, which another bug may need.
+const PRIOR_OF_OWN_CLIENTS: Tally = Tally { failed: 0, runs: 1 };
 /// Once any plan has failed, the search leaves this share of the time.
 const LEFT_AFTER_SEARCH: f64 = 0.45;
 /// The share of the time that is kept for measuring the final plan.
@@ -78,10 +80,8 @@ struct Candidate {
     results: Tally,
     /// The results that it is taken to have had before its first run.
     prior: Tally,
-    /// Whether a candidate with twice its rounds, or with busier clients, runs in its place.
+    /// Whether a candidate with twice its rounds runs in its place.
     is_replaced: bool,
-    /// Whether the same with busier clients is a candidate too.
-    has_busier_twin: bool,
 }
 
 impl Candidate {
@@ -92,7 +92,6 @@ impl Candidate {
             results: Tally::default(),
             prior: Tally::default(),
             is_replaced: false,
-            has_busier_twin: false,
         }
     }
 
@@ -224,15 +223,13 @@ impl Shrinker<'_> {
             }
             if let Some(doubled) = all[next].doubled() {
                 all[next].is_replaced = self.add(&mut all, doubled);
-            } else if all[next].results.failed == 0 {
-                all[next].is_replaced = all[next].has_busier_twin;
             }
         }
         Some(all.swap_remove(best?))
     }
 
     /// The result of earlier shrinking, the parts of the story, and at last the whole plan. Only
-    /// the smallest part is also tried with the clients as they were, which is often enough.
+    /// the smallest part is first tried with the clients as they were, which is often enough.
     fn first_candidates(&self, story: &Story, flags: Registry) -> Vec<Candidate> {
         let plan = &self.best.plan;
         let mut all = Vec::new();
@@ -255,13 +252,11 @@ impl Shrinker<'_> {
             let busy = Candidate::of_usual_length(clients::busier(&round));
             let has_busier_twin =
                 story.may_add_load && busy.round != round && self.experiments.admits(&busy.plan());
-            if position == 0 || !has_busier_twin {
-                let usual = Candidate {
-                    has_busier_twin,
-                    ..Candidate::of_usual_length(round)
-                };
-                self.add(&mut all, usual);
+            let mut usual = Candidate::of_usual_length(round);
+            if has_busier_twin && position > 0 {
+                usual.prior = PRIOR_OF_OWN_CLIENTS;
             }
+            self.add(&mut all, usual);
             if has_busier_twin {
                 self.add(&mut all, busy);
             }

@@ -140,6 +140,20 @@ fn a_race_that_repeated_faults_do_not_show_gets_busier_clients() {
 }
 
 #[test]
+fn a_failure_that_busier_clients_prevent_is_shrunk_with_its_own() {
+    let (original, mut story) = long_run();
+    story.may_add_load = true;
+    let needs_both_and_large_batches = |trial: &Trial| {
+        let has_both = count(trial, FaultKind::Kill) * count(trial, FaultKind::TornWrites) > 0;
+        has_both && trial.plan.settings.get(&BATCH) > 4
+    };
+    let mut model = model(needs_both_and_large_batches);
+    let shrunk = shrink(original, &story, FLAGS, &mut model);
+    assert_eq!(shrunk.best.plan.faults.len(), 2);
+    assert!(shrunk.best.plan.time_ms < 10_000);
+}
+
+#[test]
 fn the_episode_before_the_story_is_tried_too() {
     let (original, story) = long_run();
     let needs_both =
