@@ -222,7 +222,10 @@ fn logged<'a>(sources: &Sources<'a>, op: &Op, producer: Producer) -> Option<Logg
             let has_none = own.all(|record| record.value.state != TransactionPhase::Ongoing);
             return has_none.then_some(Logged::Absent);
         }
-        [] => return Some(Logged::Cleaned),
+        // A read that broke off before the transaction says nothing about it.
+        [] if log.records.iter().any(|record| record.ms >= during.end) => {
+            return Some(Logged::Cleaned);
+        }
         _ => return None,
     };
     let ended = (first..records.len()).find(|position| !is_ongoing(*position));
