@@ -204,6 +204,15 @@ fn a_commit_that_the_new_coordinator_refuses_is_not_the_bug_of_the_old_one() {
 }
 
 #[test]
+fn a_fenced_retry_in_a_cleaned_log_needs_exactly_one_unused_epoch() {
+    for successor in ["[1005,5]", "[1005,7]"] {
+        let edit = |history: String| history.replace("[1005,6]", successor);
+        let run = Recorded::with_history("fenced-retry-after-cleaning", edit);
+        assert!(!run.is_accepted(), "{successor}");
+    }
+}
+
+#[test]
 fn each_incident_needs_an_entry_but_not_the_same_one() {
     let mut run = Recorded::open("overtaken-batch-refused");
     let other = Recorded::open("late-produce").ran.outcome.verdict.incidents;

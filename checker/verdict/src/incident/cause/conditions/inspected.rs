@@ -273,6 +273,16 @@ pub const SUCCESSOR_HAS_NEXT_EPOCH: Condition = Condition::new(
     "the next producer with that transactional id got the very next epoch",
     |circumstances| epochs_until_successor(circumstances) == Some(1),
 );
+/// After cleaning, this takes the place of [`NEXT_EPOCH_STORED`].
+pub const REQUESTED_EPOCH_SKIPPED: Condition = Condition::new(
+    "requested-epoch-skipped",
+    "the producer had asked for its next epoch, and the next producer with that transactional id \
+     got the epoch after that one",
+    |circumstances| {
+        circumstances.lead.failed_api() == Some("InitProducerId")
+            && epochs_until_successor(circumstances) == Some(2)
+    },
+);
 
 // Sequence numbers.
 

@@ -27,6 +27,9 @@ const LOST_COMMIT: &[Kind] = &[StaleCommittedOffset, CommittedOffsetRegression];
 
 const FORGOT_PARTITION: &str = "The transaction coordinator lost a partition of the transaction \
     when it changed: it had acknowledged that partition before the record was committed in its log.";
+const RETRY_FENCED: &str = "The old coordinator had stored the producer's next epoch. The new one \
+    does not recognise the retry of that request, because the state that it loads lacks the \
+    previous epoch.";
 const FENCED_CURRENT_EPOCH: &str = "A transaction coordinator that was being replaced, or had just \
     taken over, fenced the current epoch instead of returning a retriable error.";
 const SKIPPED_MARKER: &str = "The transaction coordinator completed the transaction, although one \
@@ -110,8 +113,7 @@ pub const RULES: &[Rule] = &[
         "previous-epoch-not-loaded",
         &[WronglyFenced],
         &[NEXT_EPOCH_STORED, COORDINATOR_MOVED, LOGS_DURABLE],
-        "The old coordinator had stored the producer's next epoch. The new one does not recognise \
-         the retry of that request, because the state that it loads lacks the previous epoch.",
+        RETRY_FENCED,
     ),
     cause(
         "current-epoch-fenced",
@@ -130,6 +132,12 @@ pub const RULES: &[Rule] = &[
             CLEAN_ELECTIONS,
         ],
         FENCED_CURRENT_EPOCH,
+    ),
+    cause(
+        "previous-epoch-not-loaded",
+        &[WronglyFenced],
+        &[REQUESTED_EPOCH_SKIPPED, COORDINATOR_MOVED, LOGS_DURABLE],
+        RETRY_FENCED,
     ),
     cause(
         "coordinator-forgot-abort",
