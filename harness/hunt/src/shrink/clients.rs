@@ -1,5 +1,5 @@
-//! Makes the clients of a plan busier. A race needs a request at the moment of a fault, and a hunt's
-//! workloads are light because several of them share a cluster.
+//! Makes the clients of a plan busier. A race needs a request at the moment of a fault, and a
+//! hunt's workloads are light because several of them share a cluster.
 
 use harness_options::flags::{BATCH, PROCESSORS, PRODUCERS, RATE, SIZE};
 

@@ -262,7 +262,7 @@ impl Shrinker<'_> {
             }
         }
         if story.earlier_rate.is_none() {
-            let mut whole = plan.clone();
+            let mut whole = self.best.at_full_length();
             let ends_ms = story.executed.iter().filter_map(|done| done.healed_ms);
             whole.time_ms = ends_ms.fold(whole.time_ms, u64::max);
             let whole = Candidate {

@@ -174,6 +174,23 @@ fn a_story_that_blames_the_wrong_fault_leaves_the_whole_plan() {
 }
 
 #[test]
+fn a_whole_plan_is_as_long_as_its_run_even_if_the_times_of_its_faults_are_not_stored() {
+    let (mut original, mut story) = long_run();
+    original.lasted_ms = original.plan.time_ms;
+    original.plan.time_ms = 2_000;
+    story.executed.clear();
+    let faults = original.plan.faults.len();
+    let needs_all = |trial: &Trial| trial.plan.kinds() == original.plan.kinds();
+    let mut experiments = model(|trial: &Trial| {
+        assert!(!needs_all(trial) || trial.plan.faults.len() <= 2 * faults);
+        needs_all(trial)
+    });
+    story.suspects = vec![2];
+    let shrunk = shrink(original.clone(), &story, FLAGS, &mut experiments);
+    assert!(shrunk.are_kinds_needed);
+}
+
+#[test]
 fn a_failure_of_the_clients_requests_keeps_their_setting_and_no_fault() {
     let (original, story) = long_run();
     let needs_setting = |trial: &Trial| trial.plan.settings.get(&ZOMBIES);
