@@ -32,6 +32,7 @@ pub mod shrink;
 pub mod situations;
 pub mod statistics;
 mod subject;
+mod timetable;
 
 use checker_verdict::Conclusion;
 use harness_base::exit::Exit;

@@ -2,8 +2,8 @@
 //!
 //! [`Hunt::search`] is the loop. `survey` finds out what may be drawn, `conformance` and
 //! `unsupported` narrow that down, `overlap` runs plans on a real cluster, `results` takes in each
-//! run, and `record` and `summary` keep the accounts. `timetable` ends a hunt in time, and
-//! `interrupted` keeps the run that was stopped. [`divided`] spreads a hunt over workers.
+//! run, and `record` and `summary` keep the accounts. `interrupted` keeps the run that was stopped
+//! when the time was up. [`divided`] spreads a hunt over workers.
 
 pub mod application;
 pub mod client_library;
@@ -17,7 +17,6 @@ mod results;
 mod summary;
 pub mod survey;
 mod suspicions;
-mod timetable;
 mod unsupported;
 
 use std::ops::ControlFlow;
@@ -32,6 +31,7 @@ use harness_results::stored::Run;
 use crate::draw::{Capabilities, Exclusion, draw_trial};
 use crate::executor::Executor;
 use crate::investigation::{self, Failure};
+use crate::timetable::Timetable;
 use crate::{Accepted, Event, Observer, Refusal, Subject, infrastructure};
 pub use clients::Clients;
 use conformance::Suspect;
@@ -41,7 +41,6 @@ use record::Record;
 pub use summary::{Group, Summary};
 use survey::Choices;
 pub use suspicions::Suspected;
-use timetable::Timetable;
 
 /// A simulated hunt runs the conformance cases after this many runs. Those take no longer, and
 /// their failures can be shrunk and explained.

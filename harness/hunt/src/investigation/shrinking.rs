@@ -1,6 +1,6 @@
 //! Shrinks a failure, and stores the smaller run in `RUN/shrunk` and its rate in `shrink.json`.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use checker_analysis::Kind;
 use harness_base::folder::Folder;
@@ -17,11 +17,14 @@ use crate::executor::Executor;
 use crate::shrink::story::Story;
 use crate::shrink::{Effort, frequent, rounds};
 use crate::statistics::Rate;
+use crate::timetable::Timetable;
 use crate::{Estimate, Event, Observer, Plan, Ran, Refusal, Trial, infrastructure};
 
 /// A plan with at most this many faults is taken to need them, even if shrinking is not finished.
 /// In a longer one, faults that were merely not removed yet would split a group of failures.
 const FEW_FAULTS: usize = 2;
+/// However short the time is, no run is stopped before so many usual ones could have ended.
+const RUNS_BEFORE_STOP: u32 = 3;
 
 /// The result of shrinking.
 pub struct Shrunk {
@@ -40,7 +43,7 @@ pub fn shrink(
     let mut executor = failure.executor(observer)?;
     let is_simulated = failure.subject.is_simulated();
     let time = time.unwrap_or(usual_time(is_simulated));
-    if !is_simulated {
+    if let Some(cluster) = executor.real_cluster() {
         let plan = &failure.trial.plan;
         let (runs, time_per_run) = match is_of_application(failure) {
             true => (effort(failure).runs_for(plan), failure.took),
@@ -51,8 +54,12 @@ pub fn shrink(
             time_per_run,
             limit: time,
         }));
+        let time_until_stop = time.max(time_per_run * RUNS_BEFORE_STOP);
+        cluster.stop_at(Timetable::new(Instant::now(), time_until_stop).stop());
     }
-    shrink_with(&mut executor, failure, time, observer).map_err(infrastructure)
+    let mut shrunk = shrink_with(&mut executor, failure, time, observer).map_err(infrastructure)?;
+    shrunk.file.interrupted &= !executor.is_out_of_time();
+    Ok(shrunk)
 }
 
 /// The same on a cluster that is up already.

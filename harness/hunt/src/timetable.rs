@@ -1,4 +1,4 @@
-//! Keeps a hunt on a real cluster within a tenth of its time.
+//! Keeps a hunt or shrinking on a real cluster within a tenth of its time.
 //!
 //! No limit of a run is shortened for that. Near its end, a hunt prefers plans that are likely to
 //! end in time. A run that takes too long all the same is stopped as if by Ctrl-C.
@@ -13,7 +13,7 @@ const TIME_TO_STOP: Duration = Duration::from_secs(45);
 /// Near the end of a hunt, a plan that is short enough is looked for among this many.
 const CANDIDATES: usize = 12;
 
-pub(super) struct Timetable {
+pub(crate) struct Timetable {
     earliest_end: Instant,
     deadline: Instant,
     stop: Instant,
