@@ -8,10 +8,10 @@ mod file;
 mod kafka_test;
 mod matching;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use checker_verdict::{Incident, Verdict};
+use checker_verdict::{Fingerprint, Incident, Verdict};
 use harness_base::flag::Settings;
 use harness_base::source;
 use harness_results::stored::Suspicion;
@@ -121,6 +121,38 @@ impl Accepted {
             acceptance.of_incidents.push(reason);
         }
         acceptance
+    }
+
+    /// For each reason, the anomalies for which alone its entry does not accept an incident of a
+    /// run. Only an entry whose rule names one cause says enough about the incident for that.
+    pub(crate) fn lacking_anomalies(
+        &self,
+        ran: &Ran,
+        given: &Settings,
+        explained: &[String],
+    ) -> BTreeMap<String, BTreeSet<String>> {
+        let incidents = ran.outcome.verdict.incidents.iter();
+        let open = incidents.filter(|incident| incident.accepted.is_none());
+        let specific = open.filter(|incident| {
+            let fingerprint = incident.fingerprint.as_ref();
+            fingerprint.is_some_and(Fingerprint::is_specific)
+        });
+        let mut by_reason: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+        for incident in specific {
+            let describes = |entry: &&Entry| {
+                let lines = entry.logged_lines_if_it_holds(ran, given);
+                lines.is_some_and(|lines| entry.describes(incident, &lines))
+            };
+            let mut with_rule = self.entries.iter().filter(|entry| entry.rule.is_some());
+            if let Some(entry) = with_rule.find(describes) {
+                let anomalies = incident.anomalies().map(str::to_owned);
+                let lacking = anomalies.filter(|one| !entry.has(one) && !explained.contains(one));
+                let reason = entry.reason.get_ref().clone();
+                by_reason.entry(reason).or_default().extend(lacking);
+            }
+        }
+        by_reason.retain(|_, anomalies| !anomalies.is_empty());
+        by_reason
     }
 
     /// The reason why a suspicion is accepted in this run under the hunt's flags, if it is.

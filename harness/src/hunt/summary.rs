@@ -145,6 +145,13 @@ fn write_group(f: &mut Formatter<'_>, number: u32, group: &Group) -> fmt::Result
         let anomalies = group.unexplained.join(", ");
         writeln!(f, "  No known bug explains the rest of it: {anomalies}")?;
     }
+    for (reason, anomalies) in &group.lacking_anomalies {
+        let anomalies = Vec::from_iter(anomalies.iter().map(String::as_str)).join(", ");
+        writeln!(
+            f,
+            "  It has the cause of the accepted finding `{reason}`, whose entry lacks: {anomalies}"
+        )?;
+    }
     for line in group.shrunk.iter().flat_map(lines_on_shrinking) {
         writeln!(f, "  {line}")?;
     }

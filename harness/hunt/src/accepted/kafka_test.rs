@@ -239,6 +239,21 @@ fn an_anomaly_beside_a_known_bug_remains_unexplained() {
     let acceptance = run.judged_by(&entries_of(KNOWN_BUGS));
     assert_eq!(acceptance.unexplained, ["duplicate"]);
     assert_eq!(acceptance.of_incidents[0], None);
+
+    let lacking = |run: &Recorded| {
+        let by_reason =
+            entries_of(KNOWN_BUGS).lacking_anomalies(&run.ran, &Settings::default(), &[]);
+        Vec::from_iter(by_reason)
+    };
+    let [(reason, anomalies)] = &lacking(&run)[..] else {
+        panic!("one entry has the cause");
+    };
+    assert!(reason.starts_with("late-marker:"), "{reason}");
+    assert_eq!(Vec::from_iter(anomalies), ["duplicate"]);
+
+    let incident = &mut run.ran.outcome.verdict.incidents[0];
+    incident.fingerprint.as_mut().unwrap().rule = "retry-not-recognised".to_owned();
+    assert_eq!(lacking(&run), []);
 }
 
 #[test]

@@ -175,6 +175,8 @@ impl Hunt {
             if let Some(symptoms) = new_symptoms {
                 let mut group = Group::new(&ran, symptoms, &stored, self.began.elapsed());
                 group.unexplained = resemblance.unexplained;
+                let (accepted, given) = (&self.setup.accepted, &self.setup.subject.given);
+                group.lacking_anomalies = accepted.lacking_anomalies(&ran, given, &known.anomalies);
                 self.begin_group(group, &stored)?;
             }
         } else if let Some(finding) = finding_to_keep {

@@ -1,6 +1,6 @@
 //! The result of a hunt, which is the object of `--json`, and the exit code that it calls for.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -242,6 +242,9 @@ pub struct Group {
     /// Its anomalies that match none.
     #[serde(skip)]
     pub unexplained: Vec<String>,
+    /// For the reason of each accepted entry with its cause, the anomalies that the entry lacks.
+    #[serde(skip)]
+    pub lacking_anomalies: BTreeMap<String, BTreeSet<String>>,
     /// The number of all its failures.
     pub runs: u64,
     pub seed: u64,
@@ -338,6 +341,7 @@ impl Group {
         Self {
             resembles: symptoms.resembles.iter().cloned().collect(),
             unexplained: Vec::new(),
+            lacking_anomalies: BTreeMap::new(),
             anomalies: symptoms.anomalies().to_vec(),
             fingerprints: Vec::from_iter(symptoms.bugs.iter().map(|bug| bug.fingerprint.clone())),
             cases: symptoms.cases.clone(),
