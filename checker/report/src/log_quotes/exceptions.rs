@@ -22,6 +22,8 @@ struct Search<'a> {
 /// The lowest is taken. One exception sets off others, so the earliest says most.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Rank {
+    /// The error with which a broker ended comes before those that it had survived.
+    was_survived: bool,
     is_before_incident: bool,
     distance_from_beginning: u64,
 }
@@ -67,6 +69,7 @@ impl<'a> Search<'a> {
             return;
         };
         let rank = Rank {
+            was_survived: self.incident.ended_process.is_some() && !entry.is_fatal(),
             is_before_incident: time < self.from,
             distance_from_beginning: time.abs_diff(self.from),
         };

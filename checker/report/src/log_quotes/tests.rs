@@ -5,7 +5,13 @@ use super::*;
 const SECOND: i64 = 1_000_000_000;
 
 /// The quotes for an incident at 10 s with these further fields, from files by their paths.
-fn quotes_from(mut incident: Json, files: &[(String, &str)]) -> Vec<String> {
+fn quotes_from(incident: Json, files: &[(String, &str)]) -> Vec<String> {
+    let lines = with_logs(incident, files).log_lines;
+    lines.into_iter().map(|line| line.says).collect()
+}
+
+/// That incident with all that the files add to it.
+fn with_logs(mut incident: Json, files: &[(String, &str)]) -> Incident {
     let dir = tempfile::tempdir().expect("a folder");
     let write = |name: &str, text: &str| {
         std::fs::write(dir.path().join(name), text).expect("it can be written");
@@ -19,8 +25,7 @@ fn quotes_from(mut incident: Json, files: &[(String, &str)]) -> Vec<String> {
     let mut verdict = Verdict::default();
     verdict.incidents = vec![serde_json::from_value(incident).expect("an incident")];
     add(&mut verdict, dir.path());
-    let lines = verdict.incidents.remove(0).log_lines;
-    lines.into_iter().map(|line| line.says).collect()
+    verdict.incidents.remove(0)
 }
 
 /// The quotes about producer id 77 on partition `t-1`, from the logs of brokers 1, 2, ….
@@ -140,4 +145,23 @@ fn an_applications_own_output_is_not_quoted_as_an_exception() {
     ];
     let incident = json!({"client-log": "application.log"});
     assert_eq!(quotes_from(incident, &files), expected);
+}
+
+#[test]
+fn the_fingerprint_of_a_dead_broker_has_the_exception_that_ended_it() {
+    let survived = "[2026-01-02 03:04:09,100] ERROR Error processing fetch\n\
+                    java.lang.IllegalStateException: no pending state\n\
+                    \tat kafka.Coordinator.complete(Coordinator.scala:1)\n";
+    let fatal = "[2026-01-02 03:04:09,900] ERROR Encountered fatal fault\n\
+                 java.lang.RuntimeException: no topic ID\n\
+                 \tat kafka.log.LogManager.startup(LogManager.scala:1)\n";
+    let class_in = |log: &str| {
+        let fingerprint = json!({"anomaly": "broker-exit", "rule": "no-rule"});
+        let incident = json!({"ended-process": "1", "fingerprint": fingerprint});
+        let incident = with_logs(incident, &[("brokers/1.log".to_owned(), log)]);
+        let exception = incident.fingerprint.and_then(|own| own.exception);
+        exception.expect("an exception").class
+    };
+    assert_eq!(class_in(&[survived, fatal].concat()), "RuntimeException");
+    assert_eq!(class_in(survived), "IllegalStateException");
 }
