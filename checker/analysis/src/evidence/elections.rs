@@ -344,16 +344,13 @@ impl Builder<'_> {
             return Some(last?.invoked);
         }
         let new = election.new?;
-        // A broker that lags may learn of its own epoch after later ones have begun (KIP-320). Its
-        // denials until then date neither its election nor the following ones.
-        if self.responses.is_outdated(&new.first) {
-            return None;
-        }
         let last_denial = |broker| {
             let denial = (self.probes).last_denial(broker, self.key, previous, new.first.completed);
             denial.map(|op| op.invoked.seq)
         };
-        if !election.may_hide_leaders {
+        // A broker that lags may learn of its own epoch after later ones have begun (KIP-320).
+        let has_learnt_late = self.responses.is_outdated(&new.first);
+        if !election.may_hide_leaders && !has_learnt_late {
             return last_denial(new.broker?);
         }
         // Any broker may have led between two of its denials, so those alone prove nothing.
