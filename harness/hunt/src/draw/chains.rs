@@ -406,7 +406,12 @@ fn is_aimed(kind: FaultKind) -> bool {
 /// Whether a broker has to start again after a fault of this kind.
 pub(super) fn restarts(kind: FaultKind) -> bool {
     let ends_process = kind.stops_brokers() || kind.needs_data() || kind.is_at_points();
-    ends_process && !matches!(kind, FaultKind::Pause | FaultKind::ParkAtPoint)
+    let only_slows = [
+        FaultKind::Pause,
+        FaultKind::ParkAtPoint,
+        FaultKind::SlowDisk,
+    ];
+    ends_process && !only_slows.contains(&kind)
 }
 
 /// Whether one of two faults would be skipped if both hit a broker at once. That is no reason to

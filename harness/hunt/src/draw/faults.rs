@@ -152,7 +152,7 @@ impl<'a> Draft<'a> {
             return;
         }
         // A chain of their own lets them wait until every replica is in sync.
-        let elections = self.chains.elections_of_all_replicas();
+        let elections = self.chains.elections_in_all_partitions();
         self.push_chain(elections);
     }
 
@@ -333,7 +333,7 @@ impl<'a> Draft<'a> {
     fn add_mixed_faults(&mut self) {
         self.chains.kinds = self.chains.rng.some(&self.chains.offered, 1..=4);
         for kind in self.chains.kinds.clone() {
-            // Each kind draws an action, needed or not, so that released seeds keep their plans.
+            // Each kind draws an action, needed or not, so that one kind does not alter the others.
             let action = self.chains.action(kind);
             if !fits_any_chain(kind) {
                 self.add_alone(action);

@@ -15,7 +15,7 @@ use super::tests::{Cluster, facts, plans, simulated};
 use super::{Capabilities, Streams, Validator, draw};
 use crate::{Facts, Plan};
 
-fn real() -> Capabilities {
+pub(super) fn real() -> Capabilities {
     let kinds = FaultKind::offered(Platform::Docker);
     Capabilities {
         kinds: Vec::from_iter(kinds.filter(|kind| !kind.is_of_application())),
@@ -186,14 +186,33 @@ fn longest_fault_ms(plan: &Plan) -> u64 {
     lengths.max().unwrap_or(0)
 }
 
-#[test]
-fn some_outages_of_a_library_outlast_each_of_its_timeouts() {
+fn with_library() -> Capabilities {
     let mut cluster = real();
     cluster.tests_only_library = true;
     cluster.given.set(&CLIENT_COMMAND, "adapter".to_owned());
     let features = CLIENT_FEATURES.setting("produce").expect("a feature");
     cluster.given.insert(features);
-    let plans = plans(&cluster);
+    cluster
+}
+
+#[test]
+fn no_successor_of_a_leader_can_end_the_long_outage_of_a_library() {
+    let mut cluster = with_library();
+    cluster.kinds = vec![FaultKind::Kill, FaultKind::ErrorCode];
+    let mut outages = BTreeSet::new();
+    for (seed, plan) in (0..).zip(plans(&cluster)) {
+        if style_of(seed, &cluster).outlasts_clients {
+            let has_one_replica = plan.settings.get(&REPLICATION_FACTOR) == Some(1);
+            outages.insert((has_one_replica, plan.faults[0].action.kind()));
+        }
+    }
+    let expected = [(true, FaultKind::Kill), (false, FaultKind::ErrorCode)];
+    assert_eq!(outages, expected.into());
+}
+
+#[test]
+fn some_outages_of_a_library_outlast_each_of_its_timeouts() {
+    let plans = plans(&with_library());
     for ten in plans.windows(10) {
         assert!(ten.iter().any(|plan| longest_fault_ms(plan) >= 10_000));
     }

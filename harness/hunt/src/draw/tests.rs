@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::draw::style::{aimed_theme, draw_theme};
+use crate::draw::style_test::real;
 use crate::draw::{Capabilities, Exclusion, Streams, Validator, draw, draw_trial};
 use crate::{Facts, Plan, Service};
 use harness_base::flag::{Need, Setting, Settings, Shrink, Theme, Timer};
@@ -64,7 +65,7 @@ fn a_plan_depends_on_its_seed_alone() {
 
 #[test]
 fn every_plan_is_one_that_the_cluster_must_survive() {
-    for plan in plans(&simulated()) {
+    for plan in [simulated(), real()].iter().flat_map(plans) {
         assert!(facts(&plan.settings).promises(&plan), "{plan:?}");
         assert_eq!(Cluster.validate(&plan), Ok(()));
         for timing in plan.chains.iter().flat_map(|chain| &chain.faults) {

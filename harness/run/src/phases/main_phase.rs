@@ -196,9 +196,12 @@ impl Run<'_> {
             && self.session.sharing.is_primary()
             && !spec.has_client_library()
             && application.is_none();
-        // Neither a trigger nor the check of a failover may be cut short.
+        // No trigger, planned outage or check of a failover may be cut short.
         let failover = self.limits().failover().map(|limit| limit.time());
-        let allowance = failover.unwrap_or_default() + self.longest_wait_for_a_trigger();
+        let planned_ms = self.session.schedule.faults.iter().map(|it| it.for_ms);
+        let longest_fault = Duration::from_millis(planned_ms.max().unwrap_or(0));
+        let allowance =
+            failover.unwrap_or_default() + self.longest_wait_for_a_trigger().max(longest_fault);
         let stall_limit = self.limits().recovery().after(allowance);
         let mut stall = may_end_faults.then(|| self.wait(stall_limit));
         let mut branch = self.config.branch;

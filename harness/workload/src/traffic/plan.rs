@@ -85,6 +85,7 @@ impl Plan {
     #[must_use]
     pub(crate) fn with_busy_partitions(mut self, count: i32) -> Self {
         self.busy_partitions = count;
+        self.hot = self.hot.map(|hot| hot % count);
         self
     }
 
@@ -204,6 +205,20 @@ mod tests {
         };
         assert_eq!(partitions_of_batches(1), BTreeSet::from_iter(0..6));
         assert_eq!(partitions_of_batches(20), BTreeSet::from_iter(0..4));
+    }
+
+    #[test]
+    fn an_idle_partition_is_never_the_hot_one() {
+        for seed in 0..20 {
+            let spec = PlanSpec {
+                hot: 0.5,
+                ..spec(seed)
+            };
+            let mut plan = Plan::new(&spec, 0).with_busy_partitions(2);
+            plan.next_batch();
+            let second_batch = plan.next_batch();
+            assert!(second_batch.iter().all(|message| message.partition < 2));
+        }
     }
 
     #[test]

@@ -43,8 +43,8 @@ impl Chains<'_> {
         self.can_elect().then_some(step)
     }
 
-    /// Three elections of every leader and coordinator, so that each replica serves what it has.
-    pub fn elections_of_all_replicas(&mut self) -> Vec<Step> {
+    /// Three rounds of elections, so that former followers serve what they have.
+    pub fn elections_in_all_partitions(&mut self) -> Vec<Step> {
         let every_ms = self.rng.log_uniform(10, 400);
         let action = Action::ElectLeaders {
             partition: None,

@@ -1,8 +1,10 @@
 //! Mutates a chain that a script has drawn. A script fixes most arguments of its faults and has
 //! only a few kinds, so without this some legal values and combinations would never occur.
 
+use std::ops::RangeInclusive;
+
 use nemesis_core::Trigger::{LastFault, PreviousFault, PreviousHealed};
-use nemesis_core::{Action, FaultKind, Replica, Target, WireFault};
+use nemesis_core::{Action, FaultKind, Impairment, Replica, Target, WireFault};
 use rand::Rng as _;
 
 use super::{Chains, collide, fits_any_chain};
@@ -12,6 +14,11 @@ use crate::Step;
 const ATTEMPTS: u32 = 4;
 /// The nemesis cannot tell a shorter delay from the latency of a link.
 const SHORTEST_MS: u64 = 10;
+/// A schedule may park a thread no longer than this.
+const PARKS_MS: RangeInclusive<u64> = SHORTEST_MS..=10_000;
+/// The nemesis verifies these faults with a few connections, which cannot show other values.
+const PACKET_DELAYS_MS: RangeInclusive<u64> = SHORTEST_MS..=1_000;
+const PACKET_LOSSES_PERCENT: RangeInclusive<u64> = 10..=100;
 
 /// What is changed at one position of a chain.
 #[derive(Clone, Copy)]
@@ -35,6 +42,7 @@ const MUTATIONS: [(u32, Mutation); 5] = [
 enum Argument<'a> {
     Percent(&'a mut u32),
     Milliseconds(&'a mut u32),
+    Within(&'a mut u32, RangeInclusive<u64>),
 }
 
 impl Chains<'_> {
@@ -131,6 +139,9 @@ impl Chains<'_> {
                 let longest_ms = self.speed.failover_ms * 2;
                 *milliseconds = self.rng.log_uniform(SHORTEST_MS, longest_ms) as u32;
             }
+            Argument::Within(value, range) => {
+                *value = self.rng.log_uniform(*range.start(), *range.end()) as u32;
+            }
         }
     }
 
@@ -163,7 +174,7 @@ impl Chains<'_> {
 }
 
 fn arguments_of(action: &mut Action) -> Vec<Argument<'_>> {
-    use Argument::{Milliseconds, Percent};
+    use Argument::{Milliseconds, Percent, Within};
     match action {
         Action::Wire { wire, .. } => match wire {
             WireFault::DropResponse {
@@ -188,6 +199,14 @@ fn arguments_of(action: &mut Action) -> Vec<Argument<'_>> {
         } => vec![Milliseconds(inbound_ms), Milliseconds(outbound_ms)],
         Action::SlowDisk { sync_ms, .. } => vec![Milliseconds(sync_ms)],
         Action::ElectLeaders { every_ms, .. } => vec![Milliseconds(every_ms)],
+        Action::ParkAtPoint { park_ms, .. } => vec![Within(park_ms, PARKS_MS)],
+        Action::Impair { impairment, .. } => match impairment {
+            Impairment::Latency { delay_ms, .. } | Impairment::Reorder { delay_ms, .. } => {
+                vec![Within(delay_ms, PACKET_DELAYS_MS)]
+            }
+            Impairment::Loss { percent } => vec![Within(percent, PACKET_LOSSES_PERCENT)],
+            _ => Vec::new(),
+        },
         _ => Vec::new(),
     }
 }

@@ -40,8 +40,16 @@ impl Chains<'_> {
         if self.facts.replicas > 1 && self.offered.contains(&FaultKind::Pause) {
             return pause_of_all_brokers(self.facts.brokers, for_ms);
         }
-        let stop = self.stop(&self.leader());
-        let action = stop.or_else(|| self.offers(refusal_of(Request::Produce)));
+        let leader = self.leader();
+        // A client waits for a paused leader before it learns that the partition has none.
+        let shutdown = self.aimed(FaultKind::Stop, &leader);
+        let stop = shutdown.or_else(|| self.stop(&leader));
+        let refusal = self.offers(refusal_of(Request::Produce));
+        let action = match self.facts.replicas {
+            1 => stop.or(refusal),
+            // A successor would end the outage within seconds.
+            _ => refusal.or(stop),
+        };
         Vec::from_iter(action.map(|action| Step::new(action, for_ms)))
     }
 }
