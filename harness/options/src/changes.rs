@@ -39,7 +39,7 @@ impl RunOptions {
                 }
                 () if needs_commands && !has_commands => {
                     "--target kafka, or a target file or a driver with its commands (see \
-                     docs/cluster-changes.md)"
+                     docs/faults.md)"
                 }
                 () if kind == FaultKind::Upgrade && self.lacks_second_release() => {
                     "a second release: --upgrade-image NAME, or an `image` or a `command` under \

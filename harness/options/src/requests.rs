@@ -78,7 +78,7 @@ impl RunOptions {
             Some(request) if self.runtime() != RuntimeName::Sim => Err(format!(
                 "request faults cannot affect {request}: the harness sends it directly to the \
                  brokers, since a late copy could make a correct broker look wrong; choose \
-                 another request (docs/request-faults.md)"
+                 another request (docs/faults.md)"
             )),
             _ => Ok(()),
         }

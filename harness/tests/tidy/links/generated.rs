@@ -72,6 +72,10 @@ fn tables(command: &clap::Command, known: &str) -> String {
             None => groups.push((heading, row)),
         }
     }
+    // As in the help, the parts of the workload stand together.
+    let subject = |heading: Option<&str>| heading?.split(':').next().map(str::to_owned);
+    let subjects = Vec::from_iter(groups.iter().map(|(heading, _)| subject(*heading)));
+    groups.sort_by_key(|(heading, _)| subjects.iter().position(|it| *it == subject(*heading)));
     let mut text = String::new();
     for (heading, rows) in groups {
         let heading = heading.unwrap_or("argument");
