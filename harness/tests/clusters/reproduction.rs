@@ -59,3 +59,38 @@ fn a_replay_has_the_other_workload_and_the_warm_cluster_of_a_finding() {
     assert_eq!(output.status.code(), Some(1));
     assert!(!again.path().join(CIRCUMSTANCES).exists());
 }
+
+/// The keys of a fault that refuses every request of one type.
+fn refusal_of(request: &str) -> String {
+    format!(
+        "[[chain.fault]]\nkind = 'wire'\nwire = 'error-code'\nlie = 'not-leader'\npercent = 100\n\
+         request = '{request}'\n"
+    )
+}
+
+#[test]
+fn the_faults_of_a_stalled_plan_end_early_but_a_planned_outage_does_not() {
+    let found = tempfile::tempdir().expect("temp dir");
+    let hunt = "hunt --runtime local --brokers 1 --for 1h --seed 1 --nemesis error-code \
+                --no-conform --no-shrink --fail-fast --no-restart --recovery-limit 3 \
+                --seeded-bug hw-sync-5s";
+    assert_eq!(run(hunt, found.path()).status.code(), Some(1));
+    let latest = found.path().join("latest");
+    let schedule = latest.join("schedule.toml");
+    let settings = std::fs::read_to_string(&schedule).expect("a schedule");
+    let ends_early = |faults: String| {
+        let edited = format!("{settings}\n[[chain]]\nat-ms = 200\ntimeout-ms = 1_000\n{faults}");
+        std::fs::write(&schedule, edited).expect("a writable file");
+        let again = tempfile::tempdir().expect("temp dir");
+        run(&format!("replay {}", latest.display()), again.path());
+        let history = std::fs::read_to_string(again.path().join("latest/history.jsonl"));
+        history.expect("a history").contains("faults ended early")
+    };
+    let (of_writes, of_reads) = (refusal_of("produce"), refusal_of("fetch"));
+
+    assert!(!ends_early(format!("{of_writes}for-ms = 7_000\n")));
+    let until_a_late_fault = format!(
+        "{of_writes}until = 'last-fault'\nfor-ms = 100\n{of_reads}wait-ms = 60_000\nfor-ms = 100\n"
+    );
+    assert!(ends_early(until_a_late_fault));
+}

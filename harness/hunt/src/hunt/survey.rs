@@ -405,3 +405,23 @@ fn reaction_ms(ran: &Ran, is_wanted: fn(FaultKind) -> bool) -> Option<u64> {
     let reacted_ms = changes_ms.find(|ms| *ms > asked_ms).or(fault.healed_ms)?;
     Some((reacted_ms - asked_ms).clamp(SHORTEST_MEASURE_MS, MEASURE_WITHIN_MS))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_run_tries_an_http_fault_only_if_there_is_a_service() {
+        let mut cluster = Capabilities {
+            kinds: Vec::from_iter(FaultKind::offered(nemesis_core::Platform::Docker)),
+            ..Capabilities::default()
+        };
+        let tries_http = |cluster: &Capabilities| {
+            let faults = calibration(cluster, 3, 1).plan.faults;
+            faults.iter().any(|fault| fault.action.kind().is_of_http())
+        };
+        assert!(!tries_http(&cluster));
+        cluster.services = vec![Service::new("zookeeper".to_owned(), false, false)];
+        assert!(tries_http(&cluster));
+    }
+}
