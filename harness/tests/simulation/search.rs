@@ -118,15 +118,13 @@ fn a_hunt_groups_its_failures_and_passes_once_they_are_accepted() {
     assert_eq!(passed["accepted"], json!({"known": 2}));
     assert!(read(dir, "known/junit.xml").contains(r#"tests="2" failures="0" errors="0""#));
     assert!(read(dir, "known/summary.md").contains("Accepted, in 2 runs"));
-    let stored_runs = || {
-        let entries = std::fs::read_dir(dir.join("known")).expect("a folder");
-        let paths = entries.map(|entry| entry.expect("an entry").path());
-        let runs = paths.filter(|path| !path.is_symlink() && path.join("history.jsonl").exists());
-        runs.count()
-    };
-    let without_flag = stored_runs();
+    let kept = dir.join("known/accepted-runs");
+    assert!(!kept.exists());
     ok(dir, &format!("{} --keep-accepted", accept("[]")), 0);
-    assert_eq!(stored_runs(), without_flag + 1, "only the first is kept");
+    let entries = std::fs::read_dir(kept).expect("a folder");
+    let paths = entries.map(|entry| entry.expect("an entry").path());
+    let runs = paths.filter(|path| !path.is_symlink() && path.join("history.jsonl").exists());
+    assert_eq!(runs.count(), 1, "only the first is kept");
     ok(dir, &accept(r#"["kill"]"#), 1);
     ok(dir, &accept("[]\nsignature = \"without an offset\""), 1);
     for (setting, fix) in [("transaction", "`transactions`?"), ("acks=some", "--acks")] {

@@ -16,7 +16,8 @@ use super::{Capabilities, Streams, Validator, draw};
 use crate::{Facts, Plan};
 
 pub(super) fn real() -> Capabilities {
-    let kinds = FaultKind::offered(Platform::Docker);
+    // A hunt refuses `--nemesis upgrade` before it draws a plan.
+    let kinds = FaultKind::offered(Platform::Docker).filter(|kind| *kind != FaultKind::Upgrade);
     Capabilities {
         kinds: Vec::from_iter(kinds.filter(|kind| !kind.is_of_application())),
         is_simulated: false,

@@ -70,7 +70,10 @@ fn every_plan_is_one_that_the_cluster_must_survive() {
         assert_eq!(Cluster.validate(&plan), Ok(()));
         for timing in plan.chains.iter().flat_map(|chain| &chain.faults) {
             let fault = &plan.faults[timing.fault as usize - 1];
-            assert!(fault.action.kind().can_be_chained());
+            assert!(
+                fault.action.kind().can_be_chained(),
+                "{fault:?} in {plan:?}"
+            );
         }
     }
 }
