@@ -138,8 +138,17 @@ def print_rates(hunts_by_release: dict[str, list[Hunt]]) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("out", type=Path, help="the folder for the hunts' results")
-    parser.add_argument("--harness", default="harness", help="the program that hunts")
-    parser.add_argument("--releases", nargs="+", default=["4.3.1", "3.7.0"], metavar="RELEASE")
+    parser.add_argument(
+        "--harness", default="harness", help="the program that hunts (default: %(default)s)"
+    )
+    parser.add_argument(
+        "--releases",
+        nargs="+",
+        default=["4.3.1", "3.7.0"],
+        metavar="RELEASE",
+        help="the releases of Kafka, each of which gets a hunt for each seed (default: both of "
+        "4.3.1 and 3.7.0)",
+    )
     parser.add_argument(
         "--seeds",
         nargs="+",
@@ -148,7 +157,9 @@ def main() -> None:
         metavar="SEED",
         help="one for each hunt on a release; a hunt also uses the seeds that follow its own",
     )
-    parser.add_argument("--for", dest="time", default="20m", help="the length of each hunt")
+    parser.add_argument(
+        "--for", dest="time", default="20m", help="the length of each hunt (default: %(default)s)"
+    )
     arguments = parser.parse_args()
     if shutil.which(arguments.harness) is None:
         parser.error(f"there is no program {arguments.harness}; give its path as --harness")

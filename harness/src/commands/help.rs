@@ -12,7 +12,7 @@ pub const TEMPLATE: &str =
     "{about-with-newline}\n{before-help}{usage-heading} {usage}\n\n{all-args}{after-help}";
 
 pub const FOOTER: &str = "\
-These are the common flags; --help lists all flags and exit codes.
+These are the common flags; --help lists all flags and exit codes, and says where the manual is.
 Exit codes: 0 valid, 1 invalid, 2 unknown, 3 vacuous, 4 stalled, 5 infrastructure.";
 
 /// Each command, and its purpose.
@@ -71,17 +71,20 @@ pub fn with_commands_by_task(program: Command) -> Command {
         }
         lists += "\n";
     }
-    let exit_codes = program.get_after_long_help().cloned().unwrap_or_default();
-    let exit_codes = exit_codes.to_string();
-    with_workload_together(program)
-        .after_long_help(format!(
-            "{}\n\n{}",
-            exit_codes.trim_end(),
-            manual::paragraph()
-        ))
-        .mut_subcommands(|command| with_workload_together(command).hide(true))
+    let manual = manual::paragraph();
+    let arranged = |command| ending_with(with_workload_together(command), &manual);
+    arranged(program)
+        .mut_subcommands(|command| arranged(command).hide(true))
         .override_usage("harness [OPTIONS]\n       harness <COMMAND> [OPTIONS]")
         .help_template(TEMPLATE.replace("{all-args}", &format!("{lists}{{all-args}}")))
+}
+
+/// Appends a paragraph to the command's `--help`, if that has more to say than its `-h`.
+fn ending_with(command: Command, paragraph: &str) -> Command {
+    let Some(ending) = command.get_after_long_help().map(ToString::to_string) else {
+        return command;
+    };
+    command.after_long_help(format!("{}\n\n{paragraph}", ending.trim_end()))
 }
 
 /// The heading of the workload's flags that [`WORKLOAD_PARTS`] does not name.

@@ -49,6 +49,14 @@ pub(super) fn describe(mut setup: Setup) -> Result<Description, Refusal> {
                 .to_owned(),
         );
     }
+    let has_dense_plans = capabilities.application.is_none() && !capabilities.tests_only_library;
+    if has_dense_plans && !capabilities.kinds.is_empty() {
+        steps.push(
+            "make some plans dense, with several partitions, transactions and groups at once, and \
+             with a delay of replication and further elections as far as --nemesis has them"
+                .to_owned(),
+        );
+    }
     steps.extend(footprint.test());
     if !drawn.is_empty() {
         steps.push(format!(

@@ -125,7 +125,14 @@ impl Terminal {
             }
             Event::Stored { verdict, folder } => {
                 let report = folder.shown("report.html");
-                self.say(&format!("{}{NEXT_LINE}{report}", verdict.headline()));
+                let mut reasons = verdict.incidents.iter().map(|it| &it.accepted);
+                let is_accepted = !verdict.incidents.is_empty() && reasons.all(Option::is_some);
+                let label = if is_accepted {
+                    "accepted, and kept: "
+                } else {
+                    ""
+                };
+                self.say(&format!("{label}{}{NEXT_LINE}{report}", verdict.headline()));
             }
             Event::Suspected(suspicion) => self.say(&format!("suspicion: {}", suspicion.signature)),
             Event::RunEnded {
@@ -165,8 +172,11 @@ impl Terminal {
                         (None, Some(other)) => format!("not reproduced, but it has {other}"),
                         (None, None) => "not reproduced".to_owned(),
                     };
-                    let time = shown_time(elapsed);
-                    to_stderr!("[{time:>6}] run {runs}, faults: {faults}, {result}");
+                    let run = format!("run {runs}, faults: {faults}, {result}");
+                    match is_in_hunt {
+                        true => self.say(&format!("shrinking: {run}")),
+                        false => to_stderr!("[{:>6}] {run}", shown_time(elapsed)),
+                    }
                 }
             }
             Event::NoLongerFails => to_stderr!(

@@ -42,7 +42,7 @@ harness_base::flags! {
         });
 
     /// How many of the last partitions get only each producer's first batch, and the writes that
-    /// test the recovery. At least one partition stays busy.
+    /// test the recovery. A number that is too high leaves only the first partition busy.
     IDLE_PARTITIONS: Flag<i32> = Flag::number("idle-partitions", "N", 0, 999)
         .default("0")
         .needs(&[Need::OwnTopic])
