@@ -125,8 +125,9 @@ impl Terminal {
             }
             Event::Stored { verdict, folder } => {
                 let report = folder.shown("report.html");
-                let mut reasons = verdict.incidents.iter().map(|it| &it.accepted);
-                let is_accepted = !verdict.incidents.is_empty() && reasons.all(Option::is_some);
+                let incidents = &verdict.incidents;
+                let mut reasons = incidents.iter().map(|incident| &incident.accepted);
+                let is_accepted = !incidents.is_empty() && reasons.all(Option::is_some);
                 let label = if is_accepted {
                     "accepted, and kept: "
                 } else {

@@ -86,7 +86,8 @@ fn the_faults_of_a_stalled_plan_end_early_but_a_planned_outage_does_not() {
         let history = std::fs::read_to_string(again.path().join("latest/history.jsonl"));
         history.expect("a history").contains("faults ended early")
     };
-    let (of_writes, of_reads) = (refusal_of("produce"), refusal_of("fetch"));
+    let of_writes = refusal_of("produce");
+    let of_reads = refusal_of("fetch");
 
     assert!(!ends_early(format!("{of_writes}for-ms = 7_000\n")));
     let until_a_late_fault = format!(
