@@ -218,6 +218,18 @@ pub fn capitalised(text: &str) -> String {
     first.chain(letters).collect()
 }
 
+/// A sentence as a part of another. A name such as `DeleteTopics` keeps its capital.
+#[must_use]
+pub fn as_clause(sentence: &str) -> String {
+    let sentence = sentence.trim_end_matches('.');
+    match sentence.split_once(' ') {
+        Some((first, rest)) if first.chars().skip(1).all(char::is_lowercase) => {
+            format!("{} {rest}", first.to_lowercase())
+        }
+        _ => sentence.to_owned(),
+    }
+}
+
 /// Breaks text at white space into lines that fit. A word that does not fit has a line to itself.
 pub fn wrap(text: &str, fits: impl Fn(&str) -> bool) -> Vec<String> {
     let mut words = text.split_whitespace();

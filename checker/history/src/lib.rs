@@ -23,6 +23,7 @@ pub mod fault_effects;
 mod key;
 pub mod limits;
 pub mod named;
+pub mod note;
 pub mod observation;
 mod op;
 pub mod random_reads;

@@ -53,7 +53,7 @@ pub const TESTBED_FAILURE: &str = "testbed-failure";
 pub const CATCHING_UP: &str = "catching-up";
 /// A broker throttled a client; `api` is `Produce` or `Fetch`.
 pub const THROTTLED: &str = "throttled";
-/// Something that a reader of the verdict should know. It does not change the verdict.
+/// Something that a reader of the verdict should know, and what follows from it ([`crate::note`]).
 pub const NOTE: &str = "note";
 
 /// The topic in which group coordinators keep their state.

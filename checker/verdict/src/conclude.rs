@@ -22,6 +22,7 @@ use decision::Decision;
 pub use decision::needs_whole_run;
 pub(crate) use listings::{list, totals};
 pub(crate) use notes::on_history as notes;
+pub use notes::{NOTE_KINDS, NoteKind};
 
 /// Allowed findings are informational: at most this many of each type are listed.
 const ALLOWED_LISTED: usize = 32;

@@ -4,6 +4,7 @@
 //! the report is rendered from it. See "The verdict" in `docs/history.md` for its JSON.
 
 mod application;
+mod asked;
 mod blame;
 mod check;
 mod check_file;
@@ -43,7 +44,7 @@ pub use blame::Blame;
 pub use check::check;
 pub use check_file::{bound, check_path, check_reader};
 pub use checker_analysis::excuses::Description as Reason;
-pub use conclude::needs_whole_run;
+pub use conclude::{NOTE_KINDS, NoteKind, needs_whole_run};
 pub use expired_limits::ExpiredLimit;
 pub use faults::{Fault, fault_count, fault_label, fault_name, timeline};
 pub use incident::{Exception, ExceptionReader, Fingerprint, Incident, Rule, Step};

@@ -6,6 +6,7 @@ use checker_base::suggest::distance;
 use checker_history::application::{DESTINATIONS, GUARANTEE, IN_ORDER, INPUT_TOPIC};
 use checker_history::declarations::{LEADERLESS, SEARCH_TOLERANCE, VISIBILITY_DELAY};
 use checker_history::limits::LIMITS;
+use checker_history::note::ASKED;
 use checker_history::{History, LATE_INVOCATIONS};
 use serde_json::Value as Json;
 
@@ -87,27 +88,39 @@ pub static SETTINGS: &[Setting] = &[
         run.declared_destinations().is_some()
     }),
     setting(LIMITS, "an object", |_, value| value.is_object()),
+    setting(
+        ASKED,
+        "an object with the lists `faults` and `flags`",
+        |run, _| run.asked().is_some(),
+    ),
 ];
 
-/// Notes on settings that were ignored because of an invalid value or a misspelled name.
-pub(super) fn ignored(history: &History) -> Vec<String> {
+/// Notes on settings that were ignored because of an invalid value.
+pub(super) fn invalid(history: &History) -> Vec<String> {
+    let note = |setting: &Setting| {
+        let Setting { name, says, .. } = setting;
+        let value = history.config.get(*name).filter(|value| !value.is_null())?;
+        let is_understood = (setting.understood)(history, value);
+        (!is_understood)
+            .then(|| format!("The run's setting `{name}` was ignored: {value} is not {says}."))
+    };
+    SETTINGS.iter().filter_map(note).collect()
+}
+
+/// Notes on unknown settings whose names resemble a known one.
+pub(super) fn misspelled(history: &History) -> Vec<String> {
+    let known = || SETTINGS.iter().map(|setting| setting.name);
     let given = history.config.iter().filter(|(_, value)| !value.is_null());
-    let notes = given.filter_map(|(name, value)| {
-        let known = SETTINGS.iter().find(|setting| setting.name == name);
-        if let Some(setting) = known {
-            let understood = (setting.understood)(history, value);
-            return (!understood).then(|| {
-                let says = setting.says;
-                format!("The run's setting `{name}` was ignored: {value} is not {says}.")
-            });
-        }
-        let mut settings = SETTINGS.iter().map(|setting| setting.name);
-        let meant = settings.find(|known| is_typo_of(name, known))?;
+    let unknown = given
+        .map(|(name, _)| name)
+        .filter(|name| known().all(|known| known != *name));
+    let note = |name: &String| {
+        let meant = known().find(|known| is_typo_of(name, known))?;
         Some(format!(
             "The run's setting `{name}` was ignored: did you mean `{meant}`?"
         ))
-    });
-    notes.collect()
+    };
+    unknown.filter_map(note).collect()
 }
 
 /// Whether an unknown name is a typo of the setting, or Kafka's name for it.
@@ -125,7 +138,8 @@ mod tests {
 
     fn notes(config: &str) -> Vec<String> {
         let event = format!(r#"{{"process":"sampler","type":"ok","f":"config","value":{config}}}"#);
-        ignored(&script(&event))
+        let history = script(&event);
+        [invalid(&history), misspelled(&history)].concat()
     }
 
     #[test]

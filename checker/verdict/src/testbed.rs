@@ -2,6 +2,7 @@
 
 use checker_history::History;
 use checker_history::client_library::{CLIENT_FAILED, CLIENT_STALLED};
+use checker_history::note::Consequence;
 use checker_history::observation::{BROKER_EXIT, BROKER_UNAVAILABLE, TESTBED_FAILURE};
 
 use crate::faults::Fault;
@@ -14,6 +15,7 @@ const INVALID_CLIENT: &str = "_INVALID_CLIENT";
 pub(super) fn failures(history: &History, faults: &[Fault]) -> Vec<String> {
     let observed = history.observed(TESTBED_FAILURE);
     let mut failures: Vec<String> = observed.map(|one| one.message().to_owned()).collect();
+    failures.extend(history.notes_that_mean(Consequence::Infrastructure));
     // Histories of older harness versions record only nemesis failures, as nemesis steps.
     let steps = history.nemesis.iter();
     let failed = steps.filter(|step| step.fault == "nemesis" && step.failed);

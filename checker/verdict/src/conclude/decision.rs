@@ -4,11 +4,11 @@ use checker_analysis::Kind;
 use checker_analysis::definition::Tag;
 use checker_analysis::facts::Dialect;
 
-use super::{CheckedHistory, short_read};
+use super::{CheckedHistory, notes, short_read};
 use crate::compaction::Removed;
 use crate::missing_results::missing_results;
 use crate::unfinished::{Unfinished, truncated_history, unfinished};
-use crate::{Conclusion, Criterion, application, messages, reasons, testbed, vacuity};
+use crate::{Conclusion, Criterion, application, asked, messages, reasons, testbed, vacuity};
 
 /// Whether a correct cluster can show this anomaly in a run that was interrupted, and so had less
 /// time to recover. A dead broker or a missed failover is a failure even then.
@@ -130,6 +130,7 @@ impl<'a> Circumstances<'a> {
             Kind::ApplicationFailed | Kind::ClientFailed if !self.testbed_failures.is_empty() => {
                 false
             }
+            _ if self.was_provoked(kind) => false,
             _ => !kind.is(Tag::Liveness),
         })
     }
@@ -142,8 +143,14 @@ impl<'a> Circumstances<'a> {
             .filter(|kind| kind.is(Tag::Liveness));
         of_liveness.any(|kind| match kind {
             _ if reasons::is_throttled(self.checked.history(), kind) => false,
+            _ if self.was_provoked(kind) => false,
             _ => !(needs_whole_run(kind) && self.was_cut_short()),
         })
+    }
+
+    /// Whether the finding accuses a user's client of not surviving what Kafka never does.
+    fn was_provoked(&self, kind: Kind) -> bool {
+        notes::accuses_users_client(kind) && !self.checked.warnings().is_empty()
     }
 
     /// A run that had no chance to meet its criteria is unknown instead of vacuous.
@@ -166,6 +173,7 @@ impl<'a> Circumstances<'a> {
         let checked = self.checked;
         let watermarks = &checked.evidence.watermarks;
         let mut criteria = vacuity::criteria(checked.history(), &checked.faults, watermarks);
+        criteria.extend(asked::criteria(checked.history(), &checked.faults));
         criteria.extend(checked.compaction_criterion());
         criteria.extend(application::criterion(checked.facts));
         criteria
@@ -182,6 +190,7 @@ impl<'a> Circumstances<'a> {
             .or_else(|| checked.lack_of_messages())
             .or_else(|| messages::not_judged(history, checked.findings, &checked.evidence.accounts))
             .or_else(|| short_read::doubt(checked.facts, checked.evidence))
+            .or_else(|| notes::doubt(checked))
     }
 
     fn throttling(&self) -> Option<String> {

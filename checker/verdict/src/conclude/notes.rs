@@ -1,12 +1,13 @@
-//! The notes of a verdict: what a reader should know, although it changes no conclusion.
+//! The notes of a verdict: what a reader should know, and what follows from it.
 
 use checker_analysis::acknowledges_one_copy;
 use checker_analysis::excuses::Excuse;
 use checker_analysis::profile::{self, Allowed, AppliedProfile, Profile};
 use checker_analysis::read_skew::{Looked, OPERATIONS_MAX};
 use checker_analysis::{Evidence, Findings, Kind};
-use checker_base::text::plural;
+use checker_base::text::{as_clause, plural};
 use checker_history::declarations::{SEARCH_TOLERANCE, VISIBILITY_DELAY};
+use checker_history::note::Consequence;
 use checker_history::observation::NOTE;
 use checker_history::{History, Process, RunKind};
 
@@ -21,32 +22,128 @@ const NOTED: [&str; 2] = ["recovered", "delete-records"];
 /// The note for a history whose last line is incomplete.
 const CUT_OFF: &str = "The history is truncated: its last line is incomplete.";
 
-/// All notes, in the order in which they are shown.
+/// A kind of note that the checker writes.
+pub struct NoteKind {
+    pub name: &'static str,
+    pub consequence: Consequence,
+    /// What it says. If nothing follows from it, also why that is safe.
+    pub about: &'static str,
+    of: fn(&CheckedHistory) -> Vec<String>,
+}
+
+/// In the order in which they are shown.
+pub static NOTE_KINDS: &[NoteKind] = &[
+    NoteKind {
+        name: "unreal-error-code",
+        consequence: Consequence::Unknown,
+        about: "A user's client failed in a run with an error code that Kafka never sends there",
+        of: |checked| {
+            let mut forbidden = checked.findings.forbidden();
+            let has_failed = forbidden.any(|(kind, _)| accuses_users_client(kind));
+            if has_failed {
+                checked.warnings()
+            } else {
+                Vec::new()
+            }
+        },
+    },
+    NoteKind {
+        name: "invalid-setting",
+        consequence: Consequence::Unknown,
+        about: "A setting of the history has an invalid value, so a check may be missing",
+        of: |checked| settings::invalid(checked.history()),
+    },
+    NoteKind {
+        name: "how-it-was-read",
+        consequence: Consequence::Nothing,
+        about: "The history has unknown names, or was reordered. Its known events are all judged",
+        of: |checked| on_reading(checked.history()),
+    },
+    NoteKind {
+        name: "declared",
+        consequence: Consequence::Nothing,
+        about: "The user has declared that the cluster promises less than Kafka does",
+        of: |checked| on_declarations(checked.history()),
+    },
+    NoteKind {
+        name: "not-shown",
+        consequence: Consequence::Nothing,
+        about: "The history lacks what one check needs, or the profile allows what it would find",
+        of: on_checks_left_out,
+    },
+    NoteKind {
+        name: "explanation",
+        consequence: Consequence::Nothing,
+        about: "A cause of the verdict, or a way to a better one. The verdict already reflects it",
+        of: explanations,
+    },
+];
+
+/// All notes: those of the test bed, and then the checker's.
 pub(super) fn all(checked: &CheckedHistory, testbed_failures: &[String]) -> Vec<String> {
     let history = checked.history();
+    let decisive = history.notes_that_mean(Consequence::Infrastructure);
+    let failures = testbed_failures.iter();
     let mut notes = checked.warnings();
-    notes.extend(on_history(history));
-    notes.extend_from_slice(testbed_failures);
-    notes.extend(observed_notes(history));
-    notes.extend(on_declarations(history));
-    if !checked.is_judged_like_jepsen() {
-        notes.extend(without_epochs(checked.evidence));
-    }
-    notes.extend(fix_hint(history));
-    notes.extend(skipped_searches(checked.evidence));
-    notes.extend(of_lists(history, &checked.counts));
-    notes.extend(fitting_profile(history, checked.profile, checked.findings));
-    notes.extend(hints::hints(history, checked.findings));
-    notes.extend(excused_duplicates(checked.findings));
-    if !checked.is_judged_like_jepsen() {
-        notes.extend(missing_process_note(history));
+    notes.extend(
+        failures
+            .filter(|failure| !decisive.contains(failure))
+            .cloned(),
+    );
+    notes.extend(history.observed(NOTE).map(|one| one.message().to_owned()));
+    for note in NOTE_KINDS.iter().flat_map(|kind| (kind.of)(checked)) {
+        if !notes.contains(&note) {
+            notes.push(note);
+        }
     }
     notes
 }
 
-/// The notes on how the history was read.
+/// The first note after which the history cannot show that the run was valid.
+pub(super) fn doubt(checked: &CheckedHistory) -> Option<String> {
+    let recorded = checked.history().notes_that_mean(Consequence::Unknown);
+    let kinds = NOTE_KINDS.iter();
+    let kinds = kinds.filter(|kind| kind.consequence == Consequence::Unknown);
+    let own = kinds.flat_map(|kind| (kind.of)(checked));
+    recorded
+        .into_iter()
+        .chain(own.map(|note| as_clause(&note)))
+        .next()
+}
+
+/// Whether the anomaly is one of a user's application or client library.
+pub(super) fn accuses_users_client(kind: Kind) -> bool {
+    kind.is_of_application() || matches!(kind, Kind::ClientFailed | Kind::ClientStalled)
+}
+
+fn on_checks_left_out(checked: &CheckedHistory) -> Vec<String> {
+    let mut notes = Vec::from_iter(skipped_searches(checked.evidence));
+    if !checked.is_judged_like_jepsen() {
+        notes.extend(without_epochs(checked.evidence));
+        notes.extend(missing_process_note(checked.history()));
+    }
+    notes
+}
+
+fn explanations(checked: &CheckedHistory) -> Vec<String> {
+    let history = checked.history();
+    let throttling = reasons::throttling(history).map(|text| format!("Throttling: {text}."));
+    let mut notes = Vec::from_iter(throttling);
+    notes.extend(fix_hint(history));
+    notes.extend(of_lists(history, &checked.counts));
+    notes.extend(fitting_profile(history, checked.profile, checked.findings));
+    notes.extend(hints::hints(history, checked.findings));
+    notes.extend(excused_duplicates(checked.findings));
+    notes
+}
+
+/// The notes that need no check.
 pub(crate) fn on_history(history: &History) -> Vec<String> {
-    let mut notes = settings::ignored(history);
+    [settings::invalid(history), on_reading(history)].concat()
+}
+
+fn on_reading(history: &History) -> Vec<String> {
+    let mut notes = settings::misspelled(history);
     notes.extend(history.remarks.iter().cloned());
     if history.truncated {
         notes.push(CUT_OFF.to_owned());
@@ -78,13 +175,6 @@ pub(crate) fn on_history(history: &History) -> Vec<String> {
         ));
     }
     notes
-}
-
-/// Notes recorded by the test bed, and a note on throttling.
-fn observed_notes(history: &History) -> impl Iterator<Item = String> {
-    let throttling = reasons::throttling(history).map(|text| format!("Throttling: {text}."));
-    let noted = history.observed(NOTE).map(|one| one.message().to_owned());
-    noted.chain(throttling)
 }
 
 /// What the user's declarations have changed.

@@ -1,0 +1,134 @@
+//! A run is vacuous if something that its user asked for did not happen.
+
+use checker_base::text::{clip, visible};
+use checker_history::History;
+use checker_history::note::Consequence;
+
+use crate::Criterion;
+use crate::faults::Fault;
+
+/// An unmet criterion for each kind of fault and each flag that was asked for in vain.
+pub(super) fn criteria(history: &History, faults: &[Fault]) -> Vec<Criterion> {
+    let left_out = history.notes_that_mean(Consequence::Vacuous);
+    let all = missed_kinds(history, faults).into_iter().chain(left_out);
+    let unmet = |says| Criterion {
+        name: "asked-for".to_owned(),
+        achieved: 0.0,
+        required: 1.0,
+        met: false,
+        says,
+    };
+    all.map(unmet).collect()
+}
+
+fn missed_kinds(history: &History, faults: &[Fault]) -> Vec<String> {
+    // The other criteria already say why a run had no effective fault at all.
+    if !faults.is_empty() && faults.iter().all(|fault| fault.skipped) {
+        return Vec::new();
+    }
+    let mut missed = Vec::new();
+    for kind in history.asked().unwrap_or_default().faults {
+        let mut of_kind = faults.iter().filter(|fault| fault.window.fault == kind);
+        if of_kind.clone().any(|fault| fault.effective.is_some()) {
+            continue;
+        }
+        let kind = visible(&kind);
+        let why = of_kind.next().map(|fault| fault.why_skipped(history));
+        missed.push(match why {
+            Some(Some(why)) => format!("no `{kind}` fault took effect ({})", clip(why, 300)),
+            Some(None) => format!("no `{kind}` fault took effect"),
+            None => format!("no `{kind}` fault was started (a longer --time leaves room for one)"),
+        });
+    }
+    missed
+}
+
+#[cfg(test)]
+mod tests {
+    use checker_base::Options;
+    use checker_history::script::script;
+    use serde_json::{Value as Json, json};
+
+    use crate::{Conclusion, Verdict, check};
+
+    fn event(process: &str, f: &str, value: Json) -> String {
+        let outcome = if process == "nemesis" { "info" } else { "ok" };
+        json!({"process": process, "type": outcome, "f": f, "value": value}).to_string()
+    }
+
+    /// The verdict on a correct run that has these events around its send.
+    fn judged(asked: Json, before: &[String], after: &[String]) -> Verdict {
+        let config = event("sampler", "config", json!({"asked": asked}));
+        let before = before.join("\n");
+        let after = after.join("\n");
+        let text = format!("{config}\n{before}\n0 ok send x=1@0\n{after}\n1 ok poll x:1@0");
+        check(&script(&text), &Options::default()).expect("a verdict")
+    }
+
+    fn note(mut fields: Json) -> String {
+        fields["kind"] = json!("note");
+        fields["message"] = json!("The run leaves out --processors.");
+        event("sampler", "observation", fields)
+    }
+
+    #[test]
+    fn each_kind_of_fault_that_was_asked_for_must_take_effect() {
+        let step = |id: u32, kind: &str, step: &str| {
+            let value = json!({"fault": kind, "id": id, "step": step});
+            event("nemesis", kind, value)
+        };
+        let before = [step(1, "latency", "asked"), step(1, "latency", "effective")];
+        let after = [
+            step(1, "latency", "verified"),
+            step(2, "memory", "asked"),
+            step(2, "memory", "skipped"),
+        ];
+        let with = |kinds: &[&str]| judged(json!({"faults": kinds}), &before, &after);
+
+        assert_eq!(with(&["latency"]).verdict, Conclusion::Valid);
+        let missed = with(&["latency", "memory", "pause"]);
+        assert_eq!(missed.verdict, Conclusion::Vacuous);
+        assert!(missed.sentence.contains("no `memory` fault took effect"));
+        assert!(missed.sentence.contains("no `pause` fault was started"));
+    }
+
+    #[test]
+    fn a_flag_may_be_left_out_only_if_nobody_asked_for_it() {
+        let left_out = [note(
+            json!({"consequence": "vacuous", "flag": "processors"}),
+        )];
+        let with = |flags: &[&str]| judged(json!({"flags": flags}), &left_out, &[]);
+
+        assert_eq!(with(&["transactions"]).verdict, Conclusion::Valid);
+        assert_eq!(
+            with(&["processors"]).sentence,
+            "Vacuous: nothing wrong was found, but the run proves little: the run leaves out \
+             --processors."
+        );
+    }
+
+    #[test]
+    fn the_type_of_a_note_decides_the_verdict() {
+        for (fields, expected) in [
+            (json!({}), Conclusion::Valid),
+            (json!({"consequence": "nothing"}), Conclusion::Valid),
+            (json!({"consequence": "vacuous"}), Conclusion::Vacuous),
+            (json!({"consequence": "unknown"}), Conclusion::Unknown),
+            (json!({"consequence": "misspelt"}), Conclusion::Unknown),
+            (
+                json!({"consequence": "infrastructure"}),
+                Conclusion::Infrastructure,
+            ),
+        ] {
+            let verdict = judged(json!({}), &[note(fields.clone())], &[]);
+            assert_eq!(verdict.verdict, expected, "{fields}");
+        }
+    }
+
+    #[test]
+    fn a_setting_that_cannot_be_read_spares_nothing() {
+        let verdict = judged(json!({"fault": ["kill"]}), &[], &[]);
+        assert_eq!(verdict.verdict, Conclusion::Unknown);
+        assert!(verdict.sentence.contains("`asked`"), "{}", verdict.sentence);
+    }
+}
