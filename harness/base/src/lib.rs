@@ -5,6 +5,7 @@
 //! * [`seed`], [`rng`]: all randomness; [`payload`], [`keys`]: the contents of a message
 //! * [`output`], [`mod@notice`], [`exit`], [`invocation`], [`source`]: printing, progress, exit
 //!   codes, the program's name, and errors in TOML files
+//! * [`mod@note`]: notes and warnings, and what follows from each
 //! * [`process`], [`signals`], [`threads`]: child processes and blocking work
 //! * [`interrupt`]: what Ctrl-C does
 //! * [`limits`], [`starvation`]: how long a run waits, and the time that does not count
@@ -14,6 +15,8 @@
 pub mod output;
 #[macro_use]
 pub mod notice;
+#[macro_use]
+pub mod note;
 
 mod compat;
 pub mod containers;

@@ -171,6 +171,8 @@ impl Subject {
         args.set(&flags::TIME, Duration::from_millis(plan.time_ms));
         args.set_faults(plan.faults.clone());
         args.chains.clone_from(&plan.chains);
+        let drawn = plan.settings.iter().map(|setting| setting.flag.name);
+        args.make_optional(drawn.chain([flags::NEMESIS.name]));
         args.validate()?;
         args.resolve(seed).check_broker_config()?;
         let schedule = schedule_of(&args, seed).map_err(|error| error.to_string())?;

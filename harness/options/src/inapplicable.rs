@@ -1,7 +1,7 @@
 //! Flags that have no effect on a given run. On the command line they are an error. Files and
 //! environment variables serve many kinds of runs, so there they are ignored with a warning.
 
-use harness_base::flag::AnyFlag;
+use harness_base::flag::{AnyFlag, Scope};
 use harness_workload::workloads::GUARANTEE;
 use nemesis_core::FaultKind;
 
@@ -136,8 +136,7 @@ impl RunOptions {
         })
     }
 
-    /// Why a flag has nothing to act on in this run. Releases have accepted such flags, so they are
-    /// not refused.
+    /// Why a flag has nothing to act on in this run.
     fn why_without_effect(&self, flag: &dyn AnyFlag) -> Option<&'static str> {
         let has_own_faults = self.is_given(&flags::SCHEDULE) || self.faults.is_some();
         let kinds = self.nemesis().0;
@@ -152,18 +151,31 @@ impl RunOptions {
         None
     }
 
-    /// Warns of the flags that have nothing to act on.
-    pub fn warn_of_flags_without_effect(&self, origin: impl Fn(&str) -> Option<Origin>) {
+    /// Refuses a typed flag that asks for a test which cannot happen, and warns of the other flags
+    /// that have nothing to act on.
+    pub fn check_flags_without_effect(
+        &self,
+        origin: impl Fn(&str) -> Option<Origin>,
+    ) -> Result<(), String> {
         // A schedule file repeats the flags from which its faults were drawn.
         let has_schedule = self.is_given(&flags::SCHEDULE);
         let is_of_user =
             |origin: &Origin| *origin == Origin::Flag || origin.is_stored() && !has_schedule;
         for flag in flags::ALL.iter().filter(|flag| self.is_given(flag)) {
             let origin = origin(flag.name).filter(is_of_user);
-            if let (Some(why), Some(origin)) = (self.why_without_effect(*flag), origin) {
-                origin.warn(flag.name, why);
+            let (Some(why), Some(origin)) = (self.why_without_effect(*flag), origin) else {
+                continue;
+            };
+            let name = flag.name;
+            if origin == Origin::Flag && flag.scope != Scope::Invocation {
+                return Err(refusal!(
+                    FlagWithoutEffect,
+                    "--{name} cannot be applied: {why}; leave it out"
+                ));
             }
+            origin.warn(name, why);
         }
+        Ok(())
     }
 
     /// Takes inapplicable flags out of the given ones, and fails if one came from the command line.
@@ -177,7 +189,10 @@ impl RunOptions {
             let name = flag.name;
             match (all.why_inapplicable(name), origin(name)) {
                 (Some(why), Some(Origin::Flag)) => {
-                    return Err(format!("--{name} cannot be applied: {why}; leave it out"));
+                    return Err(refusal!(
+                        FlagWithoutEffect,
+                        "--{name} cannot be applied: {why}; leave it out"
+                    ));
                 }
                 (Some(why), Some(origin)) if origin.is_stored() => origin.warn(name, why),
                 (Some(_), _) => {}

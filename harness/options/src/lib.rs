@@ -11,6 +11,7 @@
 extern crate harness_base;
 
 mod ambush;
+mod asked;
 pub mod availability;
 mod broker_config_file;
 mod changes;

@@ -88,6 +88,10 @@ fn defaults(value: impl Fn(&str) -> Option<String>) -> Vec<(&'static str, &'stat
     let mut defaults = Vec::new();
     if is_set(EXEC.name) {
         defaults.extend(LIGHT);
+        if !is_set("partitions") {
+            // A cluster that creates its own topics need not have that many.
+            defaults.push(("optional", "partitions"));
+        }
     }
     if value(EXEC.name).as_deref() == Some("") {
         defaults.extend([("no-restart", "true"), ("compare-replicas", "off")]);

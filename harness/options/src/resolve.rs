@@ -19,7 +19,7 @@ static NOT_BY_NAME: Registry = &[
     &DRIVER, &CLIENT_CONFIG_FILE, &CLIENT_CONFIG, &PREFIX, &PARTITIONS, &MESSAGES, &CONSUMERS,
     &PRODUCERS, &BATCH, &RATE, &SIZE, &TRICKLES, &HOT, &REPEAT, &TRANSACTIONS, &ACKS,
     &NO_IDEMPOTENCE, &PIPELINE, &DELIVERY_TIMEOUT, &ZOMBIES, &REQUEST_TIMEOUT, &SUB_VIA, &MEMBERS,
-    &SEEK_BY_TIME, &OFFSET_RESET, &FETCH_WAIT,
+    &SEEK_BY_TIME, &OFFSET_RESET, &FETCH_WAIT, &OPTIONAL,
 ];
 
 pub(super) fn is_recorded_by_name(flag: &Definition) -> bool {
@@ -110,6 +110,7 @@ impl RunOptions {
         let mut config = Config::default();
         config.seed = seed;
         config.nemesis = self.nemesis().to_string();
+        config.asked = self.asked();
         config.clients = self.clients().resolve();
         config.clients.options = self.client_options();
         config.chains = super::chains_of(self, seed);

@@ -111,10 +111,17 @@ pub fn outcome(
     if let Some(faults) = faults
         && let Err(error) = keep_simulated_logs(args, faults, outcome, (&folder, file))
     {
-        notice!("the brokers' logs were not kept: {error:#}");
+        warning!(
+            IllustrationMissing,
+            "the brokers' logs were not kept: {error:#}"
+        );
     }
     if let Err(error) = keep_requests(outcome, &folder) {
-        notice!("{} cannot be written: {error}", requests::FILE);
+        warning!(
+            IllustrationMissing,
+            "{} cannot be written: {error}",
+            requests::FILE
+        );
     }
     let executed = outcome.summary.executed.as_deref();
     // A run that died may have stored its execution already.
@@ -129,7 +136,7 @@ pub fn outcome(
     folder.write_json("verdict.json", &json!(outcome.verdict))?;
     // The verdict holds even if the bound or the report cannot be written.
     let confidence = confidence::store(folder.path()).unwrap_or_else(|error| {
-        notice!("power.json cannot be written: {error}");
+        warning!(IllustrationMissing, "power.json cannot be written: {error}");
         None
     });
     if let Err(error) = checker_report::render(folder.path()) {

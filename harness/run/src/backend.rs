@@ -7,6 +7,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use harness_base::containers::Deployment;
 use harness_base::history::Recorder;
+use harness_base::note::Note;
 use harness_cluster::runtime::sim::Ended;
 use harness_workload::traffic::Clients;
 use harness_workload::workloads::Activity;
@@ -58,7 +59,7 @@ pub(crate) trait Backend {
 
     /// Replaces planned settings by those that the cluster reports for `topic`. Returns notes on
     /// what it did not apply.
-    async fn query_settings(&self, _settings: &mut Json, _topic: &Topic) -> Vec<String> {
+    async fn query_settings(&self, _settings: &mut Json, _topic: &Topic) -> Vec<Note> {
         Vec::new()
     }
 

@@ -95,6 +95,9 @@ pub struct Config {
     pub seed: u64,
     /// How the faults were chosen, for the history: `partition,kill`, `all` or `random`.
     pub nemesis: String,
+    /// What must happen for the run to be valid.
+    #[serde(skip)]
+    pub asked: checker_history::note::Asked,
     pub cluster: ClusterConfig,
     /// The topic that the run creates. It is the default for a run on an existing topic.
     pub topic: TopicConfig,

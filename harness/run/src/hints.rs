@@ -1,5 +1,4 @@
-//! Notes that name a broker's own setting as the likely cause of a failed run. They change no
-//! verdict.
+//! Notes that name a broker's own setting as the likely cause of a failed run.
 
 use std::collections::BTreeMap;
 

@@ -16,6 +16,7 @@ use harness_base::containers::Deployment;
 use harness_base::folder::Folder;
 use harness_base::history::{self, FINAL_PHASE, Recorder};
 use harness_base::interrupt::{self, Leftover, Reminder};
+use harness_base::note::{self, Note};
 use harness_base::payload;
 use harness_base::seed::{self, Use};
 use harness_base::threads::lock;
@@ -144,7 +145,7 @@ pub async fn run_on(
             Some(reused) => reused,
             None => cluster.insert(RealCluster::start(config, schedule, source, &folder).await?),
         };
-        let run = RealRun::new(config, schedule, cluster, (&folder, &session.sharing));
+        let run = RealRun::new(config, cluster, (&folder, &session.sharing));
         let ended = session
             .unless_crashed(&cluster.testbed, session.run(&cluster.testbed, &run, began))
             .await;
@@ -195,7 +196,7 @@ pub async fn run_on(
     if let Some(cluster) = cluster
         && let Err(error) = cluster.leave(config.keep).await
     {
-        notice!("warning: {error:#}");
+        warning!(LeftBehind, "{error:#}");
         summary.note("warnings", json!([format!("{error:#}")]));
     }
     let mut check = check?;
@@ -238,8 +239,6 @@ struct RealRun<'a> {
     journal: Option<Arc<Journal>>,
     identity: u64,
     sharing: &'a Sharing,
-    /// A note for each kind of fault that was named, but is not in the schedule.
-    unscheduled: Vec<String>,
     /// One for each topic that the application has named, and that only this run removes.
     application_topics: Mutex<Vec<Reminder>>,
     /// The containers of the user's application.
@@ -325,7 +324,7 @@ impl RealCluster {
             Err(error) => {
                 let is_left = matches!(error.downcast_ref(), Some(RuntimeError::Left { .. }));
                 if let Err(error) = close(journal.filter(|_| !is_left)) {
-                    notice!("warning: {error:#}");
+                    warning!(LeftBehind, "{error:#}");
                 }
                 return Err(testbed::with_expired_limit(error, &limits));
             }
@@ -365,7 +364,6 @@ impl RealCluster {
 impl<'a> RealRun<'a> {
     fn new(
         config: &'a Config,
-        schedule: &Schedule,
         on: &'a RealCluster,
         (folder, sharing): (&'a Folder, &'a Sharing),
     ) -> Self {
@@ -377,7 +375,6 @@ impl<'a> RealRun<'a> {
             sharing,
             testbed: &on.testbed,
             journal: on.journal.clone(),
-            unscheduled: unscheduled(config, schedule),
             application_topics: Mutex::default(),
             deployed: Mutex::default(),
             watch: Mutex::default(),
@@ -403,7 +400,7 @@ impl<'a> RealRun<'a> {
                 "the application's containers could not be removed: {why}; run `harness heal` to \
                  try again"
             );
-            notice!("warning: {warning}");
+            warning!(LeftBehind, "{warning}");
             summary.note("warnings", json!([warning]));
         }
     }
@@ -415,12 +412,12 @@ impl<'a> RealRun<'a> {
         };
         if let Some(driven) = &self.testbed.driven {
             for failure in driven.gather_logs().await {
-                notice!("{failure}");
+                warning!(IllustrationMissing, "{failure}");
             }
         }
         if self.config.keep {
             if let Err(error) = claim.give_up() {
-                notice!("warning: {error:#}");
+                warning!(LeftBehind, "{error:#}");
             }
             return;
         }
@@ -428,7 +425,8 @@ impl<'a> RealRun<'a> {
         if !named.is_empty()
             && let Err(error) = brokers.delete_topics(named, REMOVED_WITHIN).await
         {
-            notice!(
+            warning!(
+                LeftBehind,
                 "left on the cluster, remove by hand: topics {} ({error})",
                 named.join(", ")
             );
@@ -438,23 +436,12 @@ impl<'a> RealRun<'a> {
         let note = match claim.remove(&self.testbed.brokers).await {
             Ok(_) => json!({"removed": created}),
             Err(error) => {
-                notice!("{error:#}");
+                warning!(LeftBehind, "{error:#}");
                 json!({"left": created, "why": error.to_string()})
             }
         };
         summary.note("topics", note);
     }
-}
-
-fn unscheduled(config: &Config, schedule: &Schedule) -> Vec<String> {
-    let named = Vec::from_iter(config.nemesis.split(','));
-    let kinds = schedule.spec.kinds.iter();
-    let kinds = kinds.filter(|kind| named.contains(&kind.name()));
-    let missing = kinds.filter(|kind| schedule.faults.iter().all(|it| it.action.kind() != **kind));
-    let note = |kind| {
-        format!("The schedule has no `{kind}` fault; a longer --time leaves room for such a fault.")
-    };
-    missing.map(note).collect()
 }
 
 fn close(journal: Option<Arc<Journal>>) -> anyhow::Result<()> {
@@ -555,10 +542,17 @@ impl Backend for RealRun<'_> {
         Ok(Some(deployed))
     }
 
-    async fn query_settings(&self, settings: &mut Json, topic: &Topic) -> Vec<String> {
+    async fn query_settings(&self, settings: &mut Json, topic: &Topic) -> Vec<Note> {
         let mut notes = settings::query(settings, self.config, self.testbed, topic).await;
-        notes.extend(topic.notes.iter().chain(&self.unscheduled).cloned());
-        notes.extend(self.testbed.driven.iter().flat_map(|it| it.notes()));
+        notes.extend(topic.notes.iter().cloned());
+        for text in self
+            .testbed
+            .driven
+            .iter()
+            .flat_map(|cluster| cluster.notes())
+        {
+            notes.push(Note::new(note::Kind::DefaultLeftOut, text));
+        }
         notes
     }
 

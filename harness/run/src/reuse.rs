@@ -395,7 +395,7 @@ impl ReusedCluster {
         }
         match tokio.block_on(running.cluster.leave(false)) {
             Ok(()) => remove(running.folder.path()),
-            Err(error) => notice!("warning: {error:#}"),
+            Err(error) => warning!(LeftBehind, "{error:#}"),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The settings of a run as recorded in its history. Those that the cluster decides are queried
 //! from it, and are `null` or `"unknown"` if it does not report them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -10,10 +10,12 @@ use checker_base::suggest::nearest;
 use checker_history::LATE_INVOCATIONS;
 use checker_history::client_library::TRUSTED_BROKERS;
 use checker_history::limits::LIMITS;
+use checker_history::note::ASKED;
 use checker_history::transactions::TIMEOUT_MS;
 use serde_json::{Map, Value as Json, json};
 
 use harness_base::history::{FINAL_PHASE, OnlineChecker, Recorder};
+use harness_base::note::{self, Note};
 use harness_cluster::target::Setting;
 use harness_kafka::secure::concealed;
 use harness_security::secrets;
@@ -78,6 +80,7 @@ pub fn planned(config: &Config, source: Option<&ClusterSource>, faults: usize) -
         "auto-commit": spec.flags.text(&VERIFIABLE_CONSUMER).is_some(),
         "recovery-limit-seconds": spec.recovery_limit.as_secs_f64(),
     });
+    all[ASKED] = json!(config.asked);
     all[LIMITS] = config.limits().to_json();
     if let Some(file) = source.and_then(ClusterSource::target_file) {
         all["target"] = json!(file.name());
@@ -188,7 +191,7 @@ pub async fn query(
     config: &Config,
     testbed: &Testbed,
     topic: &Topic,
-) -> Vec<String> {
+) -> Vec<Note> {
     let given = config.topic.settings.iter().map(|(name, _)| name.as_str());
     let names: Vec<&str> = given.chain(RETENTION).chain([MIN_ISR]).collect();
     let reported = testbed
@@ -203,7 +206,9 @@ pub async fn query(
         && !config.cluster.broker_config.is_empty()
     {
         let of_broker = testbed.direct.broker_settings(RESPONSE_WITHIN).await;
-        notes.extend(set_aside_unreported(settings, &of_broker));
+        for text in set_aside_unreported(settings, &of_broker) {
+            notes.push(Note::new(note::Kind::BrokerSettingUnreported, text));
+        }
     }
     if !config.is_reference_broker() && config.may_lose_unsynced() {
         // A broker may refuse a whole request for one name that it does not know.
@@ -211,7 +216,8 @@ pub async fn query(
             .direct
             .topic_settings(&topic.name, &[WRITE_CACHING], RESPONSE_WITHIN)
             .await;
-        notes.extend(hints::of_write_caching(&caching));
+        let hint = hints::of_write_caching(&caching);
+        notes.extend(hint.map(|text| Note::new(note::Kind::ClusterDiffers, text)));
     }
     notes.extend(in_force(settings, config, topic, reported));
     notes
@@ -266,7 +272,7 @@ fn in_force(
     config: &Config,
     topic: &Topic,
     mut reported: BTreeMap<String, String>,
-) -> Vec<String> {
+) -> Vec<Note> {
     let min_isr = reported.get(MIN_ISR).and_then(|it| it.parse::<i64>().ok());
     settings["partitions"] = json!(topic.partitions);
     settings["replication-factor"] = json!(topic.replicas);
@@ -275,18 +281,14 @@ fn in_force(
         settings[ACCEPTED_MIN_ISR] = json!(accepted);
     }
     let mut ignored = Vec::new();
-    let mut compare = |flag: String, asked: &str, actual: Option<String>| match actual {
-        Some(actual) if actual != asked => {
-            ignored.push(format!(
-                "{flag}{asked} was not applied: the cluster reports {actual}."
-            ));
-        }
-        None if topic.auto_created => {
-            ignored.push(format!(
-                "{flag}{asked} was not applied: the cluster has no CreateTopics."
-            ));
-        }
-        _ => {}
+    let mut compare = |flag: &'static str, key: &str, asked: &str, actual: Option<String>| {
+        let why = match actual {
+            Some(actual) if !is_same_value(&actual, asked) => format!("reports {actual}"),
+            None if topic.auto_created => "has no CreateTopics".to_owned(),
+            _ => return,
+        };
+        let text = format!("--{flag} {key}{asked} was not applied: the cluster {why}.");
+        ignored.push(Note::new(note::Kind::TopicSettingNotApplied, text).of_flag_named(flag));
     };
     let (wanted, partitions) = (&config.topic, Some(topic.partitions.into()));
     let numbers: [(_, i32, _); 3] = [
@@ -301,7 +303,7 @@ fn in_force(
     for (flag, asked, actual) in numbers {
         if config.explicit.contains(flag) {
             let actual = actual.map(|number| number.to_string());
-            compare(format!("--{flag} "), &asked.to_string(), actual);
+            compare(flag, "", &asked.to_string(), actual);
         }
     }
     let mut all = BTreeMap::new();
@@ -309,7 +311,8 @@ fn in_force(
         let actual = reported.remove(&name);
         let shown = |value: &str| concealed::value(&name, value).to_owned();
         compare(
-            format!("--topic-config {name}="),
+            "topic-config",
+            &format!("{name}="),
             &shown(&asked),
             actual.as_deref().map(shown),
         );
@@ -320,12 +323,10 @@ fn in_force(
     let mut declared = BTreeMap::from_iter(config.cluster.broker_config.iter().cloned());
     declared.retain(|name, _| !settings["declared-broker-config"][name].is_null());
     if config.is_external() && !declared.is_empty() {
-        ignored.push(
-            "--broker-config does not change an external cluster. It only declares the \
+        let text = "--broker-config does not change an external cluster. It only declares the \
              log.retention.ms, log.retention.bytes and log.cleanup.policy that the cluster does \
-             not report."
-                .to_owned(),
-        );
+             not report.";
+        ignored.push(Note::new(note::Kind::NeedlessSetting, text));
     }
     for name in RETENTION {
         let value = reported.remove(name);
@@ -335,6 +336,18 @@ fn in_force(
     }
     settings["topic-config"] = masked(&Vec::from_iter(all));
     ignored
+}
+
+/// Brokers report a value in their own spelling, such as `0.5` for `0.50`, and lists in any order.
+fn is_same_value(reported: &str, asked: &str) -> bool {
+    let items = |value: &str| -> BTreeSet<String> {
+        let canonical = |item: &str| match item.parse::<f64>() {
+            Ok(number) => number.to_string(),
+            Err(_) => item.to_lowercase(),
+        };
+        value.split(',').map(str::trim).map(canonical).collect()
+    };
+    items(reported) == items(asked)
 }
 
 /// The `config` event of a real run. It is the first event, but is complete only once the topic
@@ -390,7 +403,16 @@ mod tests {
         };
         let mut settings = planned(config, None, 0);
         let notes = in_force(&mut settings, config, &topic, pairs(reported).collect());
-        (settings, notes)
+        (settings, notes.into_iter().map(|note| note.text).collect())
+    }
+
+    #[test]
+    fn another_spelling_is_the_same_value() {
+        assert!(is_same_value("0.5", "0.50"));
+        assert!(is_same_value("compact,delete", "delete, compact"));
+        assert!(is_same_value("true", "TRUE"));
+        assert!(!is_same_value("delete", "compact,delete"));
+        assert!(!is_same_value("5000", "500"));
     }
 
     #[test]

@@ -101,8 +101,9 @@ fn with_localhost(
         (RuntimeChoice::Auto, Some(fault)) => format!("leave out the fault `{fault}`"),
         (RuntimeChoice::Only(_), _) => "use --runtime docker or local".to_owned(),
     };
-    notice!(
-        "note: the application runs in the cluster's network namespace, and reaches no database \
+    note!(
+        Advice,
+        "the application runs in the cluster's network namespace, and reaches no database \
          on localhost; if it needs one, {fix}"
     );
     Ok(selected)

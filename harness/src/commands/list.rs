@@ -1,4 +1,4 @@
-//! `harness list`: the names of faults, workloads, anomalies, seeded bugs and oddities.
+//! `harness list`: the names of faults, workloads, anomalies, seeded bugs, oddities and notes.
 
 use broker::chaos::catalogue;
 use broker::chaos::seeded_bug::SeededBug;
@@ -9,6 +9,7 @@ use serde_json::json;
 
 use crate::terminal::{stdout_width, table, wrap};
 use harness_base::exit::Exit;
+use harness_base::note;
 use harness_kafka::wire::odd::Oddity;
 use harness_options::Workload;
 use harness_options::availability::Availability;
@@ -27,6 +28,8 @@ pub enum Listing {
     SeededBugs,
     /// Names for `--odd`.
     Oddities,
+    /// The kinds of notes and warnings, with what follows from each.
+    Notes,
 }
 
 pub fn list(what: Listing, json: bool, details: bool) -> Exit {
@@ -47,6 +50,7 @@ fn text(what: Listing, details: bool, width: usize) -> String {
         Listing::Anomalies => "ANOMALY",
         Listing::SeededBugs => "SEEDED BUG",
         Listing::Oddities => "ODDITY",
+        Listing::Notes => "NOTE",
     };
     let rows = entries(what).into_iter();
     let rows = Vec::from_iter(rows.map(|(name, about)| vec![name, about]));
@@ -115,9 +119,31 @@ pub(super) fn faults(faults: &[Availability], json: bool) -> Exit {
     Exit::Valid
 }
 
+/// The kinds of the harness, and then those of the checker.
+fn notes() -> Vec<(String, String)> {
+    let mut entries = Vec::new();
+    for kind in note::Kind::value_variants() {
+        let value = kind.to_possible_value().expect("no kind is skipped");
+        let about = value
+            .get_help()
+            .map(ToString::to_string)
+            .unwrap_or_default();
+        entries.push((
+            kind.name(),
+            format!("[{}] {about}", kind.consequence().name()),
+        ));
+    }
+    for kind in checker_verdict::NOTE_KINDS {
+        let about = format!("[{}] {}", kind.consequence.name(), kind.about);
+        entries.push((kind.name.to_owned(), about));
+    }
+    entries
+}
+
 fn entries(what: Listing) -> Vec<(String, String)> {
     let owned = |(name, about): (&str, &str)| (name.to_owned(), about.to_owned());
     match what {
+        Listing::Notes => notes(),
         Listing::Nemeses => {
             let described = |kind: FaultKind| {
                 let about = format!("{} [{}]", kind.about(), fidelity(kind).join("; "));

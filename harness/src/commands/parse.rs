@@ -170,7 +170,8 @@ impl Line<'_> {
         if let Command::Run(options) = &mut command {
             let origin = |flag: &str| Some(origins.taken.get(flag)?.origin.clone());
             (options.drop_inapplicable(origin)).map_err(ParseError::Inapplicable)?;
-            options.warn_of_flags_without_effect(origin);
+            let checked = options.check_flags_without_effect(origin);
+            checked.map_err(ParseError::Inapplicable)?;
         }
         Ok(command)
     }
@@ -289,8 +290,9 @@ impl Line<'_> {
             match settings::layers(self.clap, &source) {
                 Ok(read) => layers.extend(read),
                 Err(error) if self.may_be_spared_by(&source) => return Err(error),
-                Err(error) => to_stderr!(
-                    "warning: these settings are not applied: {}",
+                Err(error) => warning!(
+                    StoredSettingIgnored,
+                    "these settings are not applied: {}",
                     secrets::masked(&error.to_string())
                 ),
             }

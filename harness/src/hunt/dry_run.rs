@@ -14,7 +14,7 @@ use crate::dry_run::{Description, Footprint};
 pub(super) fn print_warnings(subject: &Subject) {
     subject.args.access.report();
     for missing in subject.args.missing_programs() {
-        to_stderr!("warning: {missing}");
+        warning!(ProgramMissing, "{missing}");
     }
 }
 

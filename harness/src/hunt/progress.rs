@@ -307,8 +307,9 @@ fn show_estimate(estimate: Estimate) {
                 shown_time(limit)
             );
             if is_too_short {
-                to_stderr!(
-                    "warning: the time limit is too short to decide anything; give a longer --for"
+                warning!(
+                    Advice,
+                    "the time limit is too short to decide anything; give a longer --for"
                 );
             }
         }

@@ -50,7 +50,7 @@ pub(super) fn of(
     keep_flags_of_runs(&mut given, &job, origins);
     keep_flags_of_runs(&mut shared, &job, origins);
 
-    warn_of_ambush(&job);
+    check_ambush(&job)?;
 
     let shard = crate::runs::shard_of(&job).map_err(usage)?;
     let accepted = args.accepted.as_deref().map(Accepted::read).transpose();
@@ -58,7 +58,7 @@ pub(super) fn of(
     // The program has printed these before it started again inside namespaces.
     if !namespaces::inside() {
         for warning in accepted.iter().flat_map(|accepted| &accepted.warnings) {
-            to_stderr!("warning: {warning}");
+            warning!(NeedlessSetting, "{warning}");
         }
     }
     let ledger = args.ledger.as_deref().map(Ledger::read).transpose();
@@ -198,14 +198,16 @@ fn flags_of_drawn_transactions(job: &RunOptions, origins: &Origins) -> Vec<&'sta
 }
 
 /// Such an ambush is a list of chains, and gives way to those of a plan.
-fn warn_of_ambush(job: &RunOptions) {
+fn check_ambush(job: &RunOptions) -> Result<(), Refusal> {
     let ambush = job.get(&flags::AMBUSH);
     if ambush.is_some_and(|ambush| !ambush.watches_brokers()) {
-        to_stderr!(
-            "warning: this --ambush is left out of most runs, whose plans have their own chains \
-             of faults; `harness run --seeds N` repeats it"
-        );
+        return Err(usage(refusal!(
+            NeverDrawn,
+            "this --ambush would be left out of a hunt, whose plans have their own chains of \
+             faults; `harness run --seeds N` repeats it"
+        )));
     }
+    Ok(())
 }
 
 /// A hunt must not pass for faults that it could never inject.
@@ -219,16 +221,19 @@ fn check_single_broker(args: &RunOptions, kinds: &[FaultKind]) -> Result<(), Ref
         Some(format!("--nemesis {kind} {why}"))
     };
     let objections = Vec::from_iter(kinds.iter().filter_map(objection));
-    if !kinds.is_empty() && objections.len() == kinds.len() {
-        return Err(usage(format!(
-            "{}; use kill or pause",
-            objections.join("; ")
-        )));
+    if objections.is_empty() {
+        return Ok(());
     }
-    for objection in objections {
-        to_stderr!("warning: {objection}, so it is not drawn");
-    }
-    Ok(())
+    let fix = if objections.len() == kinds.len() {
+        "use kill or pause"
+    } else {
+        "leave it out"
+    };
+    Err(usage(refusal!(
+        NeverDrawn,
+        "{}; {fix}",
+        objections.join("; ")
+    )))
 }
 
 /// Removes the flags of the invocation, and the stored settings that do not apply to `job`.

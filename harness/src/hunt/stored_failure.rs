@@ -120,8 +120,9 @@ pub(crate) fn stored_options(run: &Path) -> Result<RunOptions, Refusal> {
 pub(crate) fn smallest_failure(args: &OnRunArgs) -> Result<Failure, Refusal> {
     let run = SmallestRun::of(&args.dir, args.anomaly.as_deref())?;
     if let Some(case) = run.verdict.cases.iter().find(|case| case.is_failure()) {
-        to_stderr!(
-            "note: a conformance run has no faults to remove; `harness conform --only {}` repeats \
+        note!(
+            Advice,
+            "a conformance run has no faults to remove; `harness conform --only {}` repeats \
              its first failure alone",
             case.name
         );

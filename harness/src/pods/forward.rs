@@ -219,10 +219,13 @@ pub fn follow(job: &Job, manner: Manner) -> Result<Exit, Refusal> {
     let latest = ending.latest.as_ref();
     if let Some(latest) = latest.filter(|name| archive::check_name(name).is_ok()) {
         let linked = Folder::open(&job.out.join(latest)).and_then(|run| run.make_latest());
-        linked.unwrap_or_else(|error| to_stderr!("warning: `latest` is not up to date: {error}"));
+        linked.unwrap_or_else(|error| warning!(PodTrouble, "`latest` is not up to date: {error}"));
     }
     if ending.was_evicted {
-        to_stderr!("warning: the pod was evicted, which interrupted the command");
+        warning!(
+            PodTrouble,
+            "the pod was evicted, which interrupted the command"
+        );
     }
     match ending.code {
         None if ending.was_stopped => Ok(Exit::Unknown),

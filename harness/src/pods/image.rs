@@ -48,7 +48,7 @@ pub fn build(args: &ImageArgs) -> Result<Exit, Refusal> {
         .as_ref()
         .map(|kubectl| check_release(kubectl.path()))
     {
-        to_stderr!("warning: {why}");
+        warning!(PodTrouble, "{why}");
     }
     let harness = Executable::this().map_err(|error| failed(error.to_string()))?;
     let of_kubectl = kubectl.map(|kubectl| portable::files_of(&kubectl, "kubectl"));
@@ -92,8 +92,9 @@ fn find_kubectl(named: Option<&Path>) -> Result<Option<Executable>, Refusal> {
         Executable::open(&path).ok().filter(|_| is_kubectl)
     });
     if found.is_none() {
-        to_stderr!(
-            "warning: the PATH has no kubectl that can be copied, so this image cannot test a \
+        warning!(
+            PodTrouble,
+            "the PATH has no kubectl that can be copied, so this image cannot test a \
              cluster that only pods can reach; name one with --kubectl FILE"
         );
     }

@@ -111,8 +111,9 @@ impl Relocation {
             if run.join(RunFile::NAME).exists()
                 && let Err(error) = checker_report::render(&run)
             {
-                to_stderr!(
-                    "warning: the report of {} is missing: {error}",
+                warning!(
+                    IllustrationMissing,
+                    "the report of {} is missing: {error}",
                     run.display()
                 );
             }

@@ -112,7 +112,7 @@ fn print_dry_run(args: &RunOptions, config: &Config, schedule: &Schedule, form: 
     // Schedules are also printed where they are not run, so the exit code stays 0.
     let of_application = args.application_services().err();
     for missing in args.missing_programs().into_iter().chain(of_application) {
-        to_stderr!("warning: {missing}");
+        warning!(ProgramMissing, "{missing}");
     }
     let mut kinds = Vec::from_iter(schedule.faults.iter().map(|fault| fault.action.kind()));
     let seeds = args.get(&flags::SEEDS);
@@ -146,7 +146,7 @@ fn run_one(
         && !namespaces::inside()
         && let Err(why) = doctor::disks_possible_on(args.platform())
     {
-        to_stderr!("disk faults are left out: {why}");
+        note!(DefaultLeftOut, "disk faults are left out: {why}");
     }
     let start = store::Start::now();
     let outcome = harness_run::run(config, schedule, Arc::new(move |event| console.show(event)))?;

@@ -44,8 +44,9 @@ impl Sparing {
         if ComparisonMethod::named(&wanted) < ComparisonMethod::named(&stored) {
             run.set(&flags::COMPARE_REPLICAS, wanted);
         } else if wanted != stored {
-            to_stderr!(
-                "warning: `compare-replicas` is not applied: the stored run has `{stored}`, and \
+            warning!(
+                StoredSettingIgnored,
+                "`compare-replicas` is not applied: the stored run has `{stored}`, and \
                  `{wanted}` may do more to the cluster"
             );
         }
@@ -68,8 +69,9 @@ impl Sparing {
         );
         // They may come from a file, and may be why the failure does not return.
         if !added.is_empty() && !namespaces::inside() {
-            to_stderr!(
-                "note: unlike the stored run, this run has {}",
+            note!(
+                ReplayDiffers,
+                "unlike the stored run, this run has {}",
                 added.join(" ")
             );
         }

@@ -65,7 +65,8 @@ impl OnlineChecker {
                     .filter(|alarm| !alarm.allowed)
                     .for_each(|alarm| self.report(alarm)),
                 Err(error) => {
-                    notice!(
+                    note!(
+                        AlarmsOff,
                         "live alarms are off for the rest of this run, but the verdict is \
                          unaffected: {error}"
                     );
@@ -92,7 +93,10 @@ impl OnlineChecker {
                 ..=PRINTED_MAX => crate::notice::emit(crate::notice::Notice::Alarm(&sentence)),
                 _ if !self.quiet => {
                     self.quiet = true;
-                    notice!("further alarms are not printed; the verdict lists all anomalies");
+                    note!(
+                        AlarmsOff,
+                        "further alarms are not printed; the verdict lists all anomalies"
+                    );
                 }
                 _ => {}
             }
@@ -107,7 +111,10 @@ impl OnlineChecker {
 
     fn end(&self) {
         if let Some(unchecked) = self.session.unchecked() {
-            notice!("live alarms did not cover everything, but the verdict does: {unchecked}");
+            note!(
+                AlarmsOff,
+                "live alarms did not cover everything, but the verdict does: {unchecked}"
+            );
         }
     }
 }
@@ -144,7 +151,8 @@ impl CheckerThread {
         let Some(sender) = &self.lines else { return };
         let backlog = self.waiting.fetch_add(lines.len(), Ordering::Relaxed);
         if backlog > BACKLOG_BYTES_MAX || sender.send(lines.to_vec()).is_err() {
-            notice!(
+            note!(
+                AlarmsOff,
                 "live alarms fell behind and are off for the rest of this run; the verdict is \
                  unaffected"
             );

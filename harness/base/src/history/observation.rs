@@ -6,11 +6,12 @@ use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Seek as _, SeekFrom, Write as _};
 use std::path::Path;
 
-use checker_history::observation::{OBSERVATION, RECOVERED, TESTBED_FAILURE};
+use checker_history::observation::{NOTE, OBSERVATION, RECOVERED, TESTBED_FAILURE};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
 use super::{Event, Kind, Process, Recorder, Value};
+use crate::note::Note;
 
 /// The last phase of every run that was not killed.
 pub const FINAL_PHASE: &str = "end";
@@ -45,6 +46,21 @@ impl Recorder {
     /// Records an observation with the further fields of the object `details`.
     pub fn observe_with(&self, kind: &str, message: impl Display, details: Json) {
         self.record(observation(kind, &message, details));
+    }
+
+    /// Records a note, from which the checker draws its consequence.
+    pub fn note(&self, note: Note) {
+        self.note_with(note, json!({}));
+    }
+
+    /// Records a note with the further fields of the object `details`.
+    pub fn note_with(&self, note: Note, mut details: Json) {
+        if let Json::Object(fields) = json!(note.recorded_type()) {
+            for (name, value) in fields {
+                details[name] = value;
+            }
+        }
+        self.observe_with(NOTE, note.text, details);
     }
 
     /// Records that something had not recovered when an interrupt ended the wait for it. A wait

@@ -191,7 +191,10 @@ impl Exits {
         if let Some(cluster) = self.cluster.get().and_then(Weak::upgrade)
             && let Err(error) = cluster.start(node).await
         {
-            notice!("{node:#} cannot be started again after its expected exit: {error}");
+            note!(
+                FailureDetail,
+                "{node:#} cannot be started again after its expected exit: {error}"
+            );
         }
     }
 }

@@ -111,7 +111,11 @@ impl Access {
             notice!("clients: {connector}");
         }
         if !self.unused.is_empty() {
-            notice!("clients: ignored settings: {}", self.unused.join(", "));
+            note!(
+                NeedlessSetting,
+                "clients: ignored settings: {}",
+                self.unused.join(", ")
+            );
         }
     }
 

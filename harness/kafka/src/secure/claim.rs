@@ -67,7 +67,7 @@ pub async fn heal(dir: &Path) -> (Vec<String>, Vec<String>) {
         match claim.heal().await {
             Ok(what) => removed.push(what),
             // The claim was given up, so no later attempt will report it.
-            Err(why) if !claim.path.exists() => notice!("{why:#}"),
+            Err(why) if !claim.path.exists() => warning!(LeftBehind, "{why:#}"),
             Err(why) => left.push(format!("{why:#}")),
         }
     }

@@ -1,8 +1,10 @@
 //! The flags that say how many runs there are, and what becomes of their results.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use harness_base::flag::{Flag, InHunts, Optional};
+use checker_base::suggest::nearest;
+use harness_base::flag::{Flag, InHunts, Optional, Shrink};
 use harness_results::ci::{FailOn, ShardFlag};
 
 harness_base::flags! {
@@ -19,6 +21,13 @@ harness_base::flags! {
         .default("1")
         .brief("Number of runs, with consecutive seeds")
         .of_invocation();
+
+    /// Flags that the run may leave out, such as processors,failover-limit; `nemesis` stands for
+    /// the kinds of faults. If anything else that you ask for does not happen, the run is vacuous.
+    OPTIONAL: Optional<BTreeSet<&'static str>> = Flag::text("optional", "FLAG,..", parse_flags)
+        .shown(|names: &BTreeSet<&str>| Vec::from_iter(names.iter().copied()).join(","))
+        .in_hunts(InHunts::Anywhere)
+        .shrunk(Shrink::Keep);
 
     /// Stop at the first alarm during the run: heal the faults, check the history, report, and exit
     /// with 1.
@@ -56,4 +65,16 @@ harness_base::flags! {
     /// --seed.
     SHARD: Optional<ShardFlag> =
         Flag::text("shard", "K/N", str::parse).of_invocation().in_hunts(InHunts::CommandLine);
+}
+
+fn parse_flags(list: &str) -> Result<BTreeSet<&'static str>, String> {
+    let parse = |name: &str| {
+        let name = name.trim().trim_start_matches("--");
+        super::named(name).map(|flag| flag.name).ok_or_else(|| {
+            let near = nearest(name, super::ALL.iter().map(|flag| flag.name));
+            let hint = near.map_or(String::new(), |near| format!("; did you mean {near}?"));
+            format!("`{name}` is no flag of a run{hint}")
+        })
+    };
+    list.split(',').map(parse).collect()
 }

@@ -69,7 +69,10 @@ impl Origin {
     pub fn warn(&self, flag: &str, why: &str) {
         // The process outside has warned already.
         if !harness_cluster::runtime::namespaces::inside() {
-            to_stderr!("warning: {self}: `{flag}` is not applied: {why}");
+            warning!(
+                StoredSettingIgnored,
+                "{self}: `{flag}` is not applied: {why}"
+            );
         }
     }
 }

@@ -52,7 +52,11 @@ impl Origins {
             };
             for value in &setting.values {
                 if let Some(doubt) = limits.doubt(value) {
-                    to_stderr!("warning: {}: --{flag} {value}: {doubt}", setting.origin);
+                    warning!(
+                        UnusualValue,
+                        "{}: --{flag} {value}: {doubt}",
+                        setting.origin
+                    );
                 }
             }
         }
@@ -79,7 +83,7 @@ impl Origins {
             .filter(|flag| named.contains(&flag.as_str()))
         {
             if let Some(origin) = self.stored(flag) {
-                to_stderr!("note: --{flag} comes from {origin}");
+                note!(FailureDetail, "--{flag} comes from {origin}");
             }
         }
     }

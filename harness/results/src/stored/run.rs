@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use checker_history::application::INPUT_TOPIC;
 use checker_history::limits::LIMITS;
+use checker_history::note::ASKED;
 use checker_report::digest::{self, Digest};
 use checker_verdict::Conclusion;
 use checker_verdict::Verdict;
@@ -26,7 +27,7 @@ pub const DRAWN: [&str; 5] = ["seed", "faults", "clock-rates", "links", "broker-
 #[must_use]
 pub fn is_drawn(name: &str) -> bool {
     // The limits follow from other settings, and from response times that vary.
-    let follows_from_others = [INPUT_TOPIC, LIMITS].contains(&name);
+    let follows_from_others = [ASKED, INPUT_TOPIC, LIMITS].contains(&name);
     DRAWN.contains(&name) || follows_from_others
 }
 

@@ -5,8 +5,8 @@ use std::rc::Rc;
 use async_trait::async_trait;
 use checker_history::conformance::{CASE, CaseResult, PHASE, Status};
 use checker_history::limits::LIMITS;
-use checker_history::observation::NOTE;
 use harness_base::history::Proof;
+use harness_base::note::{self, Note};
 use harness_conform::{Creation, Listener, matches};
 use harness_security::secrets;
 use serde_json::json;
@@ -94,7 +94,9 @@ impl Listener for Run<'_> {
     }
 
     fn note(&mut self, sentence: String) {
-        self.session.recorder.observe(NOTE, sentence);
+        self.session
+            .recorder
+            .note(Note::new(note::Kind::ClusterDiffers, sentence));
     }
 
     async fn report_outage(&mut self, proof: Proof) {
@@ -106,7 +108,9 @@ impl Listener for Run<'_> {
             return Ok(());
         }
         let notes = (self.testbed).check_rights_of_cases(self.config, topic, creation);
-        notes.await?.into_iter().for_each(|note| self.note(note));
+        for note in notes.await? {
+            self.session.recorder.note(note);
+        }
         Ok(())
     }
 

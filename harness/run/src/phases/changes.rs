@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use checker_history::observation::{ADDED_AND_REMOVED, NOTE};
+use checker_history::observation::ADDED_AND_REMOVED;
 use harness_base::history::{self, Kind, Process, Recorder, Stall, Value};
 use harness_base::interrupt::{self, Leftover, Reminder};
 use harness_base::limits::{Limit, Unmet, Wait};
+use harness_base::note::{self, Note};
 use harness_base::threads::lock;
 use nemesis_core::executor::ExecutedFault;
 use nemesis_core::{
@@ -130,7 +131,9 @@ impl Run<'_> {
             let what =
                 format!("the reassignment of partition {partition} (fault {id}) did not finish");
             if let Err(Unmet::Expired(expired)) = wait.check(what) {
-                self.session.recorder.observe(NOTE, error);
+                self.session
+                    .recorder
+                    .note(Note::new(note::Kind::FailureDetail, error));
                 self.not_recovered(expired.into());
                 return true;
             }
@@ -146,7 +149,9 @@ impl Run<'_> {
                 && !replicas.is_empty()
             {
                 let note = format!("Fault {} (reassignment) was skipped: {why}.", fault.id);
-                self.session.recorder.observe(NOTE, note);
+                self.session
+                    .recorder
+                    .note(Note::new(note::Kind::FaultCutShort, note));
             }
         }
     }
@@ -160,7 +165,9 @@ impl Run<'_> {
         if let Some(why) = reasons.next_back() {
             let note = format!("The upgrade was neither finished nor rolled back: {why}.");
             notice!("{note}");
-            self.session.recorder.observe(NOTE, note);
+            self.session
+                .recorder
+                .note(Note::new(note::Kind::UpgradeNotShown, note).of_flag_named("nemesis"));
         }
     }
 
@@ -170,7 +177,9 @@ impl Run<'_> {
             let note = "The upgrade has restarted brokers, but nothing shows that their release \
                         has changed. Give the driver a command `release` that prints it.";
             notice!("{note}");
-            self.session.recorder.observe(NOTE, note);
+            self.session
+                .recorder
+                .note(Note::new(note::Kind::UpgradeNotShown, note).of_flag_named("nemesis"));
         }
     }
 
@@ -193,7 +202,9 @@ impl Run<'_> {
             "The upgrade was rolled back: every broker runs the first release again.".to_owned()
         };
         notice!("{note}");
-        self.session.recorder.observe(NOTE, note);
+        self.session
+            .recorder
+            .note(Note::new(note::Kind::FailureDetail, note));
     }
 
     /// Each step is a fault in the history, since the checker must know of every restart.

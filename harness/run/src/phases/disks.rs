@@ -1,7 +1,7 @@
 //! Keeps the fault-injecting disks from deciding a verdict by themselves: through files that a real
 //! cluster would have synced long ago, by not being used, or by refusing a call.
 
-use checker_history::observation::NOTE;
+use harness_base::note::{self, Note};
 use nemesis_core::NodeId;
 use nemesis_core::agent::disk::{DiskUsage, UsageRequest};
 
@@ -77,12 +77,19 @@ impl Run<'_> {
             }
             let note = format!(
                 "The harness's disk does not support {}, which {} has called. That is a limit of \
-                 the harness. If this run has failed, it may be the cause.",
+                 the harness.",
                 Vec::from_iter(disk.usage.refused_calls).join(" and "),
                 disk.owner
             );
+            // A refused call may stop a broker, but it is no reason to lose a message.
+            let has_failed = self.unavailable || !self.summary.exits.is_empty();
+            let kind = if has_failed {
+                note::Kind::FailureAfterRefusedCall
+            } else {
+                note::Kind::Occurrence
+            };
             self.session.config_event.recorded();
-            self.session.recorder.observe(NOTE, note);
+            self.session.recorder.note(Note::new(kind, note));
         }
     }
 }

@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use checker_history::observation::{BROKER_EXIT, BROKER_RETURNED, EXPECTED_EXIT, NOTE};
+use checker_history::observation::{BROKER_EXIT, BROKER_RETURNED, EXPECTED_EXIT};
 use harness_base::history::Recorder;
+use harness_base::note::{self, Note};
 use harness_base::threads::lock;
 use harness_cluster::runtime::exits::Exit;
 use harness_kafka::kafka::Brokers;
@@ -168,7 +169,10 @@ impl Run<'_> {
                         notice!("{what}; starting it again");
                     }
                     recorder.observe_with(EXPECTED_EXIT, &what, json!({"broker": node.0}));
-                    recorder.observe(NOTE, format!("The harness restarted a broker: {what}."));
+                    recorder.note(Note::new(
+                        note::Kind::Occurrence,
+                        format!("The harness restarted a broker: {what}."),
+                    ));
                     returns.spawn(record_return(node, brokers.clone(), recorder.clone()));
                 } else if !exit.is_expected && watch.is_crash(&exit) && watch.claim(&exit) {
                     let what = format!("{node:#} exited unexpectedly{how}");

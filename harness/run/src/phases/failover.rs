@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use harness_base::limits::{Expired, Limit, Wait};
+use harness_base::note::{self, Note};
 use harness_workload::clients::Acks;
 use harness_workload::workloads::SettingKind;
 use nemesis_core::{Action, Replica, Shape, Step, StepKind, Target};
@@ -136,17 +137,18 @@ impl FailoverWatch {
     }
 
     /// The note for the verdict, if the user's limit has not been applied to the whole run.
-    pub fn note(&self) -> Option<String> {
+    pub fn note(&self) -> Option<Note> {
         let limit = self.limit?;
-        let (extent, why) = match (self.has_seen_outage, self.obstacle) {
-            (true, None) => return None,
-            (true, Some(why)) => ("Later faults were", why),
-            (false, Some(why)) => ("The run was", why),
-            (false, None) => ("The run was", "no fault took down one broker by itself"),
-        };
-        Some(format!(
-            "{extent} not checked against {limit}, because {why}."
-        ))
+        if self.has_seen_outage {
+            let why = self.obstacle?;
+            let text = format!("Later faults were not checked against {limit}, because {why}.");
+            return Some(Note::new(note::Kind::PartlyTested, text));
+        }
+        let why = self
+            .obstacle
+            .unwrap_or("no fault took down one broker by itself");
+        let text = format!("The run was not checked against {limit}, because {why}.");
+        Some(Note::new(note::Kind::LimitNotApplied, text).of_flag(&crate::FAILOVER_LIMIT))
     }
 }
 

@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use checker_history::observation::{GOES_ON_AFTER_FAILED_SYNC, NOTE};
+use checker_history::observation::GOES_ON_AFTER_FAILED_SYNC;
 use harness_base::history::{self, Kind, Process, Recorder, Stall, Value};
 use harness_base::limits::{Limits, Wait};
+use harness_base::note::{self, Note};
 use harness_base::threads::lock;
 use harness_cluster::runtime::NoCluster;
 use harness_workload::clients::ClientSlots;
@@ -299,8 +300,8 @@ impl Run<'_> {
         self.exits.end_faults();
         self.topics[0].end_disturbances();
         if let Some(note) = lock(&nemesis.failover).note() {
-            notice!("note: {note}");
-            self.session.recorder.observe(NOTE, note);
+            note.print();
+            self.session.recorder.note(note);
         }
         let (faults, error) = match execution {
             Ok(Some(execution)) => execution,
@@ -344,7 +345,10 @@ impl Run<'_> {
                         one.fault.id == *id && one.fault.action.kind().is_of_clients()
                     }) =>
             {
-                return self.session.recorder.observe(NOTE, error);
+                return self
+                    .session
+                    .recorder
+                    .note(Note::new(note::Kind::FailureDetail, error));
             }
             NemesisError::NotHealed { id, why, .. } => {
                 if let Some(failed) = faults.iter().find(|one| one.fault.id == *id)
@@ -384,7 +388,9 @@ impl Run<'_> {
         let was_restarted =
             matches!(error, NemesisError::NoEffect { id, .. } if self.exits.has_exit_since(*id));
         if (an_exit_explains_it || found_down) && (self.restart_exited().await || was_restarted) {
-            self.session.recorder.observe(NOTE, error);
+            self.session
+                .recorder
+                .note(Note::new(note::Kind::FailureDetail, error));
         } else {
             self.nemesis_failed(error.to_string());
         }

@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use checker_history::observation::NOTE;
 use harness_base::limits::Unmet;
+use harness_base::note::{self, Note};
 use harness_base::threads::on_thread;
 use harness_workload::clients::finished;
 use harness_workload::traffic::plan::{Plan, PlanSpec};
@@ -147,7 +147,9 @@ impl Run<'_> {
                 self.emit(Event::Irregular(&what));
                 if let Err(Unmet::Expired(expired)) = wait.check(what) {
                     let note = format!("Before the first fault, {expired}.");
-                    self.session.recorder.observe(NOTE, note);
+                    self.session
+                        .recorder
+                        .note(Note::new(note::Kind::FailureDetail, note));
                 }
                 break;
             }
@@ -223,7 +225,9 @@ impl Run<'_> {
                 let note = format!(
                     "The faults ended early, because nothing was acknowledged for {seconds} s."
                 );
-                self.session.recorder.observe(NOTE, note);
+                self.session
+                    .recorder
+                    .note(Note::new(note::Kind::FailureDetail, note));
                 nemesis.stop();
             }
             if acknowledged > known || !healed {

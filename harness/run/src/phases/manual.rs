@@ -12,8 +12,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use checker_history::observation::NOTE;
 use harness_base::history::Recorder;
+use harness_base::note::{self, Note};
 use harness_base::threads::lock;
 use harness_workload::traffic::Clients;
 use harness_workload::workloads::NEMESIS_SOCKET;
@@ -220,8 +220,9 @@ impl nemesis_core::Observer for Notes {
             "After the checks, fault {id} ({title}: {}) {what}.",
             step.fault.describe()
         );
+        let note = Note::new(note::Kind::Occurrence, what);
         self.0
-            .observe_with(NOTE, what, serde_json::json!({"step": step.value}));
+            .note_with(note, serde_json::json!({"step": step.value}));
     }
 }
 
@@ -235,7 +236,7 @@ impl Run<'_> {
         let folder = self.backend.folder().filter(|_| takes_orders)?;
         let opened = Socket::open(folder.join(NEMESIS_SOCKET));
         opened
-            .inspect_err(|it| notice!("warning: `harness fault` cannot reach this run: {it}"))
+            .inspect_err(|it| warning!(PartlyTested, "`harness fault` cannot reach this run: {it}"))
             .ok()
     }
 

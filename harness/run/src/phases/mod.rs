@@ -28,7 +28,6 @@ use std::time::Duration;
 
 use checker_history::application::{DESTINATIONS, INPUT_TOPIC};
 use checker_history::limits::LIMITS;
-use checker_history::observation::NOTE;
 use harness_base::history::Recorder;
 use harness_base::limits::{InterruptCheck, Limit, Limits, Wait};
 use harness_kafka::kafka::requests::RequestLog;
@@ -375,9 +374,9 @@ impl<'a> Run<'a> {
             self.limits().allow_for_response_times();
             settings[LIMITS] = self.limits().to_json();
             session.config_event.record(settings);
-            for note in notes.iter().chain(&lacking) {
-                notice!("note: {note}");
-                session.recorder.observe(NOTE, note);
+            for note in notes.into_iter().chain(lacking.drain(..)) {
+                note.print();
+                session.recorder.note(note);
             }
             let access = &self.testbed.client_access.access;
             let mut settings = config.client_settings(&self.testbed.bootstrap, access);

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{anyhow, ensure};
-use harness_base::flag::Setting;
+use harness_base::flag::{Definition, Setting};
 use harness_base::limits::Unmet;
+use harness_base::note::{self, Note};
 use harness_kafka::kafka::{Conn, Requirement, TransactionVersion};
 use harness_workload::workloads::{
     CHANGE_TOPICS, COMPRESSION, PROCESSORS, STATIC_MEMBERS, TRANSACTION_VERSION, WorkloadSpec,
@@ -32,7 +33,7 @@ impl Run<'_> {
     pub(super) async fn leave_out_what_is_lacking(
         &self,
         config: &mut Config,
-    ) -> anyhow::Result<Vec<String>> {
+    ) -> anyhow::Result<Vec<Note>> {
         let (brokers, mut notes) = (&self.testbed.brokers, Vec::new());
         let has_all_versions =
             config.is_reference_broker() && config.workload.flags.get(&MAX_VERSIONS).is_none();
@@ -47,10 +48,11 @@ impl Run<'_> {
             renumbered.map(|it| format!("broker {it} had the id {}", brokers.kafka_id(it))),
         );
         if !ids.is_empty() {
-            notes.push(format!(
+            let text = format!(
                 "Brokers are numbered as the harness started them. In Metadata, {}.",
                 ids.join(", ")
-            ));
+            );
+            notes.push(Note::new(note::Kind::ClusterDiffers, text));
         }
         let Ok(conn) = brokers
             .open(&self.testbed.any_address().await, RESPONSE_WITHIN)
@@ -81,7 +83,9 @@ impl Run<'_> {
         }
         if spec.idempotence && !has(ApiKey::InitProducerId) {
             spec.idempotence = false;
-            notes.push("The broker does not advertise InitProducerId, so the producers are not idempotent.".to_owned());
+            let text = "The broker does not advertise InitProducerId, so the producers are not \
+                        idempotent.";
+            notes.push(Note::new(note::Kind::DefaultLeftOut, text));
         }
         notes.extend(leave_out_newer_workloads(spec, &conn));
         Ok(notes)
@@ -191,33 +195,45 @@ impl Run<'_> {
 }
 
 /// Turns off what the versions of this broker cannot carry, and returns a note for each.
-fn leave_out_newer_workloads(spec: &mut WorkloadSpec, conn: &Conn) -> Vec<String> {
+fn leave_out_newer_workloads(spec: &mut WorkloadSpec, conn: &Conn) -> Vec<Note> {
     let mut notes = Vec::new();
-    let mut is_left_out = |what: &str, requirement: Requirement| {
+    let mut is_left_out = |flag: &Definition, what: &str, requirement: Requirement| {
         let missing = conn.missing_versions(requirement).join(" and ");
         if !missing.is_empty() {
-            notes.push(format!(
+            let text = format!(
                 "The run leaves out {what}. That needs {missing}, which the broker lacks or \
                  --max-versions forbids."
-            ));
+            );
+            notes.push(Note::new(note::Kind::WorkloadLeftOut, text).of_flag(flag));
         }
         !missing.is_empty()
     };
-    if spec.processors() > 0 && is_left_out("--processors", Requirement::FencedOffsets) {
+    if spec.processors() > 0 && is_left_out(&PROCESSORS, "--processors", Requirement::FencedOffsets)
+    {
         spec.flags.insert(&Setting::of(&PROCESSORS, 0));
     }
     if spec.flags.get(&STATIC_MEMBERS)
         && !spec.uses_consumer_protocol()
-        && is_left_out("--static-members", Requirement::StaticMembers)
+        && is_left_out(
+            &STATIC_MEMBERS,
+            "--static-members",
+            Requirement::StaticMembers,
+        )
     {
         spec.flags.insert(&Setting::of(&STATIC_MEMBERS, false));
     }
-    if spec.flags.get(&CHANGE_TOPICS) && is_left_out("--change-topics", Requirement::TopicSettings)
+    if spec.flags.get(&CHANGE_TOPICS)
+        && is_left_out(
+            &CHANGE_TOPICS,
+            "--change-topics",
+            Requirement::TopicSettings,
+        )
     {
         spec.flags.insert(&Setting::of(&CHANGE_TOPICS, false));
     }
     let codecs = spec.flags.get(&COMPRESSION).unwrap_or_default();
-    if codecs.contains("zstd") && is_left_out("--compression zstd", Requirement::Zstd) {
+    if codecs.contains("zstd") && is_left_out(&COMPRESSION, "--compression zstd", Requirement::Zstd)
+    {
         let others = codecs.replace("zstd", "none");
         spec.flags.insert(&Setting::of(&COMPRESSION, others));
     }

@@ -1,11 +1,11 @@
 //! The last phase where disks are not read: comparing replicas by moving leadership.
 
-use checker_history::observation::NOTE;
+use harness_base::note::{self, Note};
 use serde_json::json;
 use tokio::time::Instant;
 
 use super::Run;
-use crate::replicas::{Comparison, Method, uses_existing_topic};
+use crate::replicas::{COMPARE_REPLICAS, Comparison, Method, uses_existing_topic};
 
 impl Run<'_> {
     /// Whether replicas are read from their disks.
@@ -73,7 +73,9 @@ impl Run<'_> {
                 0 => format!("Replicas were not compared: {why}."),
                 _ => format!("Only {read} replicas were read, and the rest not compared: {why}."),
             };
-            self.session.recorder.observe(NOTE, text);
+            self.session
+                .recorder
+                .note(Note::new(note::Kind::ReplicasNotCompared, text).of_flag(&COMPARE_REPLICAS));
             note["skipped"] = json!(why);
         }
         self.summary.note("audit", note);

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::bail;
 use harness_base::interrupt::is_interrupted;
+use harness_base::note::{self, Note};
 use tokio::time::sleep;
 
 use harness_kafka::kafka::newest;
@@ -44,10 +45,11 @@ impl Testbed {
         let starts = self.high_watermarks(&topic).await?;
         topic.shared = Some(SharedTopic::new(stem, starts));
         topic.notes = notes;
-        topic.notes.push(format!(
+        let text = format!(
             "Topic {name} existed before the run. Only this run's records in it were checked, and \
              they stay there."
-        ));
+        );
+        topic.notes.push(Note::new(note::Kind::Occurrence, text));
         Ok(topic)
     }
 

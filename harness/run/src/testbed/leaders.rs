@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use harness_base::note::{self, Note};
+
 use super::{Testbed, WITHIN};
 
 /// So many rounds must agree, since a leader may change between two requests.
@@ -36,7 +38,7 @@ impl Testbed {
         &self,
         topic: &str,
         partitions: i32,
-    ) -> Result<Option<String>, SeveralLeaders> {
+    ) -> Result<Option<Note>, SeveralLeaders> {
         let mut last = None;
         for round in 0..ROUNDS {
             if round > 0 {
@@ -56,7 +58,10 @@ impl Testbed {
         );
         match sharing.epoch {
             Some(epoch) => Err(SeveralLeaders { what, epoch }),
-            None => Ok(Some(format!("{what}. {ADVICE}."))),
+            None => Ok(Some(Note::new(
+                note::Kind::ClusterDiffers,
+                format!("{what}. {ADVICE}."),
+            ))),
         }
     }
 

@@ -279,7 +279,7 @@ impl Testbed {
         for claim in abandoned {
             match claim.remove(&self.brokers).await {
                 Ok(what) => notice!("removed what a killed run left behind: {what}"),
-                Err(left) => notice!("{left:#}"),
+                Err(left) => warning!(LeftBehind, "{left:#}"),
             }
         }
         self.claim_dir = dir;

@@ -15,6 +15,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::Request;
 
+use harness_base::note::{self, Note};
 use harness_conform::Creation;
 use harness_kafka::kafka::{Brokers, Conn, name_of};
 use harness_kafka::secure::claim::Claim;
@@ -45,7 +46,7 @@ pub(super) struct Missing {
     /// Flags that would avoid the need for one of them.
     alternatives: Vec<&'static str>,
     /// Other rights, each with the consequence.
-    notes: Vec<String>,
+    notes: Vec<Note>,
 }
 
 impl Missing {
@@ -57,7 +58,7 @@ impl Missing {
     }
 
     /// Returns the notes, or fails if a required right is missing.
-    pub fn into_notes(self, config: &Config) -> anyhow::Result<Vec<String>> {
+    pub fn into_notes(self, config: &Config) -> anyhow::Result<Vec<Note>> {
         if self.required.is_empty() {
             return Ok(self.notes);
         }
@@ -78,7 +79,7 @@ impl Missing {
 
     fn note(&mut self, right: &str, consequence: &str) {
         let note = format!("This user lacks {right}, so {consequence} ({MANUAL}).");
-        self.notes.push(note);
+        self.notes.push(Note::new(note::Kind::RightMissing, note));
     }
 }
 
@@ -158,7 +159,7 @@ impl Testbed {
         config: &Config,
         topic: &str,
         creation: Creation,
-    ) -> anyhow::Result<Vec<String>> {
+    ) -> anyhow::Result<Vec<Note>> {
         let mut missing = Missing::default();
         let Some(conn) = &mut connect(&self.direct).await else {
             return Ok(Vec::new());

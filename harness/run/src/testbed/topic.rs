@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::bail;
 
+use harness_base::note::{self, Note};
 use harness_kafka::kafka::{ClusterView, CreateTopic, RequestError, newest};
 use harness_workload::traffic::shared::SharedTopic;
 
@@ -42,7 +43,7 @@ pub(crate) struct Topic {
     /// Set if the topic existed before the run.
     pub shared: Option<SharedTopic>,
     /// What the verdict is to mention.
-    pub notes: Vec<String>,
+    pub notes: Vec<Note>,
 }
 
 impl Topic {
@@ -145,9 +146,10 @@ impl Testbed {
                 .is_ok()
         {
             (topic.replication_factor, topic.min_insync_replicas) = (-1, None);
-            notes.push(format!(
+            let text = format!(
                 "The cluster refused {factor} replicas, so the topic has the cluster's default."
-            ));
+            );
+            notes.push(Note::new(note::Kind::DefaultLeftOut, text));
             created = self
                 .brokers
                 .create_topic(&topic, self.creation_timeout())
@@ -236,7 +238,7 @@ impl Testbed {
         &self,
         topic: &mut CreateTopic<'_>,
         created: &mut Result<(), RequestError>,
-    ) -> Option<String> {
+    ) -> Option<Note> {
         let refusal = created.as_ref().err();
         let refusal = refusal.filter(|error| REFUSED_SETTING.contains(&error.code()))?;
         let min = topic.min_insync_replicas.take()?;
@@ -247,7 +249,9 @@ impl Testbed {
             .brokers
             .create_topic(topic, self.creation_timeout())
             .await;
-        created.is_ok().then_some(note)
+        created
+            .is_ok()
+            .then(|| Note::new(note::Kind::DefaultLeftOut, note))
     }
 }
 

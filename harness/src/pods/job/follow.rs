@@ -135,7 +135,10 @@ impl Job {
             return self.remove();
         }
         let command = self.collect_command();
-        to_stderr!("warning: the Job is kept for the pods that could not be read; run: {command}");
+        warning!(
+            PodTrouble,
+            "the Job is kept for the pods that could not be read; run: {command}"
+        );
     }
 
     /// For an error of the launcher, after which the Job stays.
@@ -166,7 +169,7 @@ impl Rounds<'_> {
             }
             let working = Vec::from_iter(pods.iter().filter(|pod| self.is_working(pod)));
             if let Err(error) = self.follower.after_round(job, &working) {
-                to_stderr!("warning: {error:#}; this is tried again");
+                warning!(PodTrouble, "{error:#}; this is tried again");
             }
             if working.is_empty() {
                 // The pods are listed once more after the Job is over.
@@ -182,7 +185,7 @@ impl Rounds<'_> {
         let began = Instant::now();
         let mut listed = self.job.pods();
         if let Err(error) = &listed {
-            to_stderr!("warning: {error:#}; this is tried again");
+            warning!(PodTrouble, "{error:#}; this is tried again");
         }
         while listed.is_err() && began.elapsed() < LONGEST_OUTAGE && !interrupt::is_interrupted() {
             std::thread::sleep(PAUSE);
@@ -320,8 +323,9 @@ impl Rounds<'_> {
         let place = PathBuf::from(job.relocation.of_path(&format!("{RESULTS}/{name}")));
         let unwritable = || format!("{} cannot be written", job.out.display());
         let Some(packed) = packed else {
-            to_stderr!(
-                "warning: the files of {name} are not in the log of their pod; an earlier launcher \
+            warning!(
+                PodTrouble,
+                "the files of {name} are not in the log of their pod; an earlier launcher \
                  may have them in its --out, and the run's seed ends its name"
             );
             return std::fs::create_dir_all(place).with_context(unwritable);

@@ -113,7 +113,10 @@ pub fn delete(kubectl: &Kubectl, name: &str) -> anyhow::Result<()> {
     let deadline = Instant::now() + REMOVAL_TIMEOUT;
     while !call(kubectl, &["get", "pods", &own, "--output=name"], &[])?.is_empty() {
         if Instant::now() > deadline {
-            to_stderr!("warning: Kubernetes is still deleting pods of the Job {name}");
+            warning!(
+                PodTrouble,
+                "Kubernetes is still deleting pods of the Job {name}"
+            );
             break;
         }
         std::thread::sleep(Duration::from_secs(1));
@@ -254,8 +257,9 @@ impl Job {
     /// Removes it from Kubernetes and from `--out`. A failure must not cost the user the result.
     fn remove(&self) {
         if let Err(error) = delete(&self.kubectl, &self.name).and_then(|()| self.folder.remove()) {
-            to_stderr!(
-                "warning: {error:#}; run: {} --remove",
+            warning!(
+                PodTrouble,
+                "{error:#}; run: {} --remove",
                 self.collect_command()
             );
         }

@@ -52,7 +52,7 @@ impl Startup {
     pub fn note_unreadable(&mut self, job: &Job, pod: &Pod, why: String) {
         match job.is_new && pod.phase == Phase::Running && !self.has_any_started() {
             true => self.unreadable = Some(why),
-            false => to_stderr!("warning: {why}"),
+            false => warning!(PodTrouble, "{why}"),
         }
     }
 
@@ -93,7 +93,7 @@ impl Startup {
                 return Err(sentence);
             }
             self.warned_of.insert(job.name.clone());
-            to_stderr!("warning: {sentence}");
+            warning!(PodTrouble, "{sentence}");
         }
         Ok(())
     }
@@ -121,7 +121,7 @@ impl Startup {
             return Err(sentence);
         }
         if self.warned_of.insert(pod.name.clone()) {
-            to_stderr!("warning: {sentence}");
+            warning!(PodTrouble, "{sentence}");
         }
         Ok(())
     }

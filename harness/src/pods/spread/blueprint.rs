@@ -54,7 +54,7 @@ pub fn of(
     check_disk_faults(pods, args, given, origins)?;
     let accepted = args.accepted.as_deref().map(Accepted::read).transpose();
     for warning in accepted.map_err(bad_input)?.unwrap_or_default().warnings {
-        to_stderr!("warning: {warning}");
+        warning!(NeedlessSetting, "{warning}");
     }
     let ledger = args.ledger.as_deref().map(Ledger::read).transpose();
     let ledger = ledger.map_err(bad_input)?.unwrap_or_default();
@@ -196,7 +196,7 @@ fn check_disk_faults(
         return Err(usage(format!("--ledger counts disk faults, and {WHY}")));
     }
     if !given.is_given(&flags::NEMESIS) {
-        to_stderr!("note: no disk faults are drawn, because {WHY}");
+        note!(DefaultLeftOut, "no disk faults are drawn, because {WHY}");
     }
     Ok(())
 }
@@ -249,6 +249,9 @@ fn defaults_of(image: &str, launches: &[Launch]) -> Result<ImageDefaults, Refusa
     if !launches.iter().all(names_program) {
         return Err(usage(why));
     }
-    to_stderr!("warning: `command` is taken as the whole command line, because {why}");
+    warning!(
+        UnusualValue,
+        "`command` is taken as the whole command line, because {why}"
+    );
     Ok(ImageDefaults::default())
 }

@@ -10,9 +10,10 @@ use checker_history::client_library::{
     CLIENT_FAILED, CLUSTER_WORKED, LAST_SUCCESS, LIBRARY_FATAL_ERROR, LIBRARY_NAME,
     LIBRARY_PROCESS, USES_COORDINATOR,
 };
-use checker_history::observation::{NOTE, TESTBED_FAILURE};
+use checker_history::observation::TESTBED_FAILURE;
 use harness_base::history::{Recorder, Stall};
 use harness_base::limits::{Expired, Limit, Limits, Unmet, Wait};
+use harness_base::note::{self, Note};
 use harness_base::program::{Log, Program};
 use harness_base::threads::lock;
 use nemesis_core::Client;
@@ -149,8 +150,10 @@ impl LibraryClient {
 
     /// Adds a note about it to the verdict.
     pub fn note(&self, what: &str) {
-        self.recorder
-            .observe(NOTE, format!("The library's {} {what}.", self.name));
+        self.recorder.note(Note::new(
+            note::Kind::Occurrence,
+            format!("The library's {} {what}.", self.name),
+        ));
     }
 
     /// Its program breaks the protocol or does not start, which says nothing about the library.

@@ -7,7 +7,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use checker_history::observation::NOTE;
 use kafka_protocol::ResponseError::{GroupIdNotFound, IllegalGeneration, UnknownMemberId};
 use serde_json::{Value as Json, json};
 use tokio::time::{Instant, sleep};
@@ -20,6 +19,7 @@ use crate::clients::own::classify::code_of;
 use crate::clients::own::error_log::ErrorLog;
 use crate::clients::{Member, WriteKind};
 use harness_base::history::{Event, Kind, Process, Value};
+use harness_base::note::{self, Note};
 use harness_kafka::kafka::{Coordinator, GroupError, Membership, TransactionVersion};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(6);
@@ -78,7 +78,7 @@ pub(crate) async fn begin_at(
         {
             committed = commit_as_member(clients, &mut coordinator, &beginning).await.inspect(|()| {
                 let note = format!("Unlike Kafka, the broker refuses a commit from outside an empty group ({refusal}).");
-                clients.recorder.observe(NOTE, note);
+                clients.recorder.note(Note::new(note::Kind::ClusterDiffers, note));
             });
         }
         let Err(error) = committed else {

@@ -8,10 +8,10 @@ use std::time::Duration;
 use anyhow::bail;
 use async_trait::async_trait;
 use checker_history::deletion::DELETE_RECORDS as OPERATION;
-use checker_history::observation::NOTE;
 use harness_base::flag::{Flag, Need};
 use harness_base::history::Proof;
 use harness_base::history::{Event, Kind, Value};
+use harness_base::note::{self, Note};
 use harness_base::seed::{self, Use};
 use harness_kafka::kafka::{Brokers, Conn, RequestError, list_offsets};
 use rand::Rng as _;
@@ -77,7 +77,9 @@ impl Activity for Deletions {
             && !task.await?
         {
             let note = "No DeleteRecords request was acknowledged, so deletion was not tested.";
-            clients.recorder.observe(NOTE, note);
+            clients
+                .recorder
+                .note(Note::new(note::Kind::WorkloadLeftOut, note).of_flag(&DELETE_RECORDS));
         }
         Ok(None)
     }

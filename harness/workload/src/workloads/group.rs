@@ -5,9 +5,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use checker_history::observation::NOTE;
 use harness_base::history::Proof;
 use harness_base::limits::Limit;
+use harness_base::note::{self, Note};
 use harness_base::seed::activity_stream;
 use harness_kafka::secure::claim::Names;
 use rand::Rng as _;
@@ -167,7 +167,9 @@ async fn catch_up(context: &Context) -> Option<Proof> {
             let note = format!(
                 "{key} was emptied before the group had read it, so its progress was not checked."
             );
-            clients.recorder.observe(NOTE, note);
+            clients
+                .recorder
+                .note(Note::new(note::Kind::PartlyTested, note));
             *end = at;
         } else if let Err(unmet) = wait.check(&key) {
             let expired = unmet.expired()?;

@@ -6,10 +6,10 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use checker_history::observation::NOTE;
 use harness_base::flag::{Flag, Need, Theme};
 use harness_base::history::Kind;
 use harness_base::history::Proof;
+use harness_base::note::{self, Note};
 use harness_kafka::kafka::{Membership, TransactionCoordinator};
 use harness_kafka::secure::claim::Names;
 use tokio::time::Instant;
@@ -180,7 +180,9 @@ impl IdleClients {
                      {offset}.",
                     message.value
                 );
-                clients.recorder.observe(NOTE, note);
+                clients
+                    .recorder
+                    .note(Note::new(note::Kind::Occurrence, note));
                 reread::count(clients, message.partition, offset..offset.saturating_add(1)).await;
             }
         }

@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use checker_history::TopicState;
-use checker_history::observation::NOTE;
 use harness_base::flag::{Flag, Need, Optional};
 use harness_base::history::Proof;
 use harness_base::limits::Wait;
+use harness_base::note::{self, Note};
 use harness_base::rng::Rng;
 use harness_base::seed::activity_stream;
 use harness_kafka::kafka::{Alteration, Brokers, Conn, RequestError};
@@ -104,6 +104,7 @@ impl Activity for SettingChanges {
                         .restore(context.wait(context.limits().recovery()))
                         .await;
                     changer.note_doubts();
+                    changer.note_untested_kinds(&context.spec);
                 }
             }
             Stage::ReadBack => {
@@ -125,6 +126,7 @@ impl Activity for SettingChanges {
 
 /// One setting of the run's topic.
 struct Tracked {
+    kind: SettingKind,
     name: &'static str,
     first: String,
     /// The values to draw from.
@@ -169,7 +171,9 @@ impl Changer {
 
     fn note(&self, name: &str, why: &str) {
         let note = format!("A change of {name} was not tested: {why}.");
-        self.clients.recorder.observe(NOTE, note);
+        self.clients
+            .recorder
+            .note(Note::new(note::Kind::PartlyTested, note));
     }
 
     async fn connect(&mut self) -> Result<Conn, RequestError> {
@@ -223,6 +227,7 @@ impl Changer {
             idle_kinds.retain(|kind| *kind != setting.kind);
             let is_relied_on = [SettingKind::MinInsyncReplicas, SettingKind::Compaction];
             self.settings.push(Tracked {
+                kind: setting.kind,
                 name: setting.name,
                 first,
                 values,
@@ -315,10 +320,32 @@ impl Changer {
                 let is_refused = self.settings[number].is_refused;
                 if is_refused || wait.is_over() {
                     let note = format!("The topic's {name} could not be set back to {first}.");
-                    self.clients.recorder.observe(NOTE, note);
+                    self.clients
+                        .recorder
+                        .note(Note::new(note::Kind::PartlyTested, note));
                     break;
                 }
                 sleep(BACKOFF).await;
+            }
+        }
+    }
+
+    /// Each kind that the flag names must have been changed, and under `all` one of them.
+    fn note_untested_kinds(&self, spec: &WorkloadSpec) {
+        let was_changed = |setting: &&Tracked| setting.last.is_some();
+        let changed = self.settings.iter().filter(was_changed);
+        let changed: Vec<_> = changed.map(|setting| setting.kind.name()).collect();
+        let list = spec.flags.text(&CHANGE_SETTINGS).unwrap_or(NONE);
+        for name in list.split(',').map(str::trim) {
+            let is_tested = match name {
+                NONE => true,
+                ALL => !changed.is_empty(),
+                _ => changed.contains(&name),
+            };
+            if !is_tested {
+                let text = format!("No change for --change-settings {name} was acknowledged.");
+                let note = Note::new(note::Kind::WorkloadLeftOut, text);
+                self.clients.recorder.note(note.of_flag(&CHANGE_SETTINGS));
             }
         }
     }
@@ -330,7 +357,9 @@ impl Changer {
                 "The last value of {} was not checked, because one change was not acknowledged.",
                 setting.name
             );
-            self.clients.recorder.observe(NOTE, note);
+            self.clients
+                .recorder
+                .note(Note::new(note::Kind::PartlyTested, note));
         }
     }
 

@@ -191,7 +191,10 @@ impl Deployed {
             let _ = services.agents.close().await;
         }
         if let Err(why) = self.store_logs().await {
-            notice!("warning: the logs of the application's services were not stored: {why}");
+            warning!(
+                IllustrationMissing,
+                "the logs of the application's services were not stored: {why}"
+            );
         }
         let removed = heal::remove_run(&self.launcher.docker, &self.id).await;
         removed.map(drop).map_err(|error| error.to_string())

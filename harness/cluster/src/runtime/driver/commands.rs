@@ -194,7 +194,10 @@ impl Driver for FileDriver {
             .await;
         match started {
             Err(why) if !run.needs_agents() => {
-                notice!("warning: a pause will not end by itself if the harness dies: {why}");
+                warning!(
+                    LeftBehind,
+                    "a pause will not end by itself if the harness dies: {why}"
+                );
                 Ok(())
             }
             started => started,
@@ -235,7 +238,7 @@ impl Driver for FileDriver {
                 Err(why)
                     if !leases().all(|lease| has_rules(lease) || lease.kind == STARTED_KIND) =>
                 {
-                    notice!("warning: rules may be left until the next run: {why}");
+                    warning!(LeftBehind, "rules may be left until the next run: {why}");
                 }
                 Err(why) => return Err(why),
             }

@@ -381,7 +381,10 @@ impl Driven {
         match self.until(node, ProcessCommand::Stop, gone).await {
             Err(_) if self.driver.has(ProcessCommand::Kill) => {
                 let (id, limit) = (node.0, self.limits.stop());
-                notice!("warning: broker {id} did not shut down within {limit}; killing it");
+                warning!(
+                    Occurrence,
+                    "broker {id} did not shut down within {limit}; killing it"
+                );
                 self.kill(node).await
             }
             stopped => stopped,

@@ -4,13 +4,14 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use checker_history::observation::NOTE;
+use harness_base::note::{self, Note};
 use harness_base::rng::Rng;
 use harness_kafka::kafka::{self, Brokers, Conn, CreateTopic, Placement, RequestError};
 use rand::seq::SliceRandom as _;
 use rand_chacha::ChaCha8Rng;
 use tokio::time::{Instant, sleep};
 
+use super::ADMINISTER;
 use crate::traffic::{Clients, committed, topics};
 use crate::workloads::Context;
 use crate::workloads::context::InterruptCheck;
@@ -124,7 +125,17 @@ impl Administrator {
 
     fn note(&self, change: Change, why: &str) {
         let note = format!("{change:?} was not tested: {why}.");
-        self.clients.recorder.observe(NOTE, note);
+        self.clients
+            .recorder
+            .note(Note::new(note::Kind::WorkloadLeftOut, note).of_flag(&ADMINISTER));
+    }
+
+    /// The change was made, but a fault may have hidden its outcome.
+    fn note_doubt(&self, change: Change, why: &str) {
+        let note = format!("{change:?} was not tested: {why}.");
+        self.clients
+            .recorder
+            .note(Note::new(note::Kind::PartlyTested, note));
     }
 
     /// Leaves new partitions to the controller, or puts them on drawn brokers, running or not.
@@ -171,7 +182,7 @@ impl Administrator {
             (_, Err(error)) if topics::is_refusal(&error) => self.note(change, &error.to_string()),
             // It may still take effect at any time, even on a new topic of that name.
             (Change::DeleteTopics, Err(error)) if error.code() != "NOT_CONTROLLER" => {
-                self.note(change, &error.to_string())
+                self.note_doubt(change, &error.to_string())
             }
             (Change::ElectLeaders, _) | (_, Err(_)) => self.left.push_back(change),
             (_, Ok(())) => {}
@@ -237,7 +248,7 @@ impl Administrator {
             _ => committed::delete(group, &mut coordinator).await,
         };
         if let Err(error) = deleted {
-            self.note(change, &error.to_string());
+            self.note_doubt(change, &error.to_string());
         } else if self.rng.percent(50) {
             // The history has the outcome.
             let _ = committed::reset(group, &mut coordinator, &[(0, 1)]).await;

@@ -11,9 +11,10 @@ use std::time::Duration;
 use checker_history::application::{
     APPLICATION_FAILED, APPLICATION_UNCHECKED, END_OF_OUTPUT, SENT,
 };
-use checker_history::observation::{NOTE, TESTBED_FAILURE};
+use checker_history::observation::TESTBED_FAILURE;
 use harness_base::history::Stall;
 use harness_base::limits::{Limit, Unmet, Wait};
+use harness_base::note::{self, Note};
 use harness_base::payload::NUMBERED;
 use harness_base::template::Template;
 use harness_base::threads::{lock, on_thread};
@@ -489,7 +490,9 @@ impl Pipeline {
             // The history has only numbers, for which nobody can search a service's logs.
             let note = format!("Input {number}, the first without an output, was {record}.");
             notice!("{note}");
-            self.readers.recorder.observe(NOTE, note);
+            self.readers
+                .recorder
+                .note(Note::new(note::Kind::FailureDetail, note));
         }
         if is_complete {
             self.readers

@@ -9,10 +9,11 @@ use std::time::Duration;
 use async_trait::async_trait;
 use checker_base::text::capitalised;
 use checker_history::application::{APPLICATION_FAILED, APPLICATION_FINISHED};
-use checker_history::observation::{NOTE, TESTBED_FAILURE};
+use checker_history::observation::TESTBED_FAILURE;
 use futures_util::future::{BoxFuture, join_all};
 use harness_base::history::{Recorder, Stall};
 use harness_base::limits::Expired;
+use harness_base::note::{self, Note};
 use harness_base::program::{Log, Program};
 use harness_base::threads::{lock, on_thread};
 use nemesis_core::cluster::ProcessCommand;
@@ -284,7 +285,7 @@ impl Application {
         if self.has_ended() || slot.is_held.load(Ordering::Acquire) || slot.process().is_some() {
             return;
         }
-        self.recorder.observe(NOTE, what);
+        self.recorder.note(Note::new(note::Kind::Occurrence, what));
         self.restart_count.fetch_add(1, Ordering::AcqRel);
         if let Err(error) = self.spawn(slot).await {
             self.recorder.observe(
@@ -359,7 +360,7 @@ impl Application {
                 let what =
                     format!("The application still ran {grace:?} after SIGTERM, and was killed.");
                 notice!("{what}");
-                self.recorder.observe(NOTE, what);
+                self.recorder.note(Note::new(note::Kind::Occurrence, what));
             }
             Ok(_) => {}
             Err(why) => {
@@ -427,7 +428,8 @@ impl Application {
                 limit.time()
             );
             notice!("{note}");
-            self.recorder.observe(NOTE, note);
+            self.recorder
+                .note(Note::new(note::Kind::PartlyTested, note));
             self.is_stuck.store(!is_one_paused, Ordering::Release);
         }
         Some(has_resumed)

@@ -220,8 +220,9 @@ fn warn_of_override(files: &[PathBuf]) {
         .iter()
         .filter(|file| file.exists() && !files.contains(file))
     {
-        notice!(
-            "warning: {} is not read; to test with it, add it to `compose` in [container]",
+        warning!(
+            UnusualValue,
+            "{} is not read; to test with it, add it to `compose` in [container]",
             file.display()
         );
     }

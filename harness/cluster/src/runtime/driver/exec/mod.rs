@@ -99,7 +99,8 @@ impl Exec {
                 Ok(agent) => {
                     let why = agent.session.ended().await;
                     let id = node.id;
-                    notice!(
+                    note!(
+                        FaultCutShort,
                         "the agent on broker {id} exited, which ended its faults; restarting it: \
                          {why}"
                     );
