@@ -192,7 +192,7 @@ impl TargetFile {
             start_timeout: top
                 .seconds("start-timeout-seconds")?
                 .unwrap_or(START_TIMEOUT),
-            restart_delay: top.seconds("restart-delay-seconds")?.unwrap_or_default(),
+            restart_delay: top.restart_delay()?,
             timers: top.timers()?,
             aging: top.aging()?,
             suspicious: top.suspicious()?,
@@ -248,6 +248,19 @@ impl<'a> Table<'a> {
             let seconds = seconds.ok_or_else(|| self.file.error_at(value.span(), why))?;
             Ok(Duration::from_secs_f64(seconds))
         })
+    }
+
+    /// A longer delay would use up the time that a broker gets to recover from a fault.
+    fn restart_delay(&self) -> Parsed<Duration> {
+        const KEY: &str = "restart-delay-seconds";
+        let delay = self.seconds(KEY)?.unwrap_or_default();
+        self.get(KEY, |value| match delay < Duration::from_secs(30) {
+            true => Ok(()),
+            false => Err(self
+                .file
+                .error_at(value.span(), format!("`{KEY}` must be below 30"))),
+        })?;
+        Ok(delay)
     }
 
     fn differences(&self) -> Parsed<Differences> {
