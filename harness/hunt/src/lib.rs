@@ -26,7 +26,6 @@ pub mod groups;
 pub mod hunt;
 pub mod investigation;
 pub mod ledger;
-mod promise;
 mod service;
 pub mod shrink;
 pub mod situations;
@@ -40,8 +39,8 @@ use harness_base::exit::Exit;
 pub use accepted::Accepted;
 pub use event::{Estimate, Event, Observer, Progress};
 pub use experiment::{Experiments, Trial};
+pub use harness_options::Facts;
 pub use harness_options::{Plan, Step};
-pub use promise::Facts;
 pub use service::Service;
 pub use subject::{Ran, Subject};
 

@@ -7,14 +7,13 @@ use anyhow::Context as _;
 use harness_base::exit::Exit;
 use harness_base::flag::Settings;
 use harness_base::folder::Folder;
-use harness_cluster::target::DurabilityName;
-use harness_options::flags::SettingKind;
 use harness_options::schedules::{self, ScheduleFile};
 use harness_options::store::{self, Start, Stored};
 use harness_options::{Choice, RunOptions, RuntimeName, driven, flags, schedule_of};
+use harness_run::safety::Restarts;
 use harness_run::{Branch, Config, OpenDriver, Outcome, Recorded, Summary};
 use nemesis_core::wire::Request;
-use nemesis_core::{FaultKind, Schedule};
+use nemesis_core::{Fault, FaultKind, Schedule};
 
 use crate::circumstances::{Circumstances, Workload};
 use crate::draw::Validator;
@@ -114,55 +113,33 @@ impl Subject {
 
     /// What a cluster with these flags has, and so what it promises.
     pub(crate) fn facts_of(&self, args: &RunOptions) -> Facts {
-        let is_started_here = args.runtime() != RuntimeName::External;
-        let uses_coordinators = args.has_group()
-            || args.get(&flags::TRANSACTIONS)
-            || args.get(&flags::IDLE_CLIENTS)
-            || args.get(&flags::ADMINISTER);
-        let needs_coordinators_disks = uses_coordinators
-            && args.has_shared_storage()
-            && args.get(&flags::COORDINATORS_ON_DISK);
+        let mut facts = args.facts();
         let has_agents = match &self.driver {
             Some(open) => open.driver.has_agents(),
             None => false,
         };
         let can_intercept_brokers =
-            has_agents || is_started_here && args.runtime() != RuntimeName::Local;
+            has_agents || facts.is_started_here && args.runtime() != RuntimeName::Local;
         let mut requests = args.requests_of_clients();
         if args.get(&flags::BROKERS) > 1 && can_intercept_brokers {
             requests.extend(args.requests_of_brokers());
         }
-        let changes_min_isr = (args.protocols()).changes_settings(SettingKind::MinInsyncReplicas);
-        if changes_min_isr && !args.is_our_broker() {
+        if facts.changes_min_isr && !args.is_our_broker() {
             // A leader without heartbeats is fenced; see `Facts::goes_with_changes`.
             requests.retain(|request| *request != Request::BrokerHeartbeat);
         }
-        Facts {
-            brokers: args.get(&flags::BROKERS),
-            partitions: args.partitions().unsigned_abs(),
-            idle_partitions: args.get(&flags::IDLE_PARTITIONS).unsigned_abs(),
-            delivery_timeout_ms: args.get(&flags::DELIVERY_TIMEOUT).as_millis() as u64,
-            replicas: u32::from(args.replication_factor().unsigned_abs())
-                .min(self.replicas_max.unwrap_or(u32::MAX)),
-            changes_min_isr,
-            min_isr: match changes_min_isr {
-                true => 1,
-                false => args.min_insync_replicas().unsigned_abs(),
-            },
-            // The reference broker's internal topics require a majority of three replicas.
-            internal_min_isr: (args.is_our_broker() && uses_coordinators).then_some(2),
-            syncs: (is_started_here || args.declared_durability().is_some())
-                && args.durability() != DurabilityName::Replicated
-                && !needs_coordinators_disks,
-            needs_coordinators_disks,
-            has_shared_storage: args.has_shared_storage(),
-            is_leaderless: args.get(&flags::LEADERLESS),
-            recovers_uncleanly: args.is_our_broker(),
-            is_started_here,
-            has_group: args.has_group() || args.protocols().processors() > 0,
-            transactions: args.get(&flags::TRANSACTIONS),
-            requests,
-        }
+        facts.replicas = facts.replicas.min(self.replicas_max.unwrap_or(u32::MAX));
+        facts.requests = requests;
+        facts
+    }
+
+    /// Refuses a run with these flags and faults if it could destroy the user's data.
+    pub fn check_restarts(&self, args: &RunOptions, faults: &[Fault]) -> Result<(), String> {
+        let Some(open) = &self.driver else {
+            return Ok(());
+        };
+        let config = &args.resolve(0);
+        Restarts { config, open }.check_run(faults)
     }
 
     /// The flags and the schedule that run a plan.
@@ -176,6 +153,7 @@ impl Subject {
         args.validate()?;
         args.resolve(seed).check_broker_config()?;
         let schedule = schedule_of(&args, seed).map_err(|error| error.to_string())?;
+        self.check_restarts(&args, &schedule.faults)?;
         // What is stored must be what `replay` accepts.
         let text = schedules::to_toml(&schedule, &plan.chains, &[]);
         let file = ScheduleFile::parse("the plan", text);

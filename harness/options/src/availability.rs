@@ -7,6 +7,7 @@ use harness_base::threads::block_on;
 use harness_cluster::runtime::docker::clocks;
 use harness_cluster::runtime::{self, RuntimeChoice, RuntimeKind};
 use harness_run::OpenDriver;
+use harness_run::safety::Restarts;
 use nemesis_core::{Capability, FaultKind, Platform};
 
 use super::driven;
@@ -17,11 +18,12 @@ use crate::{Choice, RunOptions, RuntimeName, flags};
 pub struct ClusterFlags(pub Settings);
 
 #[rustfmt::skip]
-static FLAGS: [&dyn AnyFlag; 16] = [
+static FLAGS: [&dyn AnyFlag; 19] = [
     &flags::DRIVER, &flags::COMPOSE, &flags::BOOTSTRAP, &flags::TARGET, &flags::IMAGE,
     &flags::RUNTIME, &flags::BROKERS, &flags::CLIENT_CONFIG_FILE, &flags::CLIENT_CONFIG,
     &flags::COMPOSE_PROJECT, &flags::DURABILITY, &flags::KUBERNETES, &flags::SELECTOR,
     &flags::HARNESS_IMAGE, &flags::POD_PATCH, &flags::SCHEDULING_TIMEOUT,
+    &flags::DURABLE_SERVICES, &flags::ALLOW_DATA_LOSS, &flags::ALLOW_OUTSIDE_ACCESS,
 ];
 
 flags::clap_args!(
@@ -106,10 +108,13 @@ pub fn why_not(args: &RunOptions, open: Option<&OpenDriver>, kind: FaultKind) ->
     let mut args = args.clone();
     args.set_nemesis(vec![kind], Choice::Named);
     args.leave_time_for_upgrade();
-    let why = args
-        .validate()
-        .err()
-        .or_else(|| driven::why_not(open?, kind));
+    let why = args.validate().err().or_else(|| {
+        let restarts = Restarts {
+            open: open?,
+            config: &args.resolve(0),
+        };
+        driven::why_not(&restarts, kind)
+    });
     let why = why.or_else(|| Some(crate::schedule_of(&args, 0).err()?.to_string()))?;
     let flag = format!("--nemesis {kind}");
     let rest = why.strip_prefix(&flag).unwrap_or(&why);

@@ -16,7 +16,9 @@ use harness_cluster::target::Setting;
 use harness_security::harmless::is_harmless;
 use harness_security::java_properties::{self, Entry};
 use harness_security::{file, secrets, text_of};
+use nemesis_core::Platform;
 
+use self::destinations::TestCluster;
 use super::{RunOptions, flags, settings};
 
 const FILE_MIB_MAX: u64 = 1;
@@ -122,28 +124,37 @@ impl BrokerConfigFile {
             .collect()
     }
 
-    /// What the user should know before a broker starts. It quotes no value.
-    fn remarks(&self, given: &[Setting], services: &[String]) -> Vec<String> {
-        let path = self.path.display();
-        let mut remarks = Vec::new();
-        if !self.left_out.is_empty() {
-            let names = Vec::from_iter(self.left_out.iter().map(|entry| entry.key.as_str()));
-            let names = names.join(", ");
-            remarks.push(format!("note: {path}: the target keeps its own {names}"));
+    fn mention_left_out(&self) {
+        // The harness that started this one has printed them.
+        let is_child = namespaces::inside() || std::env::var_os(settings::NONE).is_some();
+        if is_child || self.left_out.is_empty() {
+            return;
         }
+        // A hunt reads the file again for each plan.
+        static PRINTED: Once = Once::new();
+        PRINTED.call_once(|| {
+            let names = Vec::from_iter(self.left_out.iter().map(|entry| entry.key.as_str()));
+            let path = self.path.display();
+            notice!("{path}: the target keeps its own {}", names.join(", "));
+        });
+    }
+
+    /// Refuses a setting that names something outside the test cluster. It quotes no value.
+    fn check_contained(&self, given: &[Setting], cluster: &TestCluster) -> Result<(), String> {
         let in_force = Vec::from_iter(self.settings().chain(given.iter().cloned()));
         for entry in &self.for_brokers {
             let Entry { key, value, .. } = entry;
-            if let Some(destination) = destinations::outside(key, value, &in_force, services) {
-                remarks.push(format!(
-                    "warning: {path}:{}: {key} names {destination} outside the test cluster, where \
-                     the test brokers may write or delete data; remove it, or override it with \
-                     --broker-config",
+            if let Some(destination) = destinations::outside(key, value, &in_force, cluster) {
+                return Err(format!(
+                    "{}:{}: {key} names {destination} outside the test cluster, where the test \
+                     brokers may write or delete data; remove it, override it with \
+                     --broker-config, or add --allow-outside-access if that data is expendable",
+                    self.path.display(),
                     entry.line
                 ));
             }
         }
-        remarks
+        Ok(())
     }
 }
 
@@ -206,27 +217,20 @@ impl RunOptions {
         for (key, value) in file.settings() {
             conceal_unless_harmless(&key, &value);
         }
-        self.print_remarks(&file, &given);
+        if !self.get(&flags::ALLOW_OUTSIDE_ACCESS) {
+            let services = self.target_file().map(|target| target.service_instances());
+            let cluster = TestCluster {
+                services: services.unwrap_or_default(),
+                has_own_loopback: self.platform() != Platform::Local,
+            };
+            file.check_contained(&given, &cluster)?;
+        }
+        file.mention_left_out();
         self.derive(
             &flags::BROKER_CONFIG,
             file.settings().chain(given).collect(),
         );
         self.check_templates()
-    }
-
-    fn print_remarks(&self, file: &BrokerConfigFile, given: &[Setting]) {
-        // The harness that started this one has printed them.
-        if namespaces::inside() || std::env::var_os(settings::NONE).is_some() {
-            return;
-        }
-        // A hunt reads the file again for each plan.
-        static PRINTED: Once = Once::new();
-        PRINTED.call_once(|| {
-            let services = self.target_file().map(|target| target.service_instances());
-            for remark in file.remarks(given, &services.unwrap_or_default()) {
-                notice!("{remark}");
-            }
-        });
     }
 
     /// The values of `--broker-config-file` that a properties file must spell as the user did.

@@ -8,6 +8,7 @@ use harness_base::threads::block_on;
 use harness_cluster::runtime::docker::ComposeDriver;
 use harness_cluster::runtime::driver::pods::Reach;
 use harness_run::OpenDriver;
+use harness_run::safety::{self, Restarts};
 use harness_security::secrets;
 use nemesis_core::Capability;
 use nemesis_core::{Action, FaultKind, Listener};
@@ -31,7 +32,10 @@ pub fn open_with(args: &mut RunOptions, lock: bool) -> Result<Option<OpenDriver>
     {
         args.set(&flags::COMPOSE_PROJECT, name);
     }
-    let Some(open) = args.resolve(0).open_driver(lock)? else {
+    let config = args.resolve(0);
+    let open = config.open_driver(lock)?;
+    safety::check_topics(&config, open.as_ref()).map_err(|why| (Exit::Usage, why))?;
+    let Some(open) = open else {
         // These faults may name any broker, so the schedule needs their number.
         let names_brokers =
             |kind: &FaultKind| kind.is_of_the_wire() || kind.needs(Capability::Reassignments);
@@ -58,9 +62,16 @@ pub fn open_with(args: &mut RunOptions, lock: bool) -> Result<Option<OpenDriver>
     let checked = args.read_schedule();
     checked.map_err(|error| (Exit::Usage, format!("{error:#}")))?;
     args.validate_layout().map_err(|why| (Exit::Usage, why))?;
-    let in_all = |kind: &FaultKind| why_not(&open, *kind).is_none() && driver.is_in_all(*kind);
+    let restarts = Restarts {
+        config: &config,
+        open: &open,
+    };
+    let in_all = |kind: &FaultKind| {
+        let is_possible = why_not(&restarts, *kind).is_none();
+        is_possible && driver.is_in_all(*kind) && !restarts.loses_data(*kind)
+    };
     args.driven = Some(FaultKind::every().filter(in_all).collect());
-    let refused = |kind| Some(format!("--nemesis {kind}: {}", why_not(&open, kind)?));
+    let refused = |kind| Some(format!("--nemesis {kind}: {}", why_not(&restarts, kind)?));
     if let Some(why) = kinds(args).into_iter().find_map(refused) {
         return Err((Exit::Usage, why));
     }
@@ -126,9 +137,11 @@ fn keep_log(folder: &Folder, container: &str, log: &[u8]) -> String {
 }
 
 /// Why a driver's cluster cannot have a fault, and what would enable it.
-pub fn why_not(open: &OpenDriver, kind: FaultKind) -> Option<String> {
+pub fn why_not(restarts: &Restarts<'_>, kind: FaultKind) -> Option<String> {
     // The harness runs the clients and the Kafka proxy, so their faults need no driver support.
-    open.driver.why_not(kind).filter(|_| kind.needs_brokers())
+    let lack = restarts.open.driver.why_not(kind);
+    let lack = lack.filter(|_| kind.needs_brokers());
+    lack.or_else(|| restarts.check_kind(kind).err())
 }
 
 /// The kinds that were asked for, and those of a replayed schedule.

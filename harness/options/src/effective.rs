@@ -86,8 +86,11 @@ impl RunOptions {
                 let (driven, target) = (self.driven.as_ref(), self.target_file());
                 let layout = self.layout();
                 let is_described = target.is_some() || !layout.services.is_empty();
+                let facts = self.facts();
+                let may_overlap = self.get(&flags::OVERLAP) || *choice == Choice::Random;
                 let possible = |kind: &FaultKind| {
                     (disks || !kind.is_of_disks())
+                        && facts.promises_kind(*kind, may_overlap)
                         && (self.get(&flags::BOOTSTRAP).is_none() || kind.is_of_clients())
                         && (self.has_places() || !kind.needs_client_ids())
                         && driven.is_none_or(|kinds| kinds.contains(kind))

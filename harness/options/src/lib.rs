@@ -28,6 +28,7 @@ mod names;
 mod odd_list;
 mod plan;
 mod programs;
+mod promise;
 mod protocols;
 pub mod repeat;
 mod requests;
@@ -58,6 +59,7 @@ pub use plan::{Plan, Step};
 pub use programs::{
     add_defaults_of_programs, command_of_file, defaults_of_programs, remember_secrets,
 };
+pub use promise::Facts;
 pub use run_options::RunOptions;
 pub use schedule::chains_of;
 pub use schedule::{schedule_of, schedule_spec};

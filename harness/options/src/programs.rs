@@ -17,7 +17,7 @@ use harness_workload::workloads::{
     APPLICATION, ApplicationFile, ApplicationTopics, CLIENT_COMMAND, DELETE_RECORDS, EXEC,
     GUARANTEE, IN_CONTAINER, IN_ORDER, INPUT_RATE, VERIFIABLE_CONSUMER, VERIFIABLE_PRODUCER,
 };
-use nemesis_core::{Fault, FaultKind, Target};
+use nemesis_core::{Fault, FaultKind};
 
 use super::compaction::add_missing;
 use super::settings::{Layer, Setting, defaults_layer};
@@ -163,23 +163,6 @@ impl RunOptions {
                  name either; rename one of them"
             )),
             None => Ok(names),
-        }
-    }
-
-    /// An application is not to blame for what its database loses, so drawn faults end only those
-    /// of its services that are durable. The others hit a leader instead.
-    pub(super) fn spare_services_of_application(&self, faults: &mut [Fault]) {
-        let mut spared = self.application_services().unwrap_or_default();
-        spared.retain(|name| !self.is_durable(name));
-        let ending = faults
-            .iter_mut()
-            .filter(|fault| fault.action.kind().stops_brokers());
-        for fault in ending.filter(|fault| fault.action.kind() != FaultKind::Pause) {
-            if let Some(target) = fault.action.target_mut()
-                && matches!(target, Target::Service { name, .. } if spared.contains(name))
-            {
-                *target = Target::Leader { partition: 0 };
-            }
         }
     }
 

@@ -100,11 +100,15 @@ pub fn to_toml(args: &RunOptions, schedule: &Schedule) -> String {
         .chunk_by(|a, b| a.is(b.flag))
     {
         let flag = of_flag[0].flag.name;
-        if settings.iter().all(|(name, _)| name != flag) && !OF_FAULTS.contains(&flag) {
+        if settings.iter().all(|(name, _)| name != flag) && is_for_file(flag) {
             settings.push((flag.to_owned(), as_toml(of_flag)));
         }
     }
     schedules::to_toml(schedule, &chains_of(args, schedule.seed), &settings)
+}
+
+fn is_for_file(flag: &str) -> bool {
+    !OF_FAULTS.contains(&flag) && !flags::is_allowance(flag)
 }
 
 fn as_toml(values: &[Setting]) -> toml::Value {

@@ -46,7 +46,7 @@ fn without_ambush(args: &RunOptions, seed: u64) -> Result<Schedule, SpecError> {
             let mut schedule = Schedule::generate(seed, &spec)?;
             schedule.aim_at(&args.requests());
             args.layout().aim_at_disks(&mut schedule.faults);
-            args.spare_services_of_application(&mut schedule.faults);
+            args.spare_services(&mut schedule.faults);
             args.aim_at_application(&mut schedule.faults);
             Ok(schedule)
         }

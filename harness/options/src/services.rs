@@ -1,6 +1,7 @@
 //! The supporting services of the cluster under test, and the faults that make sense in it.
 
 use harness_base::source::SourceError;
+use harness_run::safety;
 use nemesis_core::{Fault, FaultKind, Layout, Service, Target};
 
 use super::RunOptions;
@@ -61,21 +62,30 @@ impl RunOptions {
             || self.application_services().is_err()
     }
 
-    fn durable_services(&self) -> Vec<String> {
-        let list = self.get(&flags::DURABLE_SERVICES).unwrap_or_default();
-        let names = list
-            .split(',')
-            .map(str::trim)
-            .filter(|name| !name.is_empty());
-        names.map(str::to_owned).collect()
+    fn durable_services(&self) -> impl Iterator<Item = &str> {
+        safety::durable_services(self.text(&flags::DURABLE_SERVICES))
     }
 
     /// Whether a service is declared to lose nothing when it is killed or loses power.
     #[must_use]
     pub fn is_durable(&self, service: &str) -> bool {
-        self.durable_services().iter().any(|name| name == service)
+        self.durable_services().any(|name| name == service)
             || (self.target_file()).is_some_and(|file| file.is_durable(service))
             || (self.application_container()).is_some_and(|own| own.is_durable(service))
+    }
+
+    /// Nobody is to blame for what a service loses, and that may be the user's data. So drawn
+    /// faults end only the services that are durable, and otherwise hit a leader instead.
+    pub(super) fn spare_services(&self, faults: &mut [Fault]) {
+        for fault in faults {
+            let kind = fault.action.kind();
+            if let Some(target) = fault.action.target_mut()
+                && (kind.ends_processes() || kind.loses_unsynced())
+                && matches!(target, Target::Service { name, .. } if !self.is_durable(name))
+            {
+                *target = Target::Leader { partition: 0 };
+            }
+        }
     }
 
     /// Checks that this run can execute a schedule file.
@@ -103,9 +113,9 @@ impl RunOptions {
             }
         }
         let services = self.services();
-        let mut durable = self.durable_services().into_iter();
+        let mut durable = self.durable_services();
         if !self.has_unknown_services()
-            && let Some(unknown) = durable.find(|name| !services.contains(name))
+            && let Some(unknown) = durable.find(|name| services.iter().all(|other| other != name))
         {
             return Err(format!(
                 "--durable-services: the project has no service `{unknown}` besides its brokers; \

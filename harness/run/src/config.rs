@@ -10,6 +10,7 @@ use harness_base::exit::Exit;
 use harness_base::flag::{Flag, InHunts, Optional, Shrink};
 use harness_base::source::SourceError;
 use harness_cluster::runtime::RuntimeName;
+use harness_cluster::runtime::docker::CopyOptions;
 use harness_cluster::runtime::driver::pods::Selection;
 use harness_cluster::runtime::sim::Ambush;
 use harness_cluster::target::{DurabilityName, Setting, Target};
@@ -24,6 +25,7 @@ use nemesis_core::{Chain, FaultKind};
 use serde::{Deserialize, Serialize, Serializer};
 
 use crate::driver::OpenDriver;
+use crate::safety::ALLOW_OUTSIDE_ACCESS;
 
 /// Kafka's name for `--min-insync-replicas`.
 pub const MIN_ISR: &str = "min.insync.replicas";
@@ -316,14 +318,17 @@ impl Config {
                 .map(Some);
         }
         let (file, compose) = (&self.cluster.driver, &self.cluster.compose);
-        let for_disks = FaultKind::every().any(|it| it.needs_data() && self.has_fault(it));
+        let copy = CopyOptions {
+            for_disks: FaultKind::every().any(|kind| kind.needs_data() && self.has_fault(kind)),
+            may_reach_outside: self.workload.flags.get(&ALLOW_OUTSIDE_ACCESS),
+        };
         OpenDriver::open(
             file.as_deref(),
             compose
                 .as_deref()
                 .map(|it| (it, self.cluster.compose_project.as_deref())),
             &self.clients.access,
-            (lock, for_disks),
+            (lock, copy),
             &self.limits(),
         )
     }

@@ -8,7 +8,7 @@ use harness_base::exit::Exit;
 use harness_base::limits::Limits;
 use harness_base::threads::block_on;
 use harness_cluster::artifacts::Executable;
-use harness_cluster::runtime::docker::ComposeDriver;
+use harness_cluster::runtime::docker::{ComposeDriver, CopyOptions};
 use harness_cluster::runtime::driver::pods::{PodDriver, Purpose, Selection};
 use harness_cluster::runtime::driver::{Driver, FileDriver};
 use harness_kafka::kafka::Brokers;
@@ -45,7 +45,7 @@ impl OpenDriver {
         file: Option<&Path>,
         compose: Option<(&Path, Option<&str>)>,
         access: &Access,
-        (lock, for_disks): (bool, bool),
+        (lock, copy): (bool, CopyOptions),
         limits: &Limits,
     ) -> Result<Option<Self>, (Exit, String)> {
         let mut locks = Locks::default();
@@ -65,11 +65,11 @@ impl OpenDriver {
                 }
                 let harness = Executable::this().map_err(|it| (Exit::Internal, it.to_string()))?;
                 let connector = access.connector.clone();
-                let found = block_on(ComposeDriver::open_within(
+                let found = block_on(ComposeDriver::open_with(
                     (path, name),
                     connector,
                     &harness,
-                    for_disks,
+                    copy,
                     limits,
                 ));
                 let found = found.map_err(|error| (Exit::Internal, error.to_string()))?;

@@ -39,6 +39,7 @@ mod recovery;
 mod replicas;
 mod reuse;
 pub mod roles;
+pub mod safety;
 mod settings;
 mod setup;
 mod sharing;

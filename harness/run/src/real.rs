@@ -45,6 +45,7 @@ use crate::phases::Session;
 use crate::points::Watch;
 use crate::proxies::Proxies;
 use crate::recorded::{Check, Recorded};
+use crate::safety::{ALLOW_OUTSIDE_ACCESS, Restarts};
 use crate::settings::{self, ConfigEvent};
 use crate::sharing::Sharing;
 use crate::shutdown::{Shutdown, ShutdownSignal};
@@ -56,6 +57,11 @@ const REMOVED_WITHIN: Duration = Duration::from_secs(10);
 
 pub fn run(config: &Config, schedule: &Schedule, observer: Observer) -> anyhow::Result<Outcome> {
     let source = ClusterSource::of(config, &schedule.spec.kinds)?;
+    // A program that uses the library has not asked yet.
+    if let ClusterSource::Driver(open) = &source {
+        let checked = Restarts { config, open }.check_run(&schedule.faults);
+        checked.map_err(anyhow::Error::msg)?;
+    }
     concealed::wipe_command_line();
     let tokio = runtime()?;
     let recorded = tokio.block_on(async {
@@ -535,6 +541,7 @@ impl Backend for RealRun<'_> {
             folder: self.folder.path(),
             bootstrap: &self.testbed.bootstrap,
             limits: self.testbed.limits(),
+            may_reach_outside: self.config.workload.flags.get(&ALLOW_OUTSIDE_ACCESS),
         };
         let deployed = Deployed::new(description, &owner).await;
         let deployed = Arc::new(deployed.map_err(anyhow::Error::msg)?);

@@ -63,6 +63,20 @@ pub fn parse(
     }
 }
 
+/// A file or a variable would also allow the damage on the next cluster that a command names.
+fn refuse_stored_allowances(origins: &Origins) -> Result<(), ParseError> {
+    for (flag, setting) in &origins.taken {
+        if flags::is_allowance(flag) && setting.origin.is_stored() && !setting.is_turned_off() {
+            return Err(ParseError::Inapplicable(format!(
+                "{}: `{flag}` holds for one command only; remove it there, and give --{flag} on \
+                 the command line",
+                setting.origin
+            )));
+        }
+    }
+    Ok(())
+}
+
 /// An error may also be the help that the arguments ask for.
 fn matches_of(clap: &clap::Command, arguments: &[OsString]) -> Result<ArgMatches, clap::Error> {
     match clap.clone().try_get_matches_from(arguments) {
@@ -166,6 +180,7 @@ impl Line<'_> {
             arguments.extend(setting.words(flag).into_iter().map(OsString::from));
         }
         origins.taken = all;
+        refuse_stored_allowances(origins)?;
         let mut command = self.parse_again(arguments)?;
         if let Command::Run(options) = &mut command {
             let origin = |flag: &str| Some(origins.taken.get(flag)?.origin.clone());
@@ -180,6 +195,7 @@ impl Line<'_> {
     fn other(&self, typed: Command, origins: &mut Origins) -> Result<Command, ParseError> {
         self.note_foreign_switches(self.name, origins);
         origins.taken = self.settings_of(&typed, origins)?;
+        refuse_stored_allowances(origins)?;
         let mut added = Vec::new();
         for (flag, setting) in &origins.taken {
             if setting.origin.is_stored() {

@@ -340,6 +340,10 @@ impl<'a> Footprint<'a> {
                     service.files[0].display()
                 ),
             });
+            steps.push(match self.args.get(&flags::ALLOW_OUTSIDE_ACCESS) {
+                true => "let those containers USE OUTSIDE BUCKETS AND DATABASES".to_owned(),
+                false => "cut those containers off from outside systems".to_owned(),
+            });
         } else if let Some(command) = workload.command() {
             steps.push(format!("run `{command}`, and leave whatever that creates"));
         }
@@ -378,8 +382,8 @@ impl<'a> Footprint<'a> {
     fn victims(&self, kind: FaultKind) -> String {
         let layout = self.args.layout();
         let mut services = layout.services;
-        // Unlike a run, a hunt spares a service the faults that it need not survive.
-        if !self.drawn.is_empty() {
+        // Only a schedule file aims a fault at a service that need not survive it.
+        if !self.drawn.is_empty() || self.args.faults.is_none() && kind.ends_processes() {
             services.retain(|name| {
                 let has_disk = !layout.without_disk.contains(name);
                 let service = Service::new(name.clone(), has_disk, self.args.is_durable(name));

@@ -304,6 +304,7 @@ fn open(
         job.is_given(&flags::DRY_RUN),
     )?;
     subject.args.validate().map_err(usage)?;
+    subject.check_restarts(&subject.args, &[]).map_err(usage)?;
     if let Some(kinds) = typed {
         check_single_broker(&subject.args, &kinds)?;
         return Ok((subject, kinds));

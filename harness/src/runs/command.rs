@@ -10,6 +10,7 @@ use harness_hunt::investigation::Reproduction;
 use harness_options::Plan;
 use harness_options::store::Stored;
 use harness_results::ci::Shard;
+use harness_run::safety::Restarts;
 use harness_run::{Config, Outcome};
 use nemesis_core::{Platform, Schedule};
 use serde_json::json;
@@ -77,6 +78,9 @@ pub(crate) fn try_carry_out(
     let schedule = schedule_of(args, seed).map_err(|error| usage(error.to_string()))?;
     let mut config = args.resolve(seed);
     config.cluster.open_driver = driver;
+    if let Some(restarts) = Restarts::of(&config) {
+        restarts.check_run(&schedule.faults).map_err(usage)?;
+    }
     config.folder = std::env::var_os(seeds::FOLDER).map(Into::into);
     if let Some(form) = args.get(&flags::DRY_RUN) {
         print_dry_run(args, &config, &schedule, form);

@@ -126,6 +126,8 @@ fn settings(args: &ReplayArgs, stored: &RunFile) -> anyhow::Result<RunOptions> {
         let other_clients =
             runtime == RuntimeName::Sim || runtime != there && there == RuntimeName::External;
         let elsewhere = match flag {
+            // Its addresses and files may lead to another cluster by now.
+            _ if flags::is_allowance(flag) => true,
             "bootstrap" => runtime != there,
             "client-config-file" => other_clients || args.client_config_file.is_some(),
             "client-config" | "secure" => other_clients,

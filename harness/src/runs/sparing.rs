@@ -1,4 +1,5 @@
-//! The flags with which `replay`, `shrink` and `cause` do less to a cluster than the stored run.
+//! The flags with which `replay`, `shrink` and `cause` do less to a cluster than the stored run,
+//! and those that allow again what it was allowed.
 
 use harness_base::exit::Exit;
 use harness_base::flag::Settings;
@@ -17,18 +18,26 @@ flags::clap_args!(
     flags::ALL
         .iter()
         .copied()
-        .filter(|flag| flags::is_sparing(flag)),
-    |_, arg| arg.help_heading("Do less than the stored run did"),
+        .filter(|flag| flags::is_sparing(flag) || flags::is_allowance(flag.name)),
+    |flag, arg| arg.help_heading(match flags::is_sparing(flag) {
+        true => "Do less than the stored run did",
+        false => "Allow again what the stored run was allowed",
+    }),
     |settings| Ok(Self(settings))
 );
 
 impl Sparing {
     pub fn is_given(&self) -> bool {
-        self.0.iter().len() > 0
+        self.0.iter().any(|setting| flags::is_sparing(setting.flag))
     }
 
     /// Adds these flags to those of a stored run.
     pub fn apply(&self, run: &mut RunOptions) {
+        for allowance in [&flags::ALLOW_DATA_LOSS, &flags::ALLOW_OUTSIDE_ACCESS] {
+            if self.0.get(allowance) {
+                run.set(allowance, true);
+            }
+        }
         if self.0.get(&flags::NO_RESTART) {
             run.set(&flags::NO_RESTART, true);
             let stored = run.get(&flags::COMPARE_REPLICAS).unwrap_or_default();

@@ -198,7 +198,7 @@ fn a_topic_that_exists_is_refused_unless_allowed_and_is_never_deleted() {
     let (flags, script) = (format!("--bootstrap {at}"), format!("{READ} >store"));
     assert_exit(
         &exec(&flags, dir.path(), file, &script),
-        5,
+        64,
         "topic orders exists already",
     );
     assert_eq!(kcat("-C -e -q -t orders"), "7\n");

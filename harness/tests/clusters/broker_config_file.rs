@@ -194,7 +194,7 @@ fn the_bundle_masks_what_an_earlier_release_has_stored() {
 
 #[needs(docker)]
 #[test]
-fn a_dry_run_warns_of_what_is_outside_the_test_cluster() {
+fn a_dry_run_refuses_what_is_outside_the_test_cluster() {
     let properties = "s3.wal.path=0@s3://INVENTED?region=x\nmetrics.host=localhost\n\
                       tier.bucket=INVENTED\nnum.io.threads=4\nINVENTEDstray\n";
     let project = Project::new("", properties.as_bytes());
@@ -204,7 +204,7 @@ fn a_dry_run_warns_of_what_is_outside_the_test_cluster() {
     );
     assert_exit(
         &output,
-        0,
+        64,
         "server.properties:1: s3.wal.path names a bucket",
     );
     assert_no_secret_printed(&output);
@@ -217,8 +217,8 @@ fn a_dry_run_warns_of_what_is_outside_the_test_cluster() {
         ));
         assert_exit(
             &output,
-            0,
-            "server.properties:3: tier.bucket names a bucket",
+            64,
+            "server.properties:1: s3.wal.path names a bucket",
         );
         assert_no_secret_printed(&output);
     }

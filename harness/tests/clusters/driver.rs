@@ -39,6 +39,7 @@ impl Cluster {
             .collect();
         let mut text = format!(
             r#"
+keeps-data = true
 [commands]
 start = '''
 flock --no-fork $NODE_ID.lock \
@@ -302,7 +303,11 @@ fn brokers_that_keep_no_data_are_not_restarted_for_a_second_read() {
     let cluster = Cluster::new("");
     let path = cluster.path("driver.toml");
     let text = std::fs::read_to_string(&path).expect("a file");
-    std::fs::write(&path, format!("keeps-data = false\n{text}")).expect("written");
+    std::fs::write(
+        &path,
+        text.replace("keeps-data = true", "keeps-data = false"),
+    )
+    .expect("written");
     let output = cluster.run(&["--nemesis", "none", "--time", "1"]);
     assert_exit(&output, 0, "were read back;");
     assert!(!String::from_utf8_lossy(&output.stderr).contains("restart:"));

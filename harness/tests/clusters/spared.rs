@@ -37,7 +37,7 @@ fn a_hunt_that_is_told_not_to_restart_calls_no_command_of_the_driver() {
         TcpStream::connect(client).is_ok()
     });
     let driver = format!(
-        "[commands]\nstart = 'echo start >>calls'\nstop = 'echo stop >>calls'\n\
+        "keeps-data = true\n[commands]\nstart = 'echo start >>calls'\nstop = 'echo stop >>calls'\n\
          kill = 'echo kill >>calls'\n[[node]]\nid = 1\naddress = '{client}'\n"
     );
     std::fs::write(dir.path().join("driver.toml"), driver).expect("written");

@@ -82,7 +82,8 @@ impl Drop for Broker {
 fn driver(dir: &Path, stop: &str) -> String {
     let port = free_port();
     let text = format!(
-        "[commands]\nstart = '{HARNESS} {} >>log 2>&1 & echo $! >pid'\nstop = '{stop}'\n\
+        "keeps-data = true\n\
+         [commands]\nstart = '{HARNESS} {} >>log 2>&1 & echo $! >pid'\nstop = '{stop}'\n\
          kill = 'kill -KILL $(cat pid)'\n[[node]]\nid = 1\naddress = '127.0.0.1:{port}'\n",
         broker_words(port, free_port(), "")
     );

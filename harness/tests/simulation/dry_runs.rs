@@ -44,7 +44,7 @@ impl Place {
     fn new() -> Self {
         let dir = tempfile::tempdir().expect("a folder");
         let broker = TcpListener::bind("127.0.0.1:0").expect("a port");
-        let mut driver = "[commands]\n".to_owned();
+        let mut driver = "keeps-data = true\n[commands]\n".to_owned();
         for command in ["start", "stop", "kill", "pause", "resume"] {
             driver += &format!("{command} = 'echo {command} >>calls'\n");
         }

@@ -4,14 +4,19 @@
 use std::fs;
 use std::io;
 use std::net::Ipv4Addr;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 
 use nix::ifaddrs::getifaddrs;
 use nix::sys::signal::{Signal, kill};
+use nix::sys::statfs::{FsType, TMPFS_MAGIC, statfs};
 use nix::unistd::Pid;
+
+use crate::sidecar::WrittenFile;
 
 /// `TCP_LISTEN`
 const LISTEN: &str = "0A";
+const RAMFS_MAGIC: FsType = FsType(0x8584_58f6);
 
 /// The IPv4 addresses of this network namespace, without loopback.
 pub fn addresses() -> io::Result<Vec<Ipv4Addr>> {
@@ -70,6 +75,24 @@ pub fn open_files(pid: i32) -> impl Iterator<Item = PathBuf> {
         .into_iter()
         .flatten();
     files.filter_map(|file| fs::read_link(file.ok()?.path()).ok())
+}
+
+/// The regular files that a process has open for writing.
+pub fn written_files(pid: i32) -> impl Iterator<Item = WrittenFile> {
+    let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).into_iter();
+    let written = |descriptor: fs::DirEntry| {
+        // The permissions of the link show the mode in which the file was opened.
+        let is_writable = descriptor.metadata().ok()?.mode() & libc::S_IWUSR != 0;
+        let file = fs::metadata(descriptor.path()).ok()?;
+        let path = fs::read_link(descriptor.path()).ok()?;
+        let is_stored = file.is_file() && file.nlink() > 0 && path.is_absolute();
+        let file_system = statfs(&descriptor.path()).ok()?.filesystem_type();
+        (is_writable && is_stored).then(|| WrittenFile {
+            path: path.to_string_lossy().into_owned().into(),
+            is_in_memory: [TMPFS_MAGIC, RAMFS_MAGIC].contains(&file_system),
+        })
+    };
+    descriptors.flatten().flatten().filter_map(written)
 }
 
 pub struct Socket {

@@ -3,10 +3,12 @@
 //! * `sidecar` is `hold` for a network namespace that outlives it. It removes all rules when it
 //!   starts, and when its standard input ends, which the engine does when the harness dies.
 //! * `survey` and `survey-kafka` print the namespace's sockets as a [`Survey`].
+//! * `written-files` prints each [`WrittenFile`] of the processes that it can see.
 
 use std::ffi::OsString;
 use std::io::{self, Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddrV4, TcpStream};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::thread;
 use std::time::Duration;
@@ -14,7 +16,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::nft::Rules;
-use super::{connections, hold};
+use super::{connections, hold, host};
 
 /// The line that `sidecar` prints when it accepts commands.
 pub const READY: &str = "ready";
@@ -34,12 +36,26 @@ pub struct Survey {
     pub connections: Vec<(SocketAddrV4, SocketAddrV4)>,
 }
 
+/// A regular file that a process has open for writing.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct WrittenFile {
+    /// Its path, as that process sees it.
+    pub path: PathBuf,
+    /// Whether its file system is a tmpfs or a ramfs.
+    pub is_in_memory: bool,
+}
+
 /// Runs one of this module's commands; `None` if `arguments` name another.
 pub(crate) fn main(arguments: &[OsString]) -> Option<ExitCode> {
     let done = match arguments.get(1)?.to_str()? {
         "sidecar" => hold_until_end_of_input(),
         "survey" => print_survey(false),
         "survey-kafka" => print_survey(true),
+        "written-files" => {
+            let files = Vec::from_iter(host::processes().flat_map(host::written_files));
+            writeln!(io::stdout(), "{}", serde_json::json!(files))
+        }
         _ => return None,
     };
     if let Err(error) = &done {

@@ -170,6 +170,14 @@ impl FaultKind {
         self.definition().outage != Outage::None
     }
 
+    /// Whether it ends the processes of its targets, which lose what they have only in memory.
+    #[must_use]
+    pub fn ends_processes(self) -> bool {
+        self.stops_brokers() && self != Self::Pause
+            || self.commands().contains(&ProcessCommand::Start)
+            || self.needs(Capability::Rollouts)
+    }
+
     /// Returns what it does to its targets.
     #[must_use]
     pub fn effects(self) -> &'static [FaultEffect] {

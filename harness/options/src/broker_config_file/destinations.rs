@@ -26,6 +26,20 @@ impl fmt::Display for Destination {
     }
 }
 
+/// The hosts that belong to the test cluster.
+pub(super) struct TestCluster {
+    /// The names of the target's own services.
+    pub services: Vec<String>,
+    /// Plain processes share `localhost` with the user's own servers.
+    pub has_own_loopback: bool,
+}
+
+impl TestCluster {
+    fn has(&self, host: &str) -> bool {
+        self.has_own_loopback && is_loopback(host) || self.services.iter().any(|name| name == host)
+    }
+}
+
 // Each list is a string of words.
 const BUCKET_SCHEMES: &str = "s3 s3a s3n gs gcs az azure azblob abfs abfss adl wasb wasbs oss cos \
     cosn obs oci r2 swift";
@@ -50,15 +64,15 @@ fn has(list: &str, word: &str) -> bool {
 }
 
 /// What a setting names outside the test cluster, if anything. `in_force` are all settings of the
-/// brokers, and `services` the names of the target's own services.
+/// brokers.
 pub(super) fn outside(
     key: &str,
     value: &str,
     in_force: &[Setting],
-    services: &[String],
+    cluster: &TestCluster,
 ) -> Option<Destination> {
-    match locate(key, value, services) {
-        Location::Outside(Destination::Bucket) if has_own_store(key, in_force, services) => None,
+    match locate(key, value, cluster) {
+        Location::Outside(Destination::Bucket) if has_own_store(key, in_force, cluster) => None,
         Location::Outside(destination) => Some(destination),
         Location::Inside | Location::Nowhere => None,
     }
@@ -73,7 +87,7 @@ enum Location {
     Nowhere,
 }
 
-fn locate(key: &str, value: &str, services: &[String]) -> Location {
+fn locate(key: &str, value: &str, cluster: &TestCluster) -> Location {
     let value = value.trim().to_lowercase();
     let named = by_name(key);
     let is_unset = matches!(value.as_str(), "" | "null" | "none");
@@ -84,7 +98,7 @@ fn locate(key: &str, value: &str, services: &[String]) -> Location {
         return Location::Nowhere;
     }
     let mentions = Mentions::of(&value, is_secret(key));
-    let is_inside = |host: &str| is_loopback(host) || services.iter().any(|name| name == host);
+    let is_inside = |host: &str| cluster.has(host);
     let destination = mentions.destination.or(named);
     if !mentions.hosts.iter().all(|host| is_inside(host)) {
         return Location::Outside(destination.unwrap_or(Destination::Endpoint));
@@ -103,7 +117,7 @@ fn locate(key: &str, value: &str, services: &[String]) -> Location {
 
 /// Whether the endpoint that belongs to a bucket is in the test cluster, as `s3.endpoint` belongs
 /// to `s3.bucket`.
-fn has_own_store(key: &str, in_force: &[Setting], services: &[String]) -> bool {
+fn has_own_store(key: &str, in_force: &[Setting], cluster: &TestCluster) -> bool {
     let Some((prefix, _)) = key.split_once("bucket").or(key.split_once("container")) else {
         return false;
     };
@@ -112,7 +126,7 @@ fn has_own_store(key: &str, in_force: &[Setting], services: &[String]) -> bool {
         rest.starts_with("endpoint") || rest.starts_with("api_endpoint")
     };
     let endpoints = in_force.iter().filter(|(name, _)| is_its_endpoint(name));
-    let locations = Vec::from_iter(endpoints.map(|(name, value)| locate(name, value, services)));
+    let locations = Vec::from_iter(endpoints.map(|(name, value)| locate(name, value, cluster)));
     let is_outside = |location: &Location| matches!(location, Location::Outside(_));
     locations.contains(&Location::Inside) && !locations.iter().any(is_outside)
 }
@@ -247,7 +261,21 @@ mod tests {
     fn first_of(lines: &str) -> Option<Destination> {
         let pairs = lines.lines().filter_map(|line| line.split_once('='));
         let all = Vec::from_iter(pairs.map(|(key, value)| (key.to_owned(), value.to_owned())));
-        outside(&all[0].0, &all[0].1, &all, &["minio".to_owned()])
+        let cluster = TestCluster {
+            services: vec!["minio".to_owned()],
+            has_own_loopback: true,
+        };
+        outside(&all[0].0, &all[0].1, &all, &cluster)
+    }
+
+    #[test]
+    fn localhost_is_outside_a_cluster_of_plain_processes() {
+        let cluster = TestCluster {
+            services: Vec::new(),
+            has_own_loopback: false,
+        };
+        let url = "jdbc:postgresql://localhost/orders";
+        assert_eq!(outside("db.url", url, &[], &cluster), Some(Database));
     }
 
     #[test]

@@ -44,3 +44,13 @@ fn a_mistake_has_its_line_and_is_not_quoted() {
         assert!(!error.contains("sesame"), "{error}");
     }
 }
+
+#[test]
+fn an_outside_bucket_is_refused_unless_it_is_overridden_or_allowed() {
+    let file = b"a=1\ns3.bucket=orders";
+    let error = settings(file, "").unwrap_err();
+    assert!(error.contains(":2: s3.bucket names a bucket"), "{error}");
+    assert!(error.contains("--allow-outside-access"), "{error}");
+    assert!(settings(file, "--broker-config=s3.bucket=test").is_ok());
+    assert!(settings(file, "--allow-outside-access").is_ok());
+}

@@ -188,10 +188,6 @@ harness_base::flags! {
     /// also from `.env`, or else the file's only running project.
     COMPOSE_PROJECT: Optional<String> = Flag::parsed("compose-project", "NAME").of_cluster();
 
-    /// The services of --compose or --selector that keep what they have acknowledged through a
-    /// kill. A hunt kills no other service.
-    DURABLE_SERVICES: Optional<String> = Flag::parsed("durable-services", "NAME,..").of_cluster();
-
     /// The Kubernetes namespace to work in, with its context from `kubectl config get-contexts`
     /// (docs/kubernetes.md). The current context is never assumed.
     KUBERNETES: Optional<Namespace> = Flag::parsed("kubernetes", "CONTEXT/NAMESPACE")

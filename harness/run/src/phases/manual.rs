@@ -3,6 +3,7 @@
 //! A client connects to the socket in the run's folder, and sends one [`Order`] as a line of JSON.
 //! It gets a [`Reply`] once the effect was measured. Orders are carried out one after the other.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::os::fd::AsRawFd as _;
@@ -18,7 +19,7 @@ use harness_base::threads::lock;
 use harness_workload::traffic::Clients;
 use harness_workload::workloads::NEMESIS_SOCKET;
 use nemesis_core::executor::{ExecutedFault, ManualFaults};
-use nemesis_core::{Action, NemesisError, NodeId, Step, StepKind};
+use nemesis_core::{Action, FaultKind, NemesisError, NodeId, Step, StepKind};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{UnixListener, UnixStream};
@@ -27,6 +28,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
 use super::Run;
+use crate::safety::Restarts;
 
 const ORDER_BYTES_MAX: u64 = 4096;
 /// A client that sends nothing blocks the others for this long.
@@ -98,6 +100,8 @@ pub(crate) struct Orders {
     controls_brokers: bool,
     /// The clients connect through the Kafka proxy.
     has_proxy: bool,
+    /// The kinds that could destroy the user's data, each with its refusal.
+    unsafe_kinds: BTreeMap<FaultKind, String>,
     error: Option<NemesisError>,
 }
 
@@ -138,6 +142,9 @@ impl Orders {
 
     /// Refuses a fault that this run cannot inject.
     fn check(&self, action: &Action) -> Result<(), String> {
+        if let Some(refusal) = self.unsafe_kinds.get(&action.kind()) {
+            return Err(refusal.clone());
+        }
         let obstacle = match action.kind().is_of_the_wire() {
             true if !self.has_proxy => {
                 "the clients connect directly to this cluster; start `harness exec` with --proxy"
@@ -254,7 +261,10 @@ impl Run<'_> {
             self.executor(clients, Vec::new(), steps),
             !self.config.is_reference_broker(),
         );
+        let restarts = Restarts::of(self.config);
+        let refusal = |kind| Some((kind, restarts.as_ref()?.check_kind(kind).err()?));
         let orders = Orders {
+            unsafe_kinds: FaultKind::every().filter_map(refusal).collect(),
             socket,
             faults: ManualFaults::new(executor, start, is_foreign),
             brokers: self.testbed.brokers.ids().len() as u32,

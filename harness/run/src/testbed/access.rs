@@ -27,7 +27,7 @@ pub struct ClientAccess {
 
 /// Turns `SASL_SSL://host:9092,...` into `host:9092,...`. Like Kafka's clients, it takes the
 /// protocol from `security.protocol` alone.
-pub(super) fn without_protocols(bootstrap: &str) -> String {
+pub(crate) fn without_protocols(bootstrap: &str) -> String {
     let each = bootstrap.split(',');
     let each = each.map(|one| one.split_once("://").map_or(one, |(_, address)| address));
     Vec::from_iter(each).join(",")

@@ -33,12 +33,6 @@ impl Testbed {
                 return Ok(topic);
             }
         }
-        if !config.workload.application.allows_existing {
-            bail!(
-                "topic {name} exists already, and was left as it is; delete it, or say \
-                 `allow-existing = true` in the application file to append to it"
-            );
-        }
         self.open_topic(name, stem, config).await
     }
 

@@ -15,8 +15,8 @@ use harness_workload::traffic::shared::SharedTopic;
 use super::topic::served;
 use super::{Testbed, Topic, WITHIN, rights};
 use crate::config::Config;
+use crate::safety;
 
-const CLEANUP_POLICY: &str = "cleanup.policy";
 /// A topic that was created just now is known to every broker within this time.
 const KNOWN_WITHIN: Duration = Duration::from_secs(3);
 
@@ -31,17 +31,8 @@ impl Testbed {
         let missing = rights::missing(&self.direct, config, name, stem).await;
         let notes = missing.into_notes(config)?;
         let mut topic = self.served_topic(name).await?;
-        let settings = self
-            .direct
-            .topic_settings(name, &[CLEANUP_POLICY], WITHIN * 2);
-        let policy = settings.await.remove(CLEANUP_POLICY).unwrap_or_default();
-        if policy.contains("compact") {
-            bail!(
-                "topic {name} is compacted ({CLEANUP_POLICY}={policy}): it takes only records \
-                 with keys, and would keep the run's for ever; name a topic with \
-                 {CLEANUP_POLICY}=delete"
-            );
-        }
+        let checked = safety::check_topic(config, &self.direct, name).await;
+        checked.map_err(anyhow::Error::msg)?;
         let starts = self.high_watermarks(&topic).await?;
         topic.shared = Some(SharedTopic::new(stem, starts));
         topic.notes = notes;

@@ -36,7 +36,7 @@ use crate::config::{ClientConfig, Config, MAX_VERSIONS};
 use crate::leftovers::{journal_dir, report_leftovers_in};
 use crate::source::ManagedRuntime;
 pub use access::ClientAccess;
-use access::without_protocols;
+pub(crate) use access::without_protocols;
 pub use broker_args::durability_args;
 pub(crate) use broker_args::{LAG_MAX_MS, broker_args};
 pub(crate) use leaders::SeveralLeaders;

@@ -194,7 +194,7 @@ fn driver_file(
         case.before_start
     );
     Ok(format!(
-        "[commands]\nstart = {}\nkill = 'kill -KILL $(cat pid-$NODE_ID)'\n\
+        "keeps-data = true\n[commands]\nstart = {}\nkill = 'kill -KILL $(cat pid-$NODE_ID)'\n\
          logs = 'cat log-$NODE_ID'\n{nodes}",
         toml::Value::String(start)
     ))

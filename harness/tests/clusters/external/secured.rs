@@ -187,7 +187,8 @@ fn drive(user: &mut Watched, after_kill: &str) -> String {
     let (address, arguments) = prepare(user);
     let harness = env!("CARGO_BIN_EXE_harness");
     user.write("driver.toml", &format!(
-        "[commands]\nstart = 'API_TOKEN={{password}}; echo $API_TOKEN; cat /proc/$$/cmdline >>results/ps; \
+        "keeps-data = true\n\
+         [commands]\nstart = 'API_TOKEN={{password}}; echo $API_TOKEN; cat /proc/$$/cmdline >>results/ps; \
          {harness} {arguments} & echo $! >pid'\n\
          kill = 'kill -9 $(cat pid); {after_kill}'\nlogs = 'cat users'\n\
          [[node]]\nid = 1\naddress = '{address}'\n"

@@ -45,7 +45,8 @@ impl Cluster {
             voters.join(",")
         );
         // The logs are also read before a run has any topic. Only the later reads can be held.
-        let mut driver = "[commands]
+        let mut driver = "keeps-data = true
+            [commands]
             start = 'sh step start-$NODE_ID; sh start'
             stop = 'kill $(cat $NODE_ID.pid)'
             kill = 'kill -9 $(cat $NODE_ID.pid)'

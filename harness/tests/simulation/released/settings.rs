@@ -33,7 +33,9 @@ fn a_driver_toml_names_its_nodes_and_offers_its_faults() {
         (2, "127.0.0.1:39092")
     );
     let words = "--driver 4ce238e/driver.toml --nemesis kill,pause --seed 1 --dry-run";
-    assert_exit(&run_in(&fixture(""), words), 0, "pause");
+    assert_exit(&run_in(&fixture(""), words), 64, "`keeps-data = true`");
+    let allowed = format!("{words} --allow-data-loss");
+    assert_exit(&run_in(&fixture(""), &allowed), 0, "pause");
 }
 
 #[test]

@@ -10,7 +10,8 @@ use super::closed_port;
 use crate::binary::{assert_exit, assert_runs, harness, run_in};
 
 const KUBERNETES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../targets/kubernetes");
-const COMMANDS: &str = "[commands]
+const COMMANDS: &str = "keeps-data = true
+[commands]
 start = 'false'
 stop = 'false'
 kill = 'false'

@@ -75,7 +75,7 @@ pub(super) fn inspect() -> io::Result<Inspection> {
             servers.push(Process {
                 ports,
                 command: command_of(pid).unwrap_or_default(),
-                written_files: written_files(pid),
+                written_files: host::written_files(pid).map(|file| file.path).collect(),
                 pause_error: control::try_pause(pid).err().map(|why| why.to_string()),
                 kill_error: control::try_kill(pid).err().map(|why| why.to_string()),
             });
@@ -107,17 +107,4 @@ fn command_of(pid: i32) -> Option<u64> {
     let mut hasher = DefaultHasher::new();
     command.hash(&mut hasher);
     Some(hasher.finish())
-}
-
-fn written_files(pid: i32) -> Vec<PathBuf> {
-    let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).into_iter();
-    let written = |descriptor: fs::DirEntry| {
-        // The permissions of the link show the mode in which the file was opened.
-        let is_writable = descriptor.metadata().ok()?.mode() & libc::S_IWUSR != 0;
-        let file = fs::metadata(descriptor.path()).ok()?;
-        let path = fs::read_link(descriptor.path()).ok()?;
-        let is_stored = file.is_file() && file.nlink() > 0 && path.is_absolute();
-        (is_writable && is_stored).then(|| path.to_string_lossy().into_owned().into())
-    };
-    Vec::from_iter(descriptors.flatten().flatten().filter_map(written))
 }

@@ -35,7 +35,7 @@ use nemesis_core::cluster::ProcessCommand;
 use self::project::Excerpt;
 use self::services::Services;
 use self::started::Started;
-use super::compose::{containers, copy, rewrite, session};
+use super::compose::{containers, copy, isolation, rewrite, session};
 use super::containers::check_image;
 use super::gateway::Gateway;
 use super::launcher::{AgentImage, Launcher};
@@ -99,6 +99,8 @@ pub struct Owner<'a> {
     /// `bootstrap.servers`, as the harness reaches the cluster.
     pub bootstrap: &'a str,
     pub limits: &'a Limits,
+    /// The containers may reach systems outside their own networks.
+    pub may_reach_outside: bool,
 }
 
 /// The containers of one run. Dropping it does not remove them: call [`Deployed::remove`].
@@ -110,6 +112,7 @@ pub struct Deployed {
     gateway: Gateway,
     log_folder: PathBuf,
     limits: Limits,
+    may_reach_outside: bool,
     /// The name of each instance's container.
     instances: OnceLock<Vec<String>>,
     services: OnceLock<Arc<Services>>,
@@ -143,6 +146,7 @@ impl Deployed {
             gateway: gateway.map_err(|error| format!("opening a Kafka proxy: {error}"))?,
             log_folder: owner.folder.join(LOGS),
             limits: owner.limits.clone(),
+            may_reach_outside: owner.may_reach_outside,
             instances: OnceLock::new(),
             services: OnceLock::new(),
             is_prepared: AtomicBool::new(false),
@@ -268,16 +272,20 @@ impl Deployment for Deployed {
 
     async fn prepare(&self, instances: &[InstanceSettings]) -> Result<(), String> {
         let (launcher, command) = (&self.launcher, self.command.as_deref());
+        let outside = self.may_reach_outside;
+        if !outside {
+            notice!("starting the application's containers. {}", isolation::HINT);
+        }
         match &self.recipe {
             Recipe::Image(name) => {
-                let names = image::create(launcher, &self.id, name, command, instances).await?;
+                let names = image::create(launcher, &self.id, name, command, instances, outside).await?;
                 self.instances.get_or_init(|| names);
                 self.gateway
                     .start(launcher, &self.networks().await?)
                     .await?;
             }
             Recipe::Project(project) => {
-                let (copy, names) = project.create(launcher, command, instances).await?;
+                let (copy, names) = project.create(launcher, command, instances, outside).await?;
                 self.instances.get_or_init(|| names);
                 // A service may need Kafka to become healthy.
                 self.gateway

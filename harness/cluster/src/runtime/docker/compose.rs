@@ -8,6 +8,7 @@ pub(super) mod agents;
 pub(super) mod containers;
 pub(super) mod copy;
 mod discovery;
+pub(super) mod isolation;
 mod project;
 mod published;
 mod restarts;
@@ -15,8 +16,9 @@ pub(super) mod rewrite;
 mod selection;
 pub(super) mod session;
 mod storage;
+mod survival;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -24,6 +26,7 @@ use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
 use bollard::Docker;
+use futures_util::future::join_all;
 use harness_base::limits::Limits;
 use harness_security::Connector;
 use nemesis_core::agent::counters::ProcessCounters;
@@ -44,16 +47,26 @@ use self::project::Project;
 use self::published::PublishedPorts;
 use self::restarts::Restarts;
 use self::session::{Session, Template};
+use self::survival::Evidence;
 use super::engine::{self, Engine};
 use super::launcher::{AgentImage, Launcher, Network};
 use crate::artifacts::{Executable, Role};
 use crate::runtime::driver::file::NodeEntry;
-use crate::runtime::driver::{Driver, DriverRun, NodeNetwork};
+use crate::runtime::driver::{Driver, DriverRun, Holder, NodeNetwork, Survival};
 use crate::runtime::{lock, refused};
 
 /// How much is fetched of the log of a container, which may have run for months.
 const LOG_LINES: &str = "20000";
 const NO_AGENT: &str = "the driver was opened without an agent";
+
+/// What is asked of the copy of a project.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct CopyOptions {
+    /// The run has disk faults, and so acts on a copy.
+    pub for_disks: bool,
+    /// The copy may reach systems outside itself.
+    pub may_reach_outside: bool,
+}
 
 /// A Compose project.
 pub struct ComposeDriver {
@@ -68,6 +81,9 @@ pub struct ComposeDriver {
     image: Result<AgentImage, String>,
     /// The error says why there are no disk faults.
     template: Result<Template, String>,
+    uses_copy: bool,
+    /// By the name of each container. It is empty if runs use a copy.
+    evidence: BTreeMap<String, Evidence>,
     session: Mutex<Option<Arc<Session>>>,
     restarts: Arc<Restarts>,
     /// Present if the harness runs in a container.
@@ -129,17 +145,32 @@ impl ComposeDriver {
 
     /// [`Self::open_project`] within the user's limits.
     pub async fn open_within(
-        (file, name): (&Path, Option<&str>),
+        project: (&Path, Option<&str>),
         connector: Option<Arc<Connector>>,
         harness: &Executable,
         for_disks: bool,
+        limits: &Limits,
+    ) -> Result<Self, String> {
+        let options = CopyOptions {
+            for_disks,
+            may_reach_outside: false,
+        };
+        Self::open_with(project, connector, harness, options, limits).await
+    }
+
+    /// [`Self::open_within`] with all options for a copy.
+    pub async fn open_with(
+        (file, name): (&Path, Option<&str>),
+        connector: Option<Arc<Connector>>,
+        harness: &Executable,
+        options: CopyOptions,
         limits: &Limits,
     ) -> Result<Self, String> {
         let name = selection::project_name(file, name)?;
         let (file, engine, containers) = running(file, name.as_deref()).await?;
         let (docker, secured) = (&engine.docker, connector.as_deref());
         let is_running = !containers.is_empty();
-        if !is_running && !for_disks {
+        if !is_running && !options.for_disks {
             return Err(not_running(&file, name.as_deref(), &engine));
         }
         if !is_running {
@@ -148,6 +179,10 @@ impl ComposeDriver {
         }
         let definition = Definition::read(std::slice::from_ref(&file), &containers);
         let (definition, image) = tokio::join!(definition, AgentImage::of(docker, harness));
+        let definition = definition.map(|mut definition| {
+            definition.may_reach_outside = options.may_reach_outside;
+            definition
+        });
         let examine = async |containers| {
             let mut driver = Self::discover(&file, docker, containers, secured, limits).await?;
             let mut project = Project::clone(&driver.found);
@@ -185,6 +220,16 @@ impl ComposeDriver {
                 is_running,
             })
         });
+        driver.uses_copy = options.for_disks && driver.template.is_ok() && driver.image.is_ok();
+        if !driver.uses_copy && is_running {
+            let launcher = image.map(|image| launcher(docker.clone(), image, HashMap::new()));
+            let gather = async |container: &Container| {
+                let evidence = Evidence::of(docker, &launcher, &container.name).await;
+                (container.name.clone(), evidence)
+            };
+            let gathered = join_all(driver.found.containers.iter().map(gather)).await;
+            driver.evidence = gathered.into_iter().collect();
+        }
         driver.agent = Some(harness.playing(Role::Agent));
         driver.connector = connector;
         Ok(driver)
@@ -257,6 +302,8 @@ impl ComposeDriver {
             agent: None,
             image: Err(NO_AGENT.to_owned()),
             template: Err(NO_AGENT.to_owned()),
+            uses_copy: false,
+            evidence: BTreeMap::new(),
             session: Mutex::default(),
             restarts: Arc::default(),
             _published: None,
@@ -408,8 +455,25 @@ impl Driver for ComposeDriver {
         Some(format!("{why} (see docs/compose.md)"))
     }
 
+    fn survival(&self, holder: Holder<'_>) -> Survival {
+        let is_of_holder = |container: &&Container| {
+            let is_service = !self.found.is_broker(container);
+            is_service.then_some(container.service.as_str()) == holder.service()
+        };
+        let answer = |Container { name, .. }: &Container| match self.evidence.get(name) {
+            Some(evidence) => evidence.survival(name, holder.is_diskless()),
+            None => Survival::Unknown(NO_AGENT.to_owned()),
+        };
+        let containers = self.found.containers.iter();
+        Survival::worst(containers.filter(is_of_holder).map(answer))
+    }
+
+    fn uses_copy(&self) -> bool {
+        self.uses_copy
+    }
+
     fn describe(&self, kinds: &[FaultKind]) -> Vec<String> {
-        let on_disks = kinds.iter().any(|kind| kind.needs_data());
+        let on_disks = self.uses_copy || kinds.iter().any(|kind| kind.needs_data());
         let template = self.template.as_ref().ok().filter(|_| on_disks);
         let mut lines = vec![
             match template {
@@ -440,7 +504,7 @@ impl Driver for ComposeDriver {
         let labels = engine::labels(&run.id, &run.journal);
         let launcher = launcher(engine::connect().await?, image.clone(), labels);
         let session = match &self.template {
-            Ok(template) if run.needs_disks() || !template.is_running => {
+            Ok(template) if self.uses_copy || run.needs_disks() => {
                 notice!("starting a copy of {} on fresh volumes", self.name());
                 let (original, connector) = ((&*self.found, template), self.connector.as_deref());
                 Session::copied(launcher, original, (run, agent), connector).await?

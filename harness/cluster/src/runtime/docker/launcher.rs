@@ -16,7 +16,7 @@ use bollard::models::{
 use bollard::query_parameters::{AttachContainerOptionsBuilder, CreateContainerOptionsBuilder};
 use futures_util::StreamExt as _;
 use nemesis_core::agent::counters::{Listeners, ProcessCounters};
-use nemesis_core::agent::sidecar::{READY, Survey};
+use nemesis_core::agent::sidecar::{READY, Survey, WrittenFile};
 use nemesis_core::agent::{AgentReply, AgentRequest};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
@@ -95,6 +95,15 @@ impl Launcher {
         let (sidecar, line) = self
             .run(vec![command.to_owned()], Network::Of(container))
             .await?;
+        self.remove(sidecar).await?;
+        serde_json::from_str(&line).map_err(|_| format!("the agent printed {line:?}"))
+    }
+
+    /// Lists the files that the processes of a container have open for writing.
+    pub async fn written_files(&self, container: &str) -> Result<Vec<WrittenFile>, String> {
+        let command = vec!["written-files".to_owned()];
+        let network = Network::WithProcessesOf(container);
+        let (sidecar, line) = self.run(command, network).await?;
         self.remove(sidecar).await?;
         serde_json::from_str(&line).map_err(|_| format!("the agent printed {line:?}"))
     }

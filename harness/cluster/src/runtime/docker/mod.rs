@@ -65,7 +65,7 @@ use super::{ClusterSpec, Definition, Healed, Runtime, RuntimeError, data, namesp
 use super::{changes, disks, lock, patience, refused, startup};
 use crate::artifacts::{Artifacts, Executable};
 
-pub use compose::ComposeDriver;
+pub use compose::{ComposeDriver, CopyOptions};
 use engine::own_container;
 pub use heal::{abandoned, heal};
 pub use image::{image_defaults, load_image};
@@ -166,7 +166,7 @@ async fn start(layout: Layout, artifacts: &Artifacts) -> Result<Arc<dyn Runtime>
     let name = format!("harness-{}", spec.run_id);
     let labels = engine::labels(&spec.run_id, &spec.journal);
     let begun = async {
-        let subnet = network::create(&docker, &name, labels.clone()).await?;
+        let subnet = network::create(&docker, &name, labels.clone(), false).await?;
         let access = Access::to(&docker, &name, subnet, indirect).await?;
         let mut cluster = Containers {
             docker: docker.clone(),

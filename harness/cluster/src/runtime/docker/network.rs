@@ -9,6 +9,7 @@ use bollard::models::{Ipam, IpamConfig, NetworkCreateRequest};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
+use super::compose::isolation;
 use super::{engine, own_container};
 use crate::runtime::{RuntimeError, plan};
 
@@ -70,19 +71,22 @@ impl Access {
     }
 }
 
-/// Creates a run's network, and returns its subnet.
+/// Creates a run's network, and returns its subnet. An isolated one reaches nothing outside itself.
 pub async fn create(
     docker: &Docker,
     name: &str,
     labels: HashMap<String, String>,
+    is_isolated: bool,
 ) -> Result<Ipv4Addr, RuntimeError> {
     let mut refusal = "no subnet is free".to_owned();
-    for attempt in 0..ATTEMPTS {
-        let subnet = candidate(name, attempt);
+    for subnet in candidates(name) {
         if routed_here(subnet) {
             continue;
         }
+        let dead_end = isolation::dead_end((subnet, 24)).to_string();
+        let default_route = HashMap::from([(isolation::DEFAULT_GATEWAY.to_owned(), dead_end)]);
         let config = IpamConfig {
+            auxiliary_addresses: is_isolated.then_some(default_route),
             subnet: Some(format!("{subnet}/24")),
             gateway: Some(plan::address_in(subnet, 0).to_string()),
             ..IpamConfig::default()
@@ -90,6 +94,7 @@ pub async fn create(
         let request = NetworkCreateRequest {
             name: name.to_owned(),
             driver: Some("bridge".to_owned()),
+            internal: is_isolated.then_some(true),
             ipam: Some(Ipam {
                 config: Some(vec![config]),
                 ..Ipam::default()
@@ -110,6 +115,11 @@ pub async fn create(
         format!("creating the network {name}"),
         refusal,
     ))
+}
+
+/// The subnets to try for a network.
+pub fn candidates(name: &str) -> impl Iterator<Item = Ipv4Addr> {
+    (0..ATTEMPTS).map(move |attempt| candidate(name, attempt))
 }
 
 /// Derived from the run's name, so that concurrent runs rarely collide.

@@ -301,7 +301,6 @@ impl Runtime for Driven {
     }
 
     fn restarts(&self) -> bool {
-        // A driver may have the commands, and know that a restart would lose the data.
         self.driver.why_not(FaultKind::Kill).is_none() && self.driver.reaches_brokers()
     }
 

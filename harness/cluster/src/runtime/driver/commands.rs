@@ -16,7 +16,7 @@ use super::exec::{Agents, Exec};
 use super::file::{DriverFile, FileError, NodeEntry, is_address};
 use super::firewall::CommandFirewall;
 use super::shell::{Shell, variables};
-use super::{Driver, DriverRun, NodeNetwork, STARTED_KIND};
+use super::{Driver, DriverRun, Holder, NodeNetwork, STARTED_KIND, Survival};
 
 #[derive(Debug)]
 pub struct FileDriver {
@@ -91,6 +91,21 @@ impl Driver for FileDriver {
     fn why_not(&self, kind: FaultKind) -> Option<String> {
         let why = self.file.why_not(kind)?;
         Some(format!("{} {why} (see docs/drivers.md)", self.name()))
+    }
+
+    fn survival(&self, _holder: Holder<'_>) -> Survival {
+        let name = self.name();
+        if !self.file.says_keeps_data {
+            return Survival::Unknown(format!("{name} does not say `keeps-data = true`"));
+        }
+        match self.file.keeps_data {
+            true => Survival::Survives,
+            false => Survival::Lost(format!("{name} says `keeps-data = false`")),
+        }
+    }
+
+    fn reaches_brokers(&self) -> bool {
+        self.file.keeps_data
     }
 
     async fn nodes(&self) -> Result<Vec<NodeEntry>, String> {

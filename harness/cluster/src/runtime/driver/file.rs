@@ -103,8 +103,10 @@ pub struct DriverFile {
     pub limit: Duration,
     /// Empty if the `addresses` command lists the brokers.
     pub nodes: Vec<NodeEntry>,
-    /// Whether a broker's data survives a restart.
+    /// False if the file says that a restart loses a broker's data.
     pub keeps_data: bool,
+    /// Whether the file has that key at all.
+    pub(super) says_keeps_data: bool,
     /// Added to the environment of every command.
     pub variables: Vec<(String, String)>,
     pub(super) exec: Option<ExecSettings>,
@@ -154,6 +156,7 @@ impl DriverFile {
             limit,
             nodes,
             keeps_data: document.keeps_data.unwrap_or(true),
+            says_keeps_data: document.keeps_data.is_some(),
             variables: variables(&locator, document.variables)?,
             exec,
             commands,
@@ -253,8 +256,6 @@ impl DriverFile {
             Some("has no command for it; that needs --target FILE".to_owned())
         } else if !lacks.is_empty() {
             Some(format!("has no command {}", lacks.join(" and no command ")))
-        } else if needed.contains(&ProcessCommand::Start) && !self.keeps_data {
-            Some("says that a restart loses the data (`keeps-data = false`)".to_owned())
         } else {
             None
         }

@@ -33,12 +33,6 @@ fn wrong(from: &str, to: &str) -> String {
 }
 
 #[test]
-fn brokers_that_keep_nothing_are_not_ended() {
-    let file = parse(&format!("keeps-data = false\n{WHOLE}")).expect("it is read");
-    assert!(file.why_not(FaultKind::Kill).is_some() && file.why_not(FaultKind::Pause).is_none());
-}
-
-#[test]
 fn a_whole_file_offers_what_its_commands_can_undo() {
     let file = parse(WHOLE).expect("it is read");
     assert_eq!(file.limit, Duration::from_secs(5));

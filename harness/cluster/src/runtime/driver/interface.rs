@@ -20,6 +20,7 @@ use nemesis_core::{
 };
 
 use super::file::NodeEntry;
+use super::{Holder, Survival};
 use crate::runtime::refused;
 
 const NO_DISKS: &str = "the harness does not own this cluster's disks";
@@ -101,6 +102,16 @@ pub trait Driver: Send + Sync {
     /// Why a fault cannot be applied and healed, and what would enable it; `None` if it can. Not
     /// asked about request and client faults.
     fn why_not(&self, kind: FaultKind) -> Option<String>;
+
+    /// Whether the data of `holder` survives the end of its processes.
+    fn survival(&self, _holder: Holder<'_>) -> Survival {
+        Survival::Unknown(format!("{} does not say", self.name()))
+    }
+
+    /// Whether a run acts on a copy of the cluster, which holds none of the user's data.
+    fn uses_copy(&self) -> bool {
+        false
+    }
 
     /// Whether `--nemesis all` and `random` include an available kind. Without agents they keep
     /// the kinds, and so the schedules, that they had before there were request faults.
@@ -207,7 +218,8 @@ pub trait Driver: Send + Sync {
         Vec::new()
     }
 
-    /// Whether `kill` is known to end the brokers themselves. If not, a restart proves nothing.
+    /// Whether `kill` is known to end the brokers themselves, and they are meant to come back with
+    /// their data. If not, a restart proves nothing.
     fn reaches_brokers(&self) -> bool {
         true
     }

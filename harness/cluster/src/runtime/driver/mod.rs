@@ -18,6 +18,7 @@ mod network;
 pub mod pods;
 pub(super) mod ports;
 mod shell;
+pub(super) mod survival;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -46,6 +47,7 @@ pub use super::driverless::ProxiedCluster;
 pub use commands::FileDriver;
 pub use heal::heal;
 pub use interface::{Driver, DriverRun, NodeEvent, NodeNetwork};
+pub use survival::{Holder, Survival};
 
 /// An external cluster is named by its addresses, so it is never probed for or started.
 pub(super) const RUNTIME: Definition = Definition {

@@ -14,10 +14,11 @@ pub async fn create(
     image: &str,
     command: Option<&[String]>,
     instances: &[InstanceSettings],
+    may_reach_outside: bool,
 ) -> Result<Vec<String>, String> {
     let (docker, labels) = (&launcher.docker, &launcher.labels);
     let network = format!("harness-{run_id}");
-    let created = network::create(docker, &network, labels.clone()).await;
+    let created = network::create(docker, &network, labels.clone(), !may_reach_outside).await;
     created.map_err(|error| error.to_string())?;
 
     let mut names = Vec::new();

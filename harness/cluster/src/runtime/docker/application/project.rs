@@ -151,8 +151,16 @@ impl Excerpt {
         launcher: &Launcher,
         command: Option<&[String]>,
         instances: &[InstanceSettings],
+        may_reach_outside: bool,
     ) -> Result<(ProjectCopy, Vec<String>), String> {
         let mut definition = self.definition.clone();
+        definition.may_reach_outside = may_reach_outside;
+        // Podman has no other means, and the application publishes no port.
+        for (_, network) in rewrite::entries(&mut definition.config["networks"]) {
+            if !may_reach_outside {
+                network["internal"] = json!(true);
+            }
+        }
         let mut changes = self.changes();
         let project = definition.config["name"]
             .as_str()

@@ -11,6 +11,7 @@ use futures_util::StreamExt as _;
 use nemesis_core::NodeState;
 use nemesis_core::cluster::ProcessCommand;
 
+use super::isolation;
 use crate::runtime::docker::engine::{self, ignore_already_in_state};
 use crate::runtime::docker::{own_container, signals};
 use crate::runtime::driver::addresses::Addresses;
@@ -73,16 +74,19 @@ impl Container {
         let networks = networks.unwrap_or_default();
         let ports = found.ports.into_iter().flatten();
         let ports = ports.filter_map(|port| Some((port.public_port?, port.private_port)));
-        let gateways = networks.values().map(|end| end.gateway.as_ref());
         let mut ipv6 = networks.values().flat_map(|end| &end.global_ipv6_address);
         let labels = found.labels.unwrap_or_default();
+        let gateways = match labels.get(isolation::GATEWAYS) {
+            Some(listed) => Vec::from_iter(listed.split(',')),
+            None => Vec::from_iter(networks.values().filter_map(|end| end.gateway.as_deref())),
+        };
         Self {
             service: labels.get(SERVICE).unwrap_or(&name).clone(),
             name,
             image: found.image_id.unwrap_or_default(),
             ports: ports.collect(),
             addresses: addresses_of(&networks),
-            gateways: gateways.filter_map(|ip| ip?.parse().ok()).collect(),
+            gateways: gateways.iter().filter_map(|ip| ip.parse().ok()).collect(),
             has_ipv6: ipv6.any(|ip| !ip.is_empty()),
             labels,
         }

@@ -25,6 +25,7 @@ use tokio::time::{sleep, timeout};
 
 use super::containers::{self, Container, FILES, FOLDER, PROJECT, SERVICE};
 use super::discovery::{self, RETRY_BACKOFF};
+use super::isolation;
 use super::project::Project;
 use super::rewrite::{self, Changes};
 use super::selection;
@@ -49,6 +50,8 @@ const LAST_LINES: usize = 8;
 pub struct Definition {
     program: &'static [&'static str],
     pub config: Json,
+    /// Its copies may reach systems outside themselves.
+    pub may_reach_outside: bool,
 }
 
 /// A copy of a project, whose containers may not exist yet.
@@ -97,7 +100,7 @@ impl Definition {
                 let mut config = config.map_err(|error| format!("`compose config`: {error}"))?;
                 let profiles = selection::variable("COMPOSE_PROFILES", &given[0])?;
                 rewrite::activate(&mut config, &profiles.unwrap_or_default());
-                return Ok(Self { program, config });
+                return Ok(Self { program, config, may_reach_outside: false });
             }
         }
         Err("neither `docker compose` nor `docker-compose` is installed".to_owned())
@@ -130,10 +133,19 @@ impl Definition {
             }
         }
         match original.outbound.first() {
-            Some((container, ip, port)) => Err(format!(
-                "container {container} uses {ip}:{port}, outside the project, and so would a copy"
+            Some((container, ip, port)) if !self.may_reach_outside => Err(format!(
+                "container {container} uses {ip}:{port}, outside the project, where a copy could \
+                 destroy data; if that data is expendable, add --allow-outside-access"
             )),
-            None => Ok(()),
+            _ => Ok(()),
+        }
+    }
+
+    /// The message for a copy that has not come up.
+    pub fn failure(&self, why: &str) -> String {
+        match self.may_reach_outside {
+            true => format!("the copy of the project: {why}"),
+            false => format!("the copy of the project: {why}\n{}", isolation::HINT),
         }
     }
 
@@ -201,6 +213,7 @@ impl Definition {
     ) -> Result<ProjectCopy, String> {
         let run_id = launcher.labels.get(engine::RUN).map_or("", String::as_str);
         changes.name = format!("harness-{run_id}");
+        changes.may_reach_outside = self.may_reach_outside;
         changes.labels = launcher.labels.clone();
         changes.taken = subnets(&launcher.docker).await?;
         let binds = rewrite::writable_binds(&self.config);

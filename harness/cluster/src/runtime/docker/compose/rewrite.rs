@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Map, Value as Json, json};
 
+use super::isolation;
 use super::storage::is_for_data;
 
 const ENGINE_SOCKETS: [&str; 2] = ["/run/docker.sock", "/var/run/docker.sock"];
@@ -50,6 +51,7 @@ pub struct Changes {
     pub taken: Vec<Subnet>,
     /// The volume that replaces each bind-mounted directory. Other bind mounts become read-only.
     pub volumes: BTreeMap<PathBuf, String>,
+    pub may_reach_outside: bool,
 }
 
 pub fn escaped(text: &str) -> String {
@@ -60,7 +62,7 @@ fn unescaped(value: &Json) -> String {
     value.as_str().unwrap_or_default().replace("$$", "$")
 }
 
-fn entries(object: &mut Json) -> impl Iterator<Item = (&String, &mut Json)> {
+pub fn entries(object: &mut Json) -> impl Iterator<Item = (&String, &mut Json)> {
     object.as_object_mut().into_iter().flatten()
 }
 
@@ -222,6 +224,9 @@ pub fn copy(mut config: Json, changes: &Changes) -> Result<Json, String> {
     }
     config["networks"] = networks.into();
     move_subnets(&mut config, changes.taken.clone())?;
+    if !changes.may_reach_outside {
+        isolation::isolate(&mut config, &labels.into(), changes.taken.clone())?;
+    }
     Ok(config)
 }
 
@@ -401,7 +406,7 @@ pub fn routes(table: &str) -> Vec<Subnet> {
     table.lines().filter_map(route).collect()
 }
 
-fn overlap((a, a_length): Subnet, (b, b_length): Subnet) -> bool {
+pub fn overlap((a, a_length): Subnet, (b, b_length): Subnet) -> bool {
     let differing = a.to_bits() ^ b.to_bits();
     differing.leading_zeros() >= a_length.min(b_length)
 }

@@ -106,7 +106,7 @@ impl Session {
                 ..Self::attached(launcher, Arc::new(project))
             }),
             Err(why) => match remove(&launcher.docker, run, &disks).await {
-                Ok(()) => Err(format!("the copy of the project: {why}")),
+                Ok(()) => Err(template.definition.failure(&why)),
                 Err(left) => Err(format!("the copy of the project: {why}; and {left}")),
             },
         }
@@ -228,7 +228,7 @@ pub async fn trial<T>(
     }
     let removed = heal::remove_run(docker, &owner.run).await;
     journal.close().map_err(unwritable)?;
-    let examined = examined.map_err(|why| format!("the copy of the project: {why}"))?;
+    let examined = examined.map_err(|why| definition.failure(&why))?;
     removed.map_err(|error| error.to_string())?;
     Ok(examined)
 }

@@ -35,7 +35,7 @@ use self::objects::Pod;
 use self::obstacles::Obstacles;
 use self::survey::{Node, Topology};
 use super::file::NodeEntry;
-use super::{Driver, DriverRun, NodeEvent, NodeNetwork};
+use super::{Driver, DriverRun, Holder, NodeEvent, NodeNetwork, Survival};
 use crate::runtime::lock;
 
 pub use selection::{Purpose, RIGHTS, Selection};
@@ -198,6 +198,19 @@ impl Driver for PodDriver {
 
     fn why_not(&self, kind: FaultKind) -> Option<String> {
         self.obstacles.against(kind)
+    }
+
+    fn survival(&self, holder: Holder<'_>) -> Survival {
+        let is_of_holder = |pod: &&Pod| {
+            let is_broker = self.outline.broker_pods.contains(pod.name());
+            (!is_broker).then(|| pod.group()) == holder.service()
+        };
+        let mut answers = Vec::new();
+        for pod in self.outline.pods.iter().filter(is_of_holder) {
+            answers.push(volumes::by_volumes(pod, holder.is_diskless()));
+            answers.extend(self.obstacles.survival.get(pod.name()).cloned());
+        }
+        Survival::worst(answers)
     }
 
     fn describe(&self, _kinds: &[FaultKind]) -> Vec<String> {

@@ -1,7 +1,11 @@
 //! Why the pods of a cluster cannot have some kinds of faults.
 
+use std::collections::BTreeMap;
+
 use nemesis_core::cluster::ProcessCommand;
 use nemesis_core::{Capability, FaultKind};
+
+use crate::runtime::driver::Survival;
 
 /// Each field has the reasons against one thing that faults may need.
 #[derive(Debug, Default)]
@@ -17,6 +21,8 @@ pub struct Obstacles {
     pub clients: Vec<String>,
     pub replication_port: Vec<String>,
     pub separate_ports: Vec<String>,
+    /// By the name of each pod, what the files of its server show.
+    pub survival: BTreeMap<String, Survival>,
 }
 
 impl Obstacles {

@@ -152,14 +152,12 @@ pub async fn survey(
             .map(|arrival| arrival.broker)
             .or_else(|| service_ids.next());
         let id = id.expect("there are more numbers than pods");
-        let may_be_stateless = arrival.is_some() && launcher.selection.has_shared_storage;
-        let mut node = node(
-            id,
-            found,
-            roles.ports[index],
-            &outline.pods,
-            may_be_stateless,
-        )?;
+        let mut node = node(id, found, roles.ports[index], &outline.pods)?;
+        let is_diskless = arrival.is_some() && launcher.selection.has_shared_storage;
+        let server = server_at(found, node.process.port);
+        let written = server.map_or(&[][..], |server| &server.written_files);
+        let survival = volumes::by_files(&found.pod, &found.container, written, is_diskless);
+        obstacles.survival.insert(node.pod.clone(), survival);
         note_process_obstacles(&node, found, obstacles);
         match arrival {
             Some(arrival) => note_network_obstacles(&node, found, arrival, outline, obstacles),
@@ -292,7 +290,6 @@ fn node(
     found: &Inspected,
     ports: Ports,
     pods: &[Pod],
-    may_be_stateless: bool,
 ) -> Result<Node, String> {
     let Inspected { pod, container, .. } = found;
     let name = pod.name();
@@ -311,7 +308,7 @@ fn node(
             "the successor of pod {name} could not be told from the other pods of its {kind}; run \
              them in a StatefulSet"
         )),
-        Some(_) => volumes::why_erased(pod, container, &server.written_files, may_be_stateless),
+        Some(_) => None,
     };
     Ok(Node {
         id,

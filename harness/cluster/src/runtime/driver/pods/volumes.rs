@@ -1,64 +1,46 @@
-//! Decides whether a pod can be replaced without losing data, by the files that its server writes.
-//! A claim alone proves nothing: the server may be configured to write beside it.
+//! Whether the data of a pod survives its replacement.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use super::objects::{Container, Pod};
+use crate::runtime::driver::survival::{Survival, WrittenFile};
 
-/// Says what replacing the pod would erase. A server that `may_be_stateless` needs no volume.
-pub fn why_erased(
+/// The answer by the files that the server in `container` has open for writing.
+pub fn by_files(
     pod: &Pod,
     container: &Container,
     written: &[PathBuf],
-    may_be_stateless: bool,
-) -> Option<String> {
-    let mounts = || container.volume_mounts.iter();
-    let mount_of = |file: &Path| {
-        let above = mounts().filter(|mount| file.starts_with(&mount.mount_path));
-        above.max_by_key(|mount| mount.mount_path.components().count())
-    };
-    let is_kept = |file: &&PathBuf| mount_of(file).is_some_and(|mount| pod.is_persistent(mount));
-    let (kept, lost): (Vec<_>, Vec<_>) = written.iter().partition(is_kept);
-    let is_data =
-        |file: &&&PathBuf| is_of_log_directory(file) || !(may_be_stateless || is_diagnostic(file));
-    let lost_data = lost.iter().find(is_data);
-    if lost_data.is_none() && (may_be_stateless || !kept.is_empty()) {
-        return None;
-    }
-    let evidence = match lost_data.or(lost.first()) {
-        None => "its server has no open file on a persistent volume".to_owned(),
-        Some(file) => match mount_of(file).and_then(|mount| pod.volume(mount)) {
+    is_diskless: bool,
+) -> Survival {
+    let locate = |path: &PathBuf| {
+        let mounts = container.volume_mounts.iter();
+        let above = mounts.filter(|mount| path.starts_with(&mount.mount_path));
+        let mount = above.max_by_key(|mount| mount.mount_path.components().count());
+        let place = match mount.and_then(|mount| pod.volume(mount)) {
             Some(volume) => {
                 let kind = String::from_iter(volume.other_source.keys().cloned());
-                format!(
-                    "{} is on the {kind} volume `{}`",
-                    file.display(),
-                    volume.name
-                )
+                format!("on the {kind} volume `{}`", volume.name)
             }
-            None => format!("{} is on no volume", file.display()),
-        },
+            None => "on no volume".to_owned(),
+        };
+        let is_kept = mount.is_some_and(|mount| pod.is_persistent(mount));
+        WrittenFile {
+            path: path.clone(),
+            volatile_place: (!is_kept).then_some(place),
+        }
     };
-    Some(format!(
-        "a restart would erase the data of pod {}, because {evidence}; put the data on a \
-         PersistentVolumeClaim",
-        pod.name()
-    ))
+    let files = Vec::from_iter(written.iter().map(locate));
+    Survival::of_files(&format!("pod {}", pod.name()), &files, is_diskless)
 }
 
-/// Whether it is plainly a log of messages, such as `gc.log.0`, or a JVM's counters.
-fn is_diagnostic(file: &Path) -> bool {
-    let name = file.file_name().unwrap_or_default().to_string_lossy();
-    let mut extensions = name.split('.').skip(1);
-    let is_named_so = extensions.any(|part| ["log", "out", "err", "jfr", "pid"].contains(&part));
-    (is_named_so && name.starts_with(char::is_alphabetic))
-        || file.to_string_lossy().contains("/hsperfdata_")
-}
-
-/// Whether it is a segment, or the lock that Apache Kafka holds even in an empty log directory.
-fn is_of_log_directory(file: &Path) -> bool {
-    let stem = file.file_stem().unwrap_or_default().as_encoded_bytes();
-    stem == b".lock" || (stem.len() == 20 && stem.iter().all(u8::is_ascii_digit))
+/// The best answer that the pod's volumes allow. It needs no agent, so a dry run has it too.
+pub fn by_volumes(pod: &Pod, is_diskless: bool) -> Survival {
+    let containers = pod.spec.containers.iter();
+    let mut mounts = containers.flat_map(|container| &container.volume_mounts);
+    if is_diskless || mounts.any(|mount| pod.is_persistent(mount)) {
+        return Survival::Survives;
+    }
+    Survival::Lost(format!("pod {} mounts no PersistentVolumeClaim", pod.name()))
 }
 
 #[cfg(test)]
@@ -80,7 +62,22 @@ mod tests {
         }});
         let pod: Pod = serde_json::from_value(pod).unwrap();
         let files = Vec::from_iter(files.iter().map(PathBuf::from));
-        why_erased(&pod, &pod.spec.containers[0], &files, may_be_stateless)
+        assert_eq!(by_volumes(&pod, false), Survival::Survives);
+        match by_files(&pod, &pod.spec.containers[0], &files, may_be_stateless) {
+            Survival::Survives => None,
+            Survival::Unknown(why) | Survival::Lost(why) => Some(why),
+        }
+    }
+
+    #[test]
+    fn a_pod_without_a_claim_loses_its_data_unless_it_is_diskless() {
+        let pod = json!({"spec": {
+            "volumes": [{"name": "data", "emptyDir": {}}],
+            "containers": [{"volumeMounts": [{"name": "data", "mountPath": "/data"}]}],
+        }});
+        let pod: Pod = serde_json::from_value(pod).unwrap();
+        assert!(matches!(by_volumes(&pod, false), Survival::Lost(_)));
+        assert_eq!(by_volumes(&pod, true), Survival::Survives);
     }
 
     #[test]
@@ -92,11 +89,12 @@ mod tests {
     #[test]
     fn a_claim_does_not_protect_data_that_is_elsewhere() {
         let beside = why(&["/data2/wal"], false).unwrap();
-        assert!(beside.contains("/data2/wal is on no volume"), "{beside}");
+        assert!(beside.ends_with("is on no volume"), "{beside}");
         for data in ["/data/scratch/wal", "/zk/log.1", "/db/000003.log"] {
             assert!(why(&["/data/app.log", data], false).unwrap().contains(data));
         }
         assert!(why(&[], false).is_some());
+        assert!(why(&["/data/app.log"], false).is_some());
         let segment = "/data/scratch/__cluster_metadata-0/00000000000000000000.log";
         let nested = why(&["/data/.lock", segment], true).unwrap();
         assert!(nested.contains("emptyDir volume `scratch`"), "{nested}");

@@ -1,14 +1,14 @@
-//! Which plans a correct cluster must survive; see `docs/broker/guarantees.md`. A loss under any
-//! other plan would be a false alarm.
+//! Which faults a correct cluster must survive; see `docs/broker/guarantees.md`. A loss under any
+//! others would be a false alarm, so neither a hunt nor `--nemesis all` draws them.
 
 use nemesis_core::wire::Request;
 use nemesis_core::{Action, Capability, FaultKind, Target};
 
-use crate::Plan;
+use crate::flags::{self, SettingKind};
+use crate::{DurabilityName, Plan, RunOptions, RuntimeName};
 
 /// What a plan's settings come to, with the defaults and the user's flags.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Facts {
     pub brokers: u32,
     pub partitions: u32,
@@ -41,13 +41,56 @@ pub struct Facts {
     pub requests: Vec<Request>,
 }
 
+impl RunOptions {
+    /// What a cluster with these flags has, except for its requests, which only a hunt needs.
+    #[must_use]
+    pub fn facts(&self) -> Facts {
+        let is_started_here = self.runtime() != RuntimeName::External;
+        let uses_coordinators = self.has_group()
+            || self.get(&flags::TRANSACTIONS)
+            || self.get(&flags::IDLE_CLIENTS)
+            || self.get(&flags::ADMINISTER);
+        let needs_coordinators_disks = uses_coordinators
+            && self.has_shared_storage()
+            && self.get(&flags::COORDINATORS_ON_DISK);
+        let changes_min_isr = self
+            .protocols()
+            .changes_settings(SettingKind::MinInsyncReplicas);
+        Facts {
+            brokers: self.get(&flags::BROKERS),
+            partitions: self.partitions().unsigned_abs(),
+            idle_partitions: self.get(&flags::IDLE_PARTITIONS).unsigned_abs(),
+            delivery_timeout_ms: self.get(&flags::DELIVERY_TIMEOUT).as_millis() as u64,
+            replicas: u32::from(self.replication_factor().unsigned_abs()),
+            changes_min_isr,
+            min_isr: match changes_min_isr {
+                true => 1,
+                false => self.min_insync_replicas().unsigned_abs(),
+            },
+            // The reference broker's internal topics require a majority of three replicas.
+            internal_min_isr: (self.is_our_broker() && uses_coordinators).then_some(2),
+            syncs: (is_started_here || self.declared_durability().is_some())
+                && self.durability() != DurabilityName::Replicated
+                && !needs_coordinators_disks,
+            needs_coordinators_disks,
+            has_shared_storage: self.has_shared_storage(),
+            is_leaderless: self.get(&flags::LEADERLESS),
+            recovers_uncleanly: self.is_our_broker(),
+            is_started_here,
+            has_group: self.has_group() || self.protocols().processors() > 0,
+            transactions: self.get(&flags::TRANSACTIONS),
+            requests: Vec::new(),
+        }
+    }
+}
+
 impl Facts {
     /// Whether acknowledged writes must survive these faults when they overlap.
     ///
     /// Without fsync, a broker that restarts without a graceful shutdown is not trusted, whether or
     /// not it lost power. KIP-966 tolerates fewer than `min.insync.replicas` of them. With unclean
     /// recovery, only those that lose writes count.
-    pub(crate) fn survives<'a>(&self, actions: impl Iterator<Item = &'a Action> + Clone) -> bool {
+    pub fn survives<'a>(&self, actions: impl Iterator<Item = &'a Action> + Clone) -> bool {
         // A service gets only the faults that it survives.
         let actions = actions.filter(|it| !matches!(it.target(), Some(Target::Service { .. })));
         if self.has_shared_storage {
@@ -78,12 +121,27 @@ impl Facts {
     /// documentation of KIP-966), so one whose ISR is empty then stays without a leader. That takes
     /// a leader that is down or cut off. The reference broker keeps them. But it asks an operator
     /// after the loss of a disk only while the minimum is 1.
-    pub(crate) fn goes_with_changes(&self, kind: FaultKind) -> bool {
+    pub fn goes_with_changes(&self, kind: FaultKind) -> bool {
         let leaves_leaders_alone =
             kind.is_of_the_wire() || kind.is_of_clients() || kind == FaultKind::ElectLeaders;
         !self.changes_min_isr
             || leaves_leaders_alone
             || self.recovers_uncleanly && kind != FaultKind::NewDisk
+    }
+
+    /// Whether the cluster promises to survive every drawn fault of this kind. If faults
+    /// `may_overlap`, any number of brokers may be hit before the first has caught up.
+    pub(crate) fn promises_kind(&self, kind: FaultKind, may_overlap: bool) -> bool {
+        let power_loss = Action::PowerLoss {
+            target: Target::Controller,
+            torn: false,
+        };
+        let losses = match may_overlap || kind.needs(Capability::SyncedWrites) {
+            true => self.min_isr.max(1),
+            false => 1,
+        };
+        let losses = std::iter::repeat_n(&power_loss, losses as usize);
+        self.goes_with_changes(kind) && (!kind.loses_unsynced() || self.survives(losses))
     }
 
     /// Whether the cluster promises to lose no acknowledged write under this plan.
@@ -100,7 +158,7 @@ impl Facts {
 
     /// The reference broker needs only another in-sync replica, which the fault waits for. Kafka
     /// promises that only for a minimum of 2 (KIP-966).
-    pub(crate) fn can_lose_a_replica(&self) -> bool {
+    pub fn can_lose_a_replica(&self) -> bool {
         match self.recovers_uncleanly {
             _ if self.has_shared_storage => !self.needs_coordinators_disks,
             true => self.replicas >= 2,
@@ -112,7 +170,40 @@ impl Facts {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixtures::{kill, pause};
+
+    fn kill() -> Action {
+        let target = Target::Controller;
+        Action::Kill { target }
+    }
+
+    fn pause() -> Action {
+        let target = Target::Controller;
+        Action::Pause { target }
+    }
+
+    /// Those kinds of `--nemesis` that lose unsynced writes.
+    fn losses(flags: &str) -> String {
+        let words = format!("--runtime=sim {flags}");
+        let run = RunOptions::parsed(words.split(' ').map(str::to_owned)).unwrap();
+        run.validate().unwrap();
+        let kinds = run.nemesis().0.into_iter();
+        let kinds = kinds.filter(|kind| kind.loses_unsynced());
+        Vec::from_iter(kinds.map(FaultKind::name)).join(" ")
+    }
+
+    #[test]
+    fn all_and_random_have_only_the_power_losses_that_the_cluster_survives() {
+        let single = "lose-unsynced torn-writes sync-error";
+        assert!(losses("--nemesis=all").contains("blackout"));
+        assert!(losses("--nemesis=random").contains("blackout"));
+        assert_eq!(losses("--nemesis=all --durability=replicated"), single);
+        for flags in ["all --min-insync-replicas=1", "all --overlap", "random"] {
+            assert_eq!(
+                losses(&format!("--durability=replicated --nemesis={flags}")),
+                ""
+            );
+        }
+    }
 
     #[test]
     fn a_power_loss_beside_a_crash_needs_fsync_or_unclean_recovery() {
