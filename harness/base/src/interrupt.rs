@@ -7,13 +7,13 @@
 //!
 //! A thread of its own keeps that time. It waits for no runtime, no lock and no output.
 //!
-//! * `handler`: receives the signals, and tells a second one from a copy of the first
+//! * `signals`: receives the signals, and tells a second one from a copy of the first
 //! * `children`: the processes that must not outlive an interrupted harness
 //! * `leftovers`: what the last message names
 
 mod children;
-mod handler;
 mod leftovers;
+mod signals;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Once, OnceLock, mpsc};
@@ -21,12 +21,13 @@ use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use nix::sys::signal::Signal;
+use signal_hook::iterator::Handle;
 
 use crate::exit::Exit;
 use crate::threads::lock;
 pub use children::{Child, ChildKind, adopt, spawn};
-use handler::{DEBOUNCE, Interrupts};
 pub use leftovers::{Leftover, Reminder, remind_of, report_on_folder};
+use signals::{DEBOUNCE, Interrupts};
 
 /// The time between the second signal and the end of the process, if it does not end by itself.
 const CLEAN_UP_WITHIN: Duration = Duration::from_secs(6);
@@ -53,27 +54,34 @@ static WIPE_SECRETS: OnceLock<fn()> = OnceLock::new();
 
 /// Handles the signals from now on, except those that the process ignores, as under `nohup`.
 pub fn install() -> io::Result<()> {
-    static IS_INSTALLED: Mutex<bool> = Mutex::new(false);
-    let mut is_installed = lock(&IS_INSTALLED);
-    if !*is_installed {
-        let interrupts = Interrupts::open()?;
-        let watcher = thread::Builder::new().name("interrupts".to_owned());
-        watcher.spawn(move || watch(interrupts))?;
-        handler::handle_unless_ignored()?;
-        *is_installed = true;
+    installed().map(drop)
+}
+
+fn installed() -> io::Result<Handle> {
+    static INSTALLED: Mutex<Option<Handle>> = Mutex::new(None);
+    let mut installed = lock(&INSTALLED);
+    if let Some(handle) = &*installed {
+        return Ok(handle.clone());
     }
-    Ok(())
+    let interrupts = Interrupts::open()?;
+    let handle = interrupts.handle();
+    let watcher = thread::Builder::new().name("interrupts".to_owned());
+    watcher.spawn(move || watch(interrupts))?;
+    Ok(installed.insert(handle).clone())
 }
 
 /// Calls `listener` at the first and the second signal. From now on, the first signal leaves it to
 /// the caller to end the process.
 pub fn listen(listener: impl Fn(Interrupted) + Send + Sync + 'static) -> io::Result<()> {
-    install()?;
+    let handle = installed()?;
     lock(&LISTENERS).push(Arc::new(listener));
     HAS_LISTENER.store(true, Ordering::SeqCst);
     // A shell starts a background job with SIGINT ignored, and a script must still be able to stop
     // such a run.
-    handler::handle_all()
+    if signals::is_ignored(Signal::SIGINT) {
+        signals::take_over(&handle, Signal::SIGINT)?;
+    }
+    Ok(())
 }
 
 /// How often the process has been interrupted. The first signal shows as soon as it is delivered.
@@ -82,7 +90,7 @@ pub fn so_far() -> Option<Interrupted> {
     if IS_INTERRUPTED_TWICE.load(Ordering::SeqCst) {
         return Some(Interrupted::Twice);
     }
-    handler::first_signal().map(|_| Interrupted::Once)
+    signals::received().map(|_| Interrupted::Once)
 }
 
 #[must_use]
@@ -130,14 +138,10 @@ pub fn conclude() {
 }
 
 fn watch(mut interrupts: Interrupts) {
-    if interrupts.wait().is_err() {
-        return;
-    }
+    interrupts.wait();
     end_unless_handled();
     announce(Interrupted::Once);
-    if interrupts.wait().is_err() {
-        return;
-    }
+    interrupts.wait();
     let deadline = Instant::now() + CLEAN_UP_WITHIN;
     IS_INTERRUPTED_TWICE.store(true, Ordering::SeqCst);
     announce(Interrupted::Twice);
@@ -166,7 +170,7 @@ fn in_background(work: impl FnOnce() + Send + 'static) {
 /// Ends the process if there has been a signal that nothing else acts on.
 fn end_unless_handled() {
     let is_handled = HAS_LISTENER.load(Ordering::SeqCst) || IS_DEFERRED.load(Ordering::SeqCst);
-    if let Some(signal) = handler::first_signal()
+    if let Some(signal) = signals::received()
         && !is_handled
     {
         end(Some(signal));
@@ -182,7 +186,7 @@ fn end(signal: Option<Signal>) -> ! {
     });
     let _ = is_done.recv_timeout(LAST_STEPS_WITHIN);
     if let Some(signal) = signal {
-        handler::die_of(signal);
+        signals::die_of(signal);
     }
     // SAFETY: it has no preconditions. Unlike `exit`, it runs no handlers, which could block.
     unsafe { nix::libc::_exit(Exit::Unknown.code().into()) }
