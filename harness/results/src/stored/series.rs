@@ -1,17 +1,20 @@
 //! The record of a series: `series/<time>-<first seed>-<K>of<N>.jsonl` in a folder of runs.
 //!
-//! The first line lists the planned seeds, and each further line has the result of one. This
-//! accounts for seeds that leave no folder, and for seeds that never ran.
+//! The first line lists the planned seeds, each further line has the result of one, and the last
+//! says how the series ended. This accounts for seeds that leave no folder, and for seeds that
+//! never ran.
 
+use std::ffi::OsString;
 use std::fs::File;
-use std::io::{self, Write as _};
+use std::io::{self, Seek as _, SeekFrom, Write as _};
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
 use checker_report::digest::Digest;
-use checker_verdict::Conclusion::{Unknown, Vacuous, Valid};
+use checker_verdict::Conclusion::{self, Unknown, Vacuous, Valid};
+use harness_base::invocation::called;
 use serde::{Deserialize, Serialize};
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 
 use super::run::{Run, Setup};
 use crate::ci::Shard;
@@ -45,8 +48,53 @@ struct Line {
     sort: Option<Json>,
     sample: bool,
     slight: bool,
-    /// The series stops at this failure, as requested, or this is the last run of a hunt.
+    /// In a record without an [`Ending`], the series has finished with this run.
     last: bool,
+}
+
+/// What a command has to say besides the verdicts of its runs.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(tag = "ending", rename_all = "kebab-case")]
+pub enum Ending {
+    Finished,
+    /// It has finished, but its runs prove nothing. `--fail-on` applies to this verdict.
+    Inconclusive {
+        verdict: Conclusion,
+        sentence: String,
+    },
+    /// It has not done what was asked, which no `--fail-on` lets pass.
+    CutShort {
+        verdict: Conclusion,
+        sentence: String,
+    },
+}
+
+impl Ending {
+    const LINE_START: &str = r#"{"ending":"#;
+
+    #[must_use]
+    pub fn cut_short(verdict: Conclusion, sentence: &str) -> Self {
+        let sentence = sentence.to_owned();
+        Self::CutShort { verdict, sentence }
+    }
+
+    /// The entry that stands for it among the runs. `command` makes up for what is missing.
+    #[must_use]
+    pub fn gap(&self, command: Option<&str>) -> Option<Digest> {
+        let (verdict, sentence) = match self {
+            Self::Finished => return None,
+            Self::Inconclusive { verdict, sentence } | Self::CutShort { verdict, sentence } => {
+                (*verdict, sentence.clone())
+            }
+        };
+        let command = command.map_or_else(|| format!("{} index", called()), str::to_owned);
+        Some(Digest {
+            verdict,
+            sentence,
+            checked: matches!(self, Self::Inconclusive { .. }),
+            ..Digest::of("", &json!({"command": command}), None, None)
+        })
+    }
 }
 
 pub struct Writer {
@@ -65,34 +113,49 @@ impl Writer {
     }
 
     /// Begins a record in an empty file.
-    pub fn begin(mut file: File, plan: &Plan) -> io::Result<Self> {
-        file.write_all((serde_json::to_string(plan)? + "\n").as_bytes())?;
-        Ok(Self {
-            file,
-            sort: String::new(),
-        })
+    pub fn begin(file: File, plan: &Plan) -> io::Result<Self> {
+        let sort = String::new();
+        let mut writer = Self { file, sort };
+        writer.write_line(plan)?;
+        Ok(writer)
     }
 
-    /// Appends a run. `last` is true if the series stops at it.
-    pub fn append(&mut self, run: &Run, last: bool) -> io::Result<()> {
-        let line = Line {
+    pub fn append(&mut self, run: &Run) -> io::Result<()> {
+        self.write_line(&Line {
             run: run.digest.clone(),
             sort: (run.sort.key != self.sort).then(|| run.sort.json.clone()),
             sample: run.sample,
             slight: run.slight,
-            last,
-        };
+            last: false,
+        })?;
         self.sort.clone_from(&run.sort.key);
-        self.file
-            .write_all((serde_json::to_string(&line)? + "\n").as_bytes())
+        Ok(())
+    }
+
+    pub fn end(&mut self, ending: &Ending) -> io::Result<()> {
+        self.write_line(ending)
+    }
+
+    /// Takes back a part of a line, as on a full disk, since it would spoil the next one.
+    fn write_line(&mut self, value: &impl Serialize) -> io::Result<()> {
+        let line = serde_json::to_string(value)? + "\n";
+        let start = self.file.stream_position()?;
+        let written = self.file.write_all(line.as_bytes());
+        if written.is_err() {
+            self.file.set_len(start)?;
+            self.file.seek(SeekFrom::Start(start))?;
+        }
+        written
     }
 }
 
 pub struct Progress {
+    /// The name of its file, which begins with its time.
+    pub name: OsString,
     pub plan: Plan,
     pub done: Vec<u64>,
-    /// Whether it stopped at a failure, as requested.
-    pub stopped: bool,
+    /// `None` if it is still running, or was killed.
+    pub ending: Option<Ending>,
 }
 
 /// Earlier hunts recorded some runs as valid, and told them apart only by their sentences.
@@ -136,18 +199,23 @@ pub fn read(path: &Path, runs: &mut Vec<Run>) -> anyhow::Result<Progress> {
         plan.seeds
     );
     let mut progress = Progress {
+        name: path.file_name().unwrap_or_default().to_owned(),
         plan,
         done: Vec::new(),
-        stopped: false,
+        ending: None,
     };
     let mut sort = Setup::new(Json::Null);
     for (line, number) in lines.zip(2..) {
-        let mut line: Line =
-            serde_json::from_str(line).with_context(|| format!("line {number}"))?;
+        let place = || format!("line {number}");
+        if line.starts_with(Ending::LINE_START) {
+            progress.ending = Some(serde_json::from_str(line).with_context(place)?);
+            continue;
+        }
+        let mut line: Line = serde_json::from_str(line).with_context(place)?;
         migrate_released_sentence(&mut line.run);
         sort = line.sort.map_or(sort, Setup::new);
         progress.done.extend(line.run.seed);
-        progress.stopped = line.last;
+        progress.ending = line.last.then_some(Ending::Finished);
         runs.push(Run {
             digest: line.run,
             sort: sort.clone(),
