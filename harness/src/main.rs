@@ -10,7 +10,7 @@ use std::panic::catch_unwind;
 use std::process::ExitCode;
 
 use harness_base::exit::Exit;
-use harness_base::{interrupt, supervisor, to_stderr};
+use harness_base::{interrupt, output, supervisor, to_stderr};
 use harness_cluster::artifacts::Role;
 use harness_cluster::runtime::docker::gateway;
 use harness_cluster::runtime::in_image;
@@ -47,5 +47,9 @@ fn main() -> ExitCode {
     // A panic has already been printed, and the next start cleans up what it left behind.
     let exit = catch_unwind(|| harness::main(std::env::args_os()));
     interrupt::conclude();
-    ExitCode::from(exit.unwrap_or(Exit::Internal).code())
+    let mut exit = exit.unwrap_or(Exit::Internal);
+    if output::unwritten().is_some() {
+        exit = exit.or_worse(Exit::Infrastructure);
+    }
+    ExitCode::from(exit.code())
 }

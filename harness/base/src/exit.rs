@@ -47,6 +47,26 @@ impl Exit {
         self as u8
     }
 
+    /// The one that takes precedence: an error of the harness, or else the worse verdict.
+    #[must_use]
+    pub fn or_worse(self, other: Exit) -> Exit {
+        std::cmp::min_by_key(self, other, |exit| exit.verdict())
+    }
+
+    /// `None` for an error of the harness.
+    #[must_use]
+    pub const fn verdict(self) -> Option<Conclusion> {
+        match self {
+            Exit::Valid => Some(Conclusion::Valid),
+            Exit::Invalid => Some(Conclusion::Invalid),
+            Exit::Unknown => Some(Conclusion::Unknown),
+            Exit::Vacuous => Some(Conclusion::Vacuous),
+            Exit::Stalled => Some(Conclusion::Stalled),
+            Exit::Infrastructure => Some(Conclusion::Infrastructure),
+            Exit::Usage | Exit::BadInput | Exit::Internal => None,
+        }
+    }
+
     /// The meaning in a few words, for `--help`.
     #[must_use]
     pub const fn meaning(self) -> &'static str {

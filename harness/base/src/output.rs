@@ -18,8 +18,7 @@ macro_rules! to_stderr {
     };
 }
 
-/// Prints a line of results to standard output. A write error is reported on standard error, and
-/// the exit code still carries the verdict.
+/// Prints a line of results to standard output. A write error goes to [`report_unwritten`].
 #[macro_export]
 macro_rules! to_stdout {
     ($($text:tt)*) => {{
@@ -141,8 +140,26 @@ pub fn check_stdout(result: std::io::Result<()>) {
     if let Err(error) = result
         && error.kind() != std::io::ErrorKind::BrokenPipe
     {
-        to_stderr!("standard output cannot be written: {error}");
+        report_unwritten(format!("standard output cannot be written: {error}"));
     }
+}
+
+static UNWRITTEN: Mutex<Vec<String>> = Mutex::new(Vec::new());
+
+/// Says why a result cannot be written. The command goes on, but can no longer pass.
+pub fn report_unwritten(why: String) {
+    let mut reasons = lock(&UNWRITTEN);
+    if !reasons.contains(&why) {
+        to_stderr!("error: {why}");
+        reasons.push(why);
+    }
+}
+
+/// Why the first result could not be written, if there was such a one.
+#[must_use]
+pub fn unwritten() -> Option<String> {
+    check_stdout(std::io::stdout().flush());
+    lock(&UNWRITTEN).first().cloned()
 }
 
 /// Whether standard error may have colours: on a terminal, unless `NO_COLOR` is set or `CLICOLOR`

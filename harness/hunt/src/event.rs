@@ -9,6 +9,7 @@ use harness_base::folder::Folder;
 use harness_results::stored::Suspicion;
 
 use crate::draw::{Capabilities, Exclusion};
+use crate::hunt::Summary;
 
 /// Receives the events, from any thread. It should return quickly.
 pub type Observer = Arc<dyn Fn(Event<'_>) + Send + Sync>;
@@ -38,9 +39,16 @@ pub enum Event<'a> {
         anomalies: &'a [&'static str],
         why: &'a str,
     },
-    Stored {
+    /// This run is about to be stored, which may fail. `command` repeats it without its folder.
+    Found {
         verdict: &'a Verdict,
-        folder: &'a Folder,
+        command: &'a str,
+    },
+    Stored(&'a Folder),
+    /// The hunt's record has changed. It is news if a finding was stored or shrunk.
+    Recorded {
+        summary: &'a Summary,
+        is_news: bool,
     },
     /// The run that was just stored is the first with this suspicion.
     Suspected(&'a Suspicion),

@@ -12,8 +12,8 @@ pub struct IndexArgs {
     /// A folder of runs. Subfolders, such as one for each shard, are searched too.
     #[arg(value_name = "DIR", default_value = "results")]
     pub dir: PathBuf,
-    /// Exit with the code of the worst run that has one of these results, as `run --fail-on` does.
-    /// Missing seeds count as unknown [default: none].
+    /// Which results fail the job, as for `run`. Missing results always do [default: those that
+    /// fail a run or a hunt].
     #[arg(long, value_name = "LIST")]
     pub fail_on: Option<FailOn>,
     /// A small file that keeps the figures of earlier nights after their runs are deleted. They are

@@ -47,7 +47,7 @@ fn hunt(coverage: &Coverage) -> Hunt<'_> {
     tables.retain(|table| !table.rows.is_empty());
     Hunt {
         heading: format!(
-            "The hunt from seed {}, which ended at {} after {}",
+            "The hunt from seed {}, as of {}, after {}",
             coverage.seed,
             coverage.ended,
             plural(coverage.runs, "run", "runs")

@@ -27,11 +27,11 @@ pub struct Group<'a> {
 }
 
 /// The most severe anomaly, the unmet coverage requirements, an interrupt, or else the verdict's
-/// sentence with its numbers masked. `None` for a valid or tolerated run.
+/// sentence with its numbers masked. `None` for a valid run, or a drawn plan that proves nothing.
 pub fn symptom(run: &Digest) -> Option<String> {
     Some(match (run.verdict, run.findings.first()) {
         (Conclusion::Valid, _) => return None,
-        _ if run.tolerated => return None,
+        (Conclusion::Vacuous | Conclusion::Unknown, _) if run.tolerated => return None,
         (Conclusion::Invalid | Conclusion::Stalled, Some(worst)) => worst.name.clone(),
         (Conclusion::Vacuous, _) if !run.unmet.is_empty() => {
             format!("Not met: {}", run.unmet.join(", "))

@@ -237,7 +237,7 @@ fn fail_on_looks_at_every_run_and_not_at_the_worst_alone() {
         ("none", 0),
     ] {
         assert_eq!(
-            list.parse::<FailOn>().expect(list).worst_exit(&runs).code(),
+            exit_of(list.parse::<FailOn>().expect(list).verdict(&runs)).code(),
             code,
             "{list}"
         );
@@ -270,8 +270,11 @@ fn shards_that_were_cut_off_or_never_came_are_missed() {
         };
         let mut record = Writer::create(dir.path(), &plan).expect("writable");
         record
-            .append(&run(1, number, "all", verdict), verdict == Invalid)
+            .append(&run(1, number, "all", verdict))
             .expect("writable");
+        if verdict == Invalid {
+            record.end(&Ending::Finished).expect("writable");
+        }
     }
     for record in fs::read_dir(dir.path().join("series"))
         .expect("there")
@@ -341,7 +344,11 @@ fn every_output_has_the_true_verdicts_and_what_was_excused_or_accepted() {
     }
     for (list, code) in [("any", 0), ("lost-write", 0), ("any,excused", 1)] {
         let list: harness_results::ci::FailOn = list.parse().expect("a list");
-        assert_eq!(list.worst_exit(all.digests()).code(), code, "{list:?}");
+        assert_eq!(
+            exit_of(list.verdict(all.digests())).code(),
+            code,
+            "{list:?}"
+        );
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! `overview` groups the runs that [`harness_results::stored`] found, using `failures`, `bugs`,
 //! `missing` and `trends`. `page` (with `charts` and `coverage`) and `summary` render the result.
+//! [`Publisher`] keeps these files current while a command runs, and gives its exit code.
 
 #[macro_use]
 extern crate harness_base;
@@ -14,6 +15,7 @@ mod failures;
 mod missing;
 mod overview;
 mod page;
+mod publisher;
 mod summary;
 mod trends;
 
@@ -21,22 +23,27 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, ensure};
 use checker_base::text::visible;
 use checker_report::ci::{self, MARK, junit};
 use checker_report::digest::Digest;
+use checker_verdict::Conclusion;
 use serde_json::json;
 
-use harness_base::exit::Exit;
-use harness_results::ci::github;
+use harness_base::exit::{Exit, exit_of};
+use harness_base::output;
+use harness_results::ci::{FailOn, github};
 use harness_results::stored::coverage::Coverage;
+use harness_results::stored::series::Ending;
 use harness_results::stored::{self, Run, Setups};
 use missing::Expected;
 use overview::Overview;
 
 pub use args::IndexArgs;
+pub use publisher::{Publisher, Results};
 
 const PAGE: &str = "index.html";
+const FILES: [&str; 3] = [junit::FILE, ci::summary::FILE, PAGE];
 /// The folder levels between the given folder and a run: night, job, shard, `results`.
 const DEPTH: usize = 4;
 
@@ -53,11 +60,31 @@ fn index(args: &IndexArgs) -> anyhow::Result<Exit> {
     let earlier = args.trends.as_deref().map(trends::read).transpose()?;
     let found = stored::find(&args.dir, DEPTH);
     let missing = missing::of(&found, Expected::AllShards);
-    let all = Overview::new(&found.runs, missing, earlier.unwrap_or_default());
-    write(&args.dir, &all, &found.coverage)?;
-    if let Some(path) = &args.trends {
-        replace(path, &trends::to_text(&all.points))?;
+    let mut all = Overview::new(&found.runs, missing, earlier.unwrap_or_default());
+    all.fail_on = args.fail_on.clone().unwrap_or_default();
+    print(args, &all);
+    if let Some(path) = &args.trends
+        && let Err(error) = replace(path, &trends::to_text(&all.points))
+    {
+        output::report_unwritten(format!("{error:#}"));
     }
+    all.missing
+        .extend(unwritten().and_then(|ending| ending.gap(None)));
+    github::report(&summary::document(&all), &summary::annotations(&all));
+    match write(&args.dir, &all, &found.coverage) {
+        Err(error) if all.verdict() == Conclusion::Invalid => to_stderr!("error: {error:#}"),
+        written => written?,
+    }
+    Ok(exit_of(all.verdict()))
+}
+
+/// The ending of a command that could not write one of its results.
+fn unwritten() -> Option<Ending> {
+    let sentence = format!("A result is lost: {}", output::unwritten()?);
+    Some(Ending::cut_short(Conclusion::Infrastructure, &sentence))
+}
+
+fn print(args: &IndexArgs, all: &Overview<'_>) {
     let page = args.dir.join(PAGE);
     if args.json {
         let mut object = all.to_json();
@@ -80,29 +107,29 @@ fn index(args: &IndexArgs) -> anyhow::Result<Exit> {
         to_stdout!("fingerprint: {}", all.fingerprint());
         to_stdout!("index: {}", page.display());
     }
-    let fail_on = args.fail_on.clone().unwrap_or_default();
-    let annotations = summary::annotations(&all, &|run| fail_on.matches(run));
-    github::report(&summary::document(&all), &annotations);
-    Ok(fail_on.worst_exit(all.digests()))
 }
 
-/// Updates a folder's index files after a run. A failure here does not affect the verdict.
+/// Updates a folder's index files, as for a command without `--fail-on`.
 pub fn refresh(dir: &Path) {
+    refresh_under(dir, &FailOn::default(), None);
+}
+
+/// `worst` is the worst result of the running command. A full disk may have kept it out of the
+/// folder, but the files must not be greener than the exit code.
+fn refresh_under(dir: &Path, fail_on: &FailOn, worst: Option<&Digest>) {
     let refreshed = turn(dir).and_then(|_turn| {
         let found = stored::find(dir, DEPTH);
         let missing = missing::of(&found, Expected::ShardsThatBegan);
-        let all = Overview::new(&found.runs, missing, Vec::new());
+        let mut all = Overview::new(&found.runs, missing, Vec::new());
+        all.fail_on = fail_on.clone();
+        if fail_on.verdict(worst) < all.verdict() {
+            all.missing.extend(worst.cloned());
+        }
         write(dir, &all, &found.coverage)
     });
     if let Err(error) = refreshed {
-        to_stderr!("the index of the runs is not up to date: {error:#}");
+        output::report_unwritten(format!("the index is not up to date: {error:#}"));
     }
-}
-
-/// Reports the runs of a series to GitHub. `red` selects those that fail the job.
-pub fn report_to_github(runs: &[Run], red: &dyn Fn(&Digest) -> bool) {
-    let all = Overview::new(runs, Vec::new(), Vec::new());
-    github::report(&summary::document(&all), &summary::annotations(&all, red));
 }
 
 /// Locks the folder against other indexers, so that the last page written shows the latest state.
@@ -124,23 +151,35 @@ fn turn(dir: &Path) -> anyhow::Result<File> {
 }
 
 fn write(dir: &Path, all: &Overview<'_>, hunts: &[Coverage]) -> anyhow::Result<()> {
-    let files = [
-        (PAGE, page::render(dir, all, hunts)?),
-        (junit::FILE, junit::document(&all.suites())),
-        (ci::summary::FILE, summary::document(all)),
+    let junit = junit::of_job(&all.suites(), &|run| all.fail_on.is_red(run));
+    let written = [
+        write_file(&dir.join(junit::FILE), &junit),
+        write_file(&dir.join(ci::summary::FILE), &summary::document(all)),
+        write_file(&dir.join(PAGE), &page::render(dir, all, hunts)?),
     ];
-    let written = files.map(|(name, text)| {
-        let (path, mut head) = (dir.join(name), Vec::new());
-        let read = File::open(&path).and_then(|file| file.take(200).read_to_end(&mut head));
-        if read.is_ok_and(|bytes| bytes > 0) && !String::from_utf8_lossy(&head).contains(MARK) {
-            bail!(
-                "{} was not written by the harness; move it, or keep runs in another folder",
-                path.display()
-            );
-        }
-        replace(&path, &text)
-    });
     written.into_iter().collect()
+}
+
+fn is_foreign(path: &Path) -> bool {
+    let mut head = Vec::new();
+    let read = File::open(path).and_then(|file| file.take(200).read_to_end(&mut head));
+    read.is_ok_and(|bytes| bytes > 0) && !String::from_utf8_lossy(&head).contains(MARK)
+}
+
+/// If it cannot be written, the earlier version does not stay either, because that may be green.
+fn write_file(path: &Path, text: &str) -> anyhow::Result<()> {
+    ensure!(
+        !is_foreign(path),
+        "{} was not written by the harness; move it, or keep runs in another folder",
+        path.display()
+    );
+    let replaced = replace(path, text);
+    // Overwriting needs neither room for two versions nor the right to create a file.
+    if replaced.is_err() && std::fs::write(path, text).is_err() {
+        let _ = std::fs::remove_file(path);
+        return replaced;
+    }
+    Ok(())
 }
 
 /// Writes a file atomically.

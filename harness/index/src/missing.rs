@@ -1,16 +1,16 @@
 //! Detects missing results. Each is reported as a run with an unknown verdict, so that a night in
 //! which a machine vanished does not look successful.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use checker_base::text::{clip, count};
 use checker_report::digest::Digest;
-use serde_json::json;
+use checker_verdict::Conclusion;
 
-use harness_base::invocation::called;
 use harness_results::ci::Shard;
 use harness_results::stored::Found;
-use harness_results::stored::series::Progress;
+use harness_results::stored::series::{Ending, Plan, Progress};
 
 /// The shards whose results a folder must contain.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -23,20 +23,37 @@ pub enum Expected {
 
 pub fn of(found: &Found, expected: Expected) -> Vec<Digest> {
     let mut series: BTreeMap<_, Vec<&Progress>> = BTreeMap::new();
-    for one in &found.series {
-        series
-            .entry((by_name(&one.plan.flags), one.plan.seeds))
-            .or_default()
-            .push(one);
+    let mut newest_first = Vec::from_iter(&found.series);
+    newest_first.sort_by_key(|one| Reverse(&one.name));
+    for one in newest_first {
+        let key = (by_name(&one.plan.flags), one.plan.seeds);
+        let shards = series.entry(key).or_default();
+        // A shard's newest attempt counts: an earlier night with its seeds must not stand in.
+        if shards
+            .iter()
+            .all(|newer| newer.plan.shard != one.plan.shard)
+        {
+            shards.push(one);
+        }
     }
-    let again = format!("{} index", called());
-    let unreadable = found.unreadable.iter().map(|why| gap(why, &again));
-    let of_series = series.values().filter_map(|shards| seeds(shards, expected));
-    let mut missing: Vec<Digest> = of_series.chain(unreadable).collect();
+    let unfinished = series.values().filter_map(|shards| seeds(shards, expected));
+    let endings = series.values().flatten().filter_map(|one| {
+        let ending = one.ending.as_ref()?;
+        ending.gap(Some(&command_of(&one.plan, one.plan.shard)))
+    });
+    let unreadable = found.unreadable.iter().filter_map(|why| gap(why, None));
+    let mut missing: Vec<Digest> = unfinished.chain(endings).chain(unreadable).collect();
     if found.runs.is_empty() && missing.is_empty() && expected == Expected::AllShards {
-        missing.push(gap("There is no run in this folder.", &again));
+        missing.extend(gap("There is no run in this folder.", None));
     }
     missing
+}
+
+fn command_of(plan: &Plan, shard: Shard) -> String {
+    match shard {
+        Shard::WHOLE => plan.command.clone(),
+        _ => format!("{} --shard {shard}", plan.command),
+    }
 }
 
 /// Each flag with its value, sorted by name, because releases store them in different orders.
@@ -47,62 +64,49 @@ fn by_name(words: &[String]) -> Vec<&[String]> {
 }
 
 fn seeds(shards: &[&Progress], expected: Expected) -> Option<Digest> {
-    let plan = &shards.last()?.plan;
+    let plan = &shards.first()?.plan;
     let done: BTreeSet<&u64> = shards.iter().flat_map(|one| &one.done).collect();
-    let owes = |shard: &Shard| {
-        let mut own = shards
-            .iter()
-            .filter(|one| one.plan.shard == *shard)
-            .peekable();
-        (own.peek().is_some() || expected == Expected::AllShards) && !own.any(|one| one.stopped)
+    let lacking = |shard: Shard| {
+        let seeds = shard.seeds(plan.first, plan.seeds);
+        seeds.filter(|seed| !done.contains(seed)).count() as u64
     };
-    if plan.seeds == 0 {
-        let names = Vec::from_iter(plan.shard.all().filter(owes).map(|it| it.to_string()));
-        let (who, command) = match names.first()? {
-            _ if plan.shard == Shard::WHOLE => ("The hunt".to_owned(), plan.command.clone()),
-            first => (
-                format!("Shard {} of the hunt", clip(&names.join(", "), 200)),
-                format!("{} --shard {first}", plan.command),
-            ),
+    let owes = |shard: &Shard| match shards.iter().find(|one| one.plan.shard == *shard) {
+        Some(own) => own.ending.is_none(),
+        None => expected == Expected::AllShards,
+    };
+    let is_hunt = plan.seeds == 0;
+    let owing = plan.shard.all().filter(owes);
+    let owing = Vec::from_iter(owing.filter(|shard| is_hunt || lacking(*shard) > 0));
+    let first = *owing.first()?;
+    let names = Vec::from_iter(owing.iter().map(Shard::to_string)).join(", ");
+    let names = clip(&names, 200);
+    let sentence = if is_hunt {
+        let who = match first {
+            Shard::WHOLE => "The hunt".to_owned(),
+            _ => format!("Shard {names} of the hunt"),
         };
-        let sentence = format!(
+        format!(
             "{who} did not finish: it was cut short, is still running, or its results were not \
              copied here."
-        );
-        return Some(gap(&sentence, &command));
-    }
-    let lacking = plan.shard.all().filter(owes).map(|shard| {
-        let seeds = shard.seeds(plan.first, plan.seeds);
-        (
-            shard,
-            seeds.filter(|seed| !done.contains(seed)).count() as u64,
         )
-    });
-    let lacking: Vec<(Shard, u64)> = lacking.filter(|(_, seeds)| *seeds > 0).collect();
-    let names: Vec<String> = lacking.iter().map(|(shard, _)| shard.to_string()).collect();
-    let (who, command) = match lacking.first()?.0 {
-        Shard::WHOLE => ("the series".to_owned(), plan.command.clone()),
-        first => (
-            format!("shard {}", clip(&names.join(", "), 200)),
-            format!("{} --shard {first}", plan.command),
-        ),
+    } else {
+        let who = match first {
+            Shard::WHOLE => "the series".to_owned(),
+            _ => format!("shard {names}"),
+        };
+        format!(
+            "No result for {} of {} seeds starting at {}. Cut short, still running or not copied \
+             here: {who}.",
+            count(owing.iter().map(|shard| lacking(*shard)).sum()),
+            count(plan.seeds),
+            plan.first,
+        )
     };
-    let sentence = format!(
-        "No result for {} of {} seeds starting at {}. Cut short, still running or not copied here: \
-         {who}.",
-        count(lacking.iter().map(|(_, seeds)| seeds).sum()),
-        count(plan.seeds),
-        plan.first,
-    );
-    Some(gap(&sentence, &command))
+    gap(&sentence, Some(&command_of(plan, first)))
 }
 
-fn gap(sentence: &str, command: &str) -> Digest {
-    Digest {
-        sentence: sentence.to_owned(),
-        incidents: Vec::new(),
-        ..Digest::of("", &json!({"command": command}), None, None)
-    }
+fn gap(sentence: &str, command: Option<&str>) -> Option<Digest> {
+    Ending::cut_short(Conclusion::Unknown, sentence).gap(command)
 }
 
 #[cfg(test)]

@@ -12,6 +12,8 @@ use serde_json::{Value as Json, json};
 use super::bugs::{self, Bug};
 use super::failures::{self, Group};
 use super::trends::{self, Point, Verdicts, verdicts_of};
+use harness_base::exit::exit_of;
+use harness_results::ci::FailOn;
 use harness_results::confidence::{Tally, bound};
 use harness_results::stored::Run;
 
@@ -26,6 +28,7 @@ pub struct Overview<'a> {
     pub missing: Vec<Digest>,
     /// In chronological order, including earlier nights.
     pub points: Vec<Point>,
+    pub fail_on: FailOn,
 }
 
 /// Runs with the same settings.
@@ -127,6 +130,7 @@ impl<'a> Overview<'a> {
             runs,
             setups,
             missing,
+            fail_on: FailOn::default(),
         }
     }
 
@@ -139,31 +143,45 @@ impl<'a> Overview<'a> {
         Excused::of(self.digests())
     }
 
-    pub fn worst(&self) -> Conclusion {
-        self.digests()
-            .filter(|run| !run.tolerated)
-            .map(|run| run.verdict)
-            .min()
-            .unwrap_or(Conclusion::Unknown)
+    /// The verdict of the job, which gives its exit code.
+    pub fn verdict(&self) -> Conclusion {
+        self.fail_on.verdict(self.digests())
+    }
+
+    /// The verdict that the job would have without `--fail-on`.
+    fn worst(&self) -> Conclusion {
+        FailOn::default().verdict(self.digests())
+    }
+
+    /// The verdict in a word. A job is not called valid for what `--fail-on` lets pass.
+    pub fn word(&self) -> &'static str {
+        match self.verdict() {
+            Conclusion::Valid if self.worst() != Conclusion::Valid => "passed",
+            verdict => verdict.word(),
+        }
     }
 
     pub fn sentence(&self) -> String {
+        let mut remarks = String::new();
+        if self.missing.iter().any(|gap| !gap.checked) {
+            remarks += "; not finished, or results are missing";
+        } else if let Some(gap) = self.missing.first() {
+            remarks += &format!("; {} as a whole", gap.verdict.word());
+        }
+        if self.verdict() != self.worst() {
+            remarks += &format!("; {} under --fail-on", self.word());
+        }
         if self.runs.is_empty() {
-            return "No runs".to_owned();
+            return format!("No runs{remarks}");
         }
         let runs = plural(self.runs.len() as u64, "run", "runs");
-        let missing = if self.missing.is_empty() {
-            ""
-        } else {
-            "; results are missing"
-        };
         let is_accepted = |run: &&&Run| run.digest.has_only_known_findings();
         let accepted = match self.runs.iter().filter(is_accepted).count() {
             0 => String::new(),
             accepted => format!("; {accepted} had accepted findings"),
         };
         format!(
-            "{runs}: {}{accepted}{missing}",
+            "{runs}: {}{accepted}{remarks}",
             in_words(&verdicts_of(&self.runs))
         )
     }
@@ -268,6 +286,7 @@ impl<'a> Overview<'a> {
         });
         json!({
             "verdict": self.worst(),
+            "exit-code": exit_of(self.verdict()).code(),
             "sentence": self.sentence(),
             "runs": self.runs.len(),
             "verdicts": verdicts_of(&self.runs),

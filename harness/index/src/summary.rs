@@ -17,7 +17,7 @@ const NAMED: usize = 10;
 const NIGHTS: usize = 14;
 
 pub fn document(all: &Overview<'_>) -> String {
-    let mut parts = vec![format!("## {} {}", sign(all.worst()), all.sentence())];
+    let mut parts = vec![format!("## {} {}", sign(all.verdict()), all.sentence())];
     parts.extend(all.excused().lines().iter().map(|it| prose(it)));
     let nights = all.nights();
     if nights.len() > 1 {
@@ -124,7 +124,8 @@ fn failure(all: &Overview<'_>, group: &Group<'_>) -> String {
     text
 }
 
-pub fn annotations(all: &Overview<'_>, red: &dyn Fn(&Digest) -> bool) -> Vec<Annotation> {
+pub fn annotations(all: &Overview<'_>) -> Vec<Annotation> {
+    let red = |run: &Digest| all.fail_on.is_red(run);
     let of = |title: String, run: &Digest| Annotation {
         red: red(run),
         title,

@@ -140,7 +140,7 @@ pub fn outcome(
         None
     });
     if let Err(error) = checker_report::render(folder.path()) {
-        notice!("the report could not be rendered: {error}");
+        harness_base::output::report_unwritten(format!("the report cannot be rendered: {error}"));
     }
     Ok(Stored {
         folder,

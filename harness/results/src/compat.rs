@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use checker::report::digest::Digest;
-use harness_base::exit::Exit;
+use harness_base::exit::{Exit, exit_of};
 
 use crate::ci::FailOn;
 use crate::confidence::Tally;
-use crate::stored::series::{Writer, migrate_released_acceptance};
+use crate::stored::series::{Ending, Writer, migrate_released_acceptance};
 use crate::stored::{self, Setup, Setups};
 
 /// A stored run, with the checker's frozen digest.
@@ -68,12 +68,12 @@ impl FailOn {
     #[doc(hidden)]
     #[must_use]
     pub fn holds(&self, run: &Digest) -> bool {
-        self.matches(&run.into())
+        self.is_red(&run.into())
     }
 
     #[doc(hidden)]
     pub fn exit<'a>(&self, runs: impl IntoIterator<Item = &'a Digest>) -> Exit {
-        self.worst_exit(&Vec::from_iter(runs.into_iter().map(Into::into)))
+        exit_of(self.verdict(&Vec::from_iter(runs.into_iter().map(Into::into))))
     }
 }
 
@@ -87,6 +87,10 @@ impl Tally {
 impl Writer {
     #[doc(hidden)]
     pub fn add(&mut self, run: &Run, last: bool) -> std::io::Result<()> {
-        self.append(&run.into(), last)
+        self.append(&run.into())?;
+        if last {
+            self.end(&Ending::Finished)?;
+        }
+        Ok(())
     }
 }

@@ -30,13 +30,5 @@ pub mod stored {
 }
 
 pub mod index {
-    pub use self::report_to_github as tell_github;
-    use checker::report::digest::Digest;
     pub use harness_index::{IndexArgs, main, refresh};
-    use harness_results::compat::Run;
-
-    pub fn report_to_github(runs: &[Run], red: &dyn Fn(&Digest) -> bool) {
-        let runs = Vec::from_iter(runs.iter().map(Into::into));
-        harness_index::report_to_github(&runs, &|run| red(&run.clone().into()));
-    }
 }

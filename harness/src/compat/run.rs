@@ -89,11 +89,9 @@ pub mod simulated {
 
     #[deprecated = "use `harness::run::main`"]
     pub fn main(args: &RunArgs, first: u64) -> anyhow::Result<Exit> {
-        crate::runs::series::run(
-            &in_simulation(args)?,
-            first,
-            harness_results::ci::Shard::WHOLE,
-        )
+        let mut options = in_simulation(args)?;
+        options.set(&flags::SEED, first);
+        Ok(crate::runs::main(&options))
     }
 
     #[deprecated = "use `harness_run::run`"]

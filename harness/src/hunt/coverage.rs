@@ -5,6 +5,7 @@ use std::fmt::{self, Formatter};
 use std::path::Path;
 
 use checker_base::text::plural;
+use harness_base::output;
 use harness_base::program::quoted;
 use harness_hunt::hunt::{Clients, Summary};
 use harness_results::stored::coverage::{Coverage, SCHEMA};
@@ -32,7 +33,7 @@ pub(super) fn store(summary: &Summary, findings: Vec<String>, out: &Path, name: 
         coverage.refused = clients.refused;
     }
     if let Err(error) = coverage.write(out, name) {
-        to_stderr!("warning: the index will not show what this hunt has covered: {error:#}");
+        output::report_unwritten(format!("the hunt's coverage cannot be written: {error:#}"));
     }
 }
 

@@ -18,16 +18,17 @@ mod stored_failure;
 mod summary;
 
 use std::path::Path;
+use std::sync::Arc;
 
-use checker_report::digest::Digest;
-use checker_verdict::Conclusion;
 use harness_base::exit::Exit;
 use harness_base::flag::Settings;
 use harness_hunt::hunt::{self, Outcome, Setup, Summary};
-use harness_hunt::{Observer, Refusal};
+use harness_hunt::{Event, Observer, Refusal};
+use harness_index::{Publisher, Results};
 use harness_options::flags;
 use harness_options::settings::Origins;
-use harness_results::ci::FailOn;
+
+use crate::runs::publish;
 
 pub(crate) use args::DURATIONS;
 pub use args::{HuntArgs, HuntFlags, OnRunArgs, Repetition};
@@ -44,65 +45,73 @@ pub(crate) fn main(
     origins: &Origins,
     adapt: fn(&mut Setup) -> Result<(), Refusal>,
 ) -> Result<Exit, Refusal> {
-    let mut setup = setup::of(args, job.clone(), origins)?;
-    adapt(&mut setup)?;
-    let as_json = job.get(&flags::JSON);
-    if let Some(form) = job.get(&flags::DRY_RUN) {
-        dry_run::describe(setup)?.print(form, as_json);
-        return Ok(Exit::Valid);
-    }
-
-    let observer = progress::of_hunt(args.time, setup.subject.is_simulated());
-    let outcome = run(setup, observer)?;
-    Ok(conclude(&outcome, job.get(&flags::FAIL_ON), as_json))
+    publish::around(job, |publisher| {
+        let mut setup = setup::of(args, job.clone(), origins)?;
+        adapt(&mut setup)?;
+        let as_json = job.get(&flags::JSON);
+        if let Some(form) = job.get(&flags::DRY_RUN) {
+            dry_run::describe(setup)?.print(form, as_json);
+            return Ok(Results::none());
+        }
+        let observer = progress::of_hunt(args.time, setup.subject.is_simulated());
+        Ok(conclude(run(setup, observer, publisher)?, as_json))
+    })
 }
 
-/// Prints the result of a hunt, and returns its exit code.
-pub(crate) fn conclude(outcome: &Outcome, fail_on: Option<FailOn>, as_json: bool) -> Exit {
+/// Prints the result of a hunt.
+pub(crate) fn conclude(outcome: Outcome, as_json: bool) -> Results {
     let summary = &outcome.summary;
-    let fails_job = |run: &Digest| match &fail_on {
-        Some(list) => list.matches(run),
-        None => run.verdict != Conclusion::Valid && summary.exit() != Exit::Valid,
-    };
-    harness_index::report_to_github(&outcome.runs, &fails_job);
     match as_json {
         true => to_stdout!("{}", serde_json::json!(summary)),
         false => to_stdout_raw!("{}", summary::Text(summary)),
     }
-    match &fail_on {
-        Some(list) => exit_under(list, outcome),
-        None => summary.exit(),
-    }
+    Results::new(outcome.runs, summary.ending())
 }
 
 /// Hunts on the cluster of `settings`, and prints no progress.
 pub(crate) fn quiet_hunt(args: &HuntArgs, settings: Settings) -> Result<Summary, Refusal> {
     let setup = setup::of(args, settings, &Origins::default())?;
-    Ok(run(setup, progress::quiet())?.summary)
+    let out = setup.out.clone();
+    let summary = hunt::run(setup, progress::quiet())?.summary;
+    store_coverage(&summary, &out, &unique_name(summary.seed));
+    harness_index::refresh(&out);
+    Ok(summary)
 }
 
-fn run(setup: Setup, observer: Observer) -> Result<Outcome, Refusal> {
+/// Hunts, and keeps the index current.
+fn run(setup: Setup, shown: Observer, publisher: &Arc<Publisher>) -> Result<Outcome, Refusal> {
+    let name = unique_name(setup.choices.first_seed);
     let out = setup.out.clone();
+    // The launcher has the index of a divided hunt.
+    let has_index = setup.worker.is_none();
+    let observer: Observer = {
+        let (publisher, out, name) = (publisher.clone(), out.clone(), name.clone());
+        Arc::new(move |event| match event {
+            Event::HuntBegan { .. } => {
+                publisher.hand_over_to_record();
+                shown(event);
+            }
+            Event::Recorded { summary, is_news } => {
+                if has_index && (is_news || publisher.is_refresh_due()) {
+                    store_coverage(summary, &out, &name);
+                    publisher.refresh();
+                }
+            }
+            _ => shown(event),
+        })
+    };
     let mut outcome = hunt::run(setup, observer)?;
-    let now = jiff::Timestamp::now().strftime("%Y%m%dT%H%M%S%.6fZ");
-    let name = format!("{now}-{}", outcome.summary.seed);
-    add_to_index(&outcome.summary, &out, &name);
+    store_coverage(&outcome.summary, &out, &name);
     outcome.summary.index = out.join("index.html");
     Ok(outcome)
 }
 
-/// Brings the index of `out` up to date with a hunt that has ended. No other hunt has its `name`.
-pub(crate) fn add_to_index(summary: &Summary, out: &Path, name: &str) {
-    coverage::store(summary, summary::findings(summary), out, name);
-    harness_index::refresh(out);
+fn unique_name(seed: u64) -> String {
+    let now = jiff::Timestamp::now().strftime("%Y%m%dT%H%M%S%.6fZ");
+    format!("{now}-{seed}")
 }
 
-/// `--fail-on` can let findings pass, but not a hunt that could not go on, or that never began.
-fn exit_under(fail_on: &FailOn, outcome: &Outcome) -> Exit {
-    let summary = &outcome.summary;
-    match fail_on.worst_exit(outcome.runs.iter().map(|run| &run.digest)) {
-        Exit::Valid if summary.error.is_some() => Exit::Infrastructure,
-        Exit::Valid if !summary.has_hunted() => Exit::Unknown,
-        exit => exit,
-    }
+/// Stores what the index shows of a hunt besides its runs. No other hunt has its `name`.
+pub(crate) fn store_coverage(summary: &Summary, out: &Path, name: &str) {
+    coverage::store(summary, summary::findings(summary), out, name);
 }

@@ -123,8 +123,7 @@ impl Terminal {
                     anomalies.join(", ")
                 ));
             }
-            Event::Stored { verdict, folder } => {
-                let report = folder.shown("report.html");
+            Event::Found { verdict, command } => {
                 let incidents = &verdict.incidents;
                 let mut reasons = incidents.iter().map(|incident| &incident.accepted);
                 let is_accepted = !incidents.is_empty() && reasons.all(Option::is_some);
@@ -133,8 +132,11 @@ impl Terminal {
                 } else {
                     ""
                 };
-                self.say(&format!("{label}{}{NEXT_LINE}{report}", verdict.headline()));
+                let headline = verdict.headline();
+                self.say(&format!("{label}{headline}{NEXT_LINE}repeat: {command}"));
             }
+            Event::Stored(folder) => self.say(&format!("stored: {}", folder.shown("report.html"))),
+            Event::Recorded { .. } => {}
             Event::Suspected(suspicion) => self.say(&format!("suspicion: {}", suspicion.signature)),
             Event::RunEnded {
                 verdict,

@@ -8,6 +8,7 @@ use harness_base::program::quoted;
 use harness_cluster::runtime::namespaces;
 use harness_hunt::Refusal;
 use harness_hunt::investigation::{Replay, Reproduction, SHRUNK, SmallestRun, follow_execution};
+use harness_index::Results;
 use harness_options::{RunOptions, RuntimeName, flags};
 use harness_results::stored::RunFile;
 
@@ -54,7 +55,9 @@ pub(crate) fn replay(
     if args.dry_run.is_some() {
         return describe(&replay, options, repetition.time);
     }
-    repeat(&replay, &options, repetition.time, reproduction)
+    runs::publish::around(&options, |_| {
+        repeat(&replay, &options, repetition.time, reproduction)
+    })
 }
 
 fn was_real(args: &ReplayArgs) -> bool {
@@ -67,7 +70,7 @@ fn repeat(
     options: &RunOptions,
     time: Option<Duration>,
     mut reproduction: Reproduction,
-) -> Result<Exit, Refusal> {
+) -> Result<Results, Refusal> {
     let observer = progress::of_investigation();
     let closest = match replay.run(time.unwrap_or_default(), &mut reproduction, &observer) {
         Ok(Some(closest)) => closest,

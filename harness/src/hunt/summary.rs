@@ -5,7 +5,7 @@ use std::fmt::{self, Formatter};
 use std::time::Duration;
 
 use checker_base::text::plural;
-use harness_base::exit::Exit;
+use checker_report::glossary;
 use harness_base::invocation::called;
 use harness_base::output::for_the_log;
 use harness_base::program::quoted;
@@ -53,10 +53,17 @@ impl fmt::Display for Text<'_> {
     }
 }
 
-/// The whole text of each finding, and then of each suspicion.
+/// The whole text of each finding, and then of each suspicion. The most severe finding comes first,
+/// and those of conformance cases last, because only the first few are shown in full.
 pub(super) fn findings(summary: &Summary) -> Vec<String> {
-    let groups = (1..).zip(&summary.groups);
-    let groups = groups.map(|(number, group)| Finding::Group(number, group));
+    let mut groups = Vec::from_iter((1..).zip(&summary.groups));
+    groups.sort_by_key(|(_, group)| {
+        let severity = glossary::severity(group.worst_anomaly());
+        (!group.cases.is_empty(), group.verdict, severity)
+    });
+    let groups = groups
+        .into_iter()
+        .map(|(number, group)| Finding::Group(number, group));
     let suspicions = (1..).zip(&summary.suspicions);
     let suspicions = suspicions.map(|(number, suspected)| Finding::Suspicion(number, suspected));
     let all = groups.chain(suspicions);
@@ -156,8 +163,13 @@ fn write_group(f: &mut Formatter<'_>, number: u32, group: &Group) -> fmt::Result
         writeln!(f, "  {line}")?;
     }
 
+    let Some(path) = &group.folder else {
+        writeln!(f, "  Its run could not be stored.")?;
+        writeln!(f, "  replay: {}", group.replay)?;
+        return entry::write_for_group(f, group);
+    };
     let folder = &group.shown_folder;
-    let smallest = match group.folder.join(SHRUNK).is_dir() {
+    let smallest = match path.join(SHRUNK).is_dir() {
         true => &format!("{folder}/{SHRUNK}"),
         false => folder,
     };
@@ -216,20 +228,8 @@ fn write_totals(f: &mut Formatter<'_>, summary: &Summary) -> fmt::Result {
         counts.join(", ")
     )?;
 
-    if !summary.has_hunted() && summary.groups.is_empty() {
-        writeln!(
-            f,
-            "Inconclusive: no drawn plan ran to a verdict, so nothing was searched."
-        )?;
-    }
-    if summary.exit() == Exit::Vacuous {
-        writeln!(
-            f,
-            "Vacuous: no drawn plan exercised the cluster enough to be valid."
-        )?;
-    }
-    if let Some(error) = &summary.error {
-        writeln!(f, "The hunt ended early: {error}")?;
+    if let Some(gap) = summary.ending().gap(None) {
+        writeln!(f, "{}", gap.sentence)?;
     }
     Ok(())
 }

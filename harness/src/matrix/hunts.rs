@@ -62,11 +62,11 @@ impl Hunts {
             hunts
                 .seconds
                 .push(found.map(|group| group.found_after_seconds));
-            if let (Some(group), None) = (
-                found.filter(|it| shrinks && it.cases.is_empty()),
-                hunts.shrunk,
-            ) {
-                let run = OnRunArgs::of(&group.folder, TIME);
+            let shrinkable = found.filter(|group| shrinks && group.cases.is_empty());
+            if let Some(folder) = shrinkable.and_then(|group| group.folder.as_ref())
+                && hunts.shrunk.is_none()
+            {
+                let run = OnRunArgs::of(folder, TIME);
                 let shrunk = hunt::quiet_shrink(&run).map_err(failed)?;
                 hunts.shrunk = Some((shrunk.faults.len(), shrunk.seconds));
             }

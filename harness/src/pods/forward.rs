@@ -6,14 +6,17 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use checker_verdict::Conclusion;
 use harness_base::exit::Exit;
 use harness_base::folder::Folder;
 use harness_base::threads::block_on;
 use harness_cluster::kubernetes::{Kubectl, Namespace, Right};
 use harness_cluster::runtime::driver::pods as driver;
 use harness_hunt::Refusal;
+use harness_index::Results;
 use harness_options::settings::Origins;
 use harness_options::{RunOptions, flags};
+use harness_results::stored::series::Ending;
 use harness_results::stored::{RunFile, SHRUNK};
 use nemesis_core::journal::unix_ms;
 use serde_json::{Value as Json, json};
@@ -22,6 +25,7 @@ use super::inputs::{Inputs, refuse_programs};
 use super::job::{self, Blueprint, Confinement, Entry, Follower, Job, Pod};
 use super::protocol::{Assignment, Message, RELEASE, RESULTS};
 use super::{archive, infrastructure};
+use crate::runs::publish;
 
 /// The name in the pod of the run that `replay`, `shrink` or `cause` works on.
 const STORED_RUN: &str = "stored-run";
@@ -47,6 +51,22 @@ pub struct Forwarded<'a> {
 }
 
 pub fn forward(command: &Forwarded<'_>, origins: &Origins) -> Result<Exit, Refusal> {
+    if !command.has_out {
+        return run_in_pod(command, origins);
+    }
+    publish::around(&command.options, |_| {
+        let mut results = Results::none();
+        results.delegated = run_in_pod(command, origins)?;
+        // A pod that was stopped may have sent nothing that says so.
+        if results.delegated == Exit::Unknown {
+            let sentence = "The command in the pod did not reach a verdict.";
+            results.ending = Ending::cut_short(Conclusion::Unknown, sentence);
+        }
+        Ok(results)
+    })
+}
+
+fn run_in_pod(command: &Forwarded<'_>, origins: &Origins) -> Result<Exit, Refusal> {
     let options = &command.options;
     refuse_programs(options)?;
     let namespace = options.get(&flags::KUBERNETES);

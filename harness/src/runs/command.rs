@@ -2,14 +2,17 @@
 
 use std::sync::Arc;
 
-use harness_base::exit::{Exit, exit_of};
+use checker_verdict::Conclusion;
+use harness_base::exit::Exit;
 use harness_base::folder::Folder;
 use harness_base::seed;
 use harness_cluster::runtime::{doctor, namespaces};
 use harness_hunt::investigation::Reproduction;
+use harness_index::{Publisher, Results};
 use harness_options::Plan;
 use harness_options::store::Stored;
 use harness_results::ci::Shard;
+use harness_results::stored::series::Ending;
 use harness_run::safety::Restarts;
 use harness_run::{Config, Outcome};
 use nemesis_core::{Platform, Schedule};
@@ -49,9 +52,19 @@ fn print_error((exit, why): (Exit, String)) -> Exit {
 
 /// The replay of a failure has a `reproduction`, which counts no run yet.
 pub(crate) fn try_carry_out(
-    mut args: RunOptions,
+    args: RunOptions,
     reproduction: Option<Reproduction>,
 ) -> Result<Exit, (Exit, String)> {
+    publish::around(&args, |publisher| {
+        results_of(args.clone(), reproduction, publisher)
+    })
+}
+
+fn results_of(
+    mut args: RunOptions,
+    reproduction: Option<Reproduction>,
+    publisher: &Publisher,
+) -> Result<Results, (Exit, String)> {
     let usage = |why| (Exit::Usage, why);
     harness_options::learn_client_features(&mut args)?;
     args.validate().map_err(usage)?;
@@ -62,7 +75,7 @@ pub(crate) fn try_carry_out(
     let first = shard.seeds(base, args.get(&flags::SEEDS)).next();
     if first.is_none() && args.get(&flags::SEEDS) == 1 {
         to_stderr!("shard {shard} has no seed to run");
-        return Ok(Exit::Valid);
+        return Ok(Results::none());
     }
     let seed = first.unwrap_or(base);
     let driver = match driven::open(&mut args) {
@@ -84,7 +97,7 @@ pub(crate) fn try_carry_out(
     config.folder = std::env::var_os(seeds::FOLDER).map(Into::into);
     if let Some(form) = args.get(&flags::DRY_RUN) {
         print_dry_run(args, &config, &schedule, form);
-        return Ok(Exit::Valid);
+        return Ok(Results::none());
     }
     // The second release would otherwise be missed only when a broker is already down.
     if schedule
@@ -99,11 +112,11 @@ pub(crate) fn try_carry_out(
         return Ok(testbed_failed(args, seed, None, &why));
     }
     let console = Console::new(args, &schedule);
-    let exit = match config.is_simulated() || args.get(&flags::SEEDS) > 1 {
-        true => series::run_counting(args, base, shard, reproduction),
+    let results = match config.is_simulated() || args.get(&flags::SEEDS) > 1 {
+        true => series::run(args, base, shard, reproduction, publisher),
         false => run_one(args, &config, &schedule, console.clone(), reproduction),
     };
-    Ok(exit.unwrap_or_else(|error| {
+    Ok(results.unwrap_or_else(|error| {
         testbed_failed(args, seed, console.finish(), &format!("{error:#}"))
     }))
 }
@@ -144,7 +157,7 @@ fn run_one(
     schedule: &Schedule,
     console: Arc<Console>,
     mut reproduction: Option<Reproduction>,
-) -> anyhow::Result<Exit> {
+) -> anyhow::Result<Results> {
     if args.nemesis().1 != Choice::Named
         && matches!(args.platform(), Platform::Docker | Platform::Namespaces)
         && !namespaces::inside()
@@ -155,20 +168,27 @@ fn run_one(
     let start = store::Start::now();
     let outcome = harness_run::run(config, schedule, Arc::new(move |event| console.show(event)))?;
     let mut file = store::run_file(args, config.seed, &start, &outcome);
-    let stored = store::outcome(args, Some(schedule), &outcome, &mut file)?;
+    let stored = match store::outcome(args, Some(schedule), &outcome, &mut file) {
+        Err(error) if outcome.verdict.verdict == Conclusion::Invalid => {
+            publish::announce_unstored(&outcome, &file, &error);
+            let run = publish::run_of(&outcome, &file, None);
+            return Ok(Results::new(vec![run], Ending::Finished));
+        }
+        stored => stored?,
+    };
     if let Some(reproduction) = &mut reproduction {
         reproduction.count(&outcome.verdict);
     }
     Ok(conclude(args, &outcome, &stored, reproduction.as_ref()))
 }
 
-/// Prints and publishes a run that has been stored, and returns its exit code.
+/// Prints a run that has been stored.
 pub(crate) fn conclude(
     args: &RunOptions,
     outcome: &Outcome,
     stored: &Stored,
     reproduction: Option<&Reproduction>,
-) -> Exit {
+) -> Results {
     let config = args.resolve(0);
     let (verdict, report) = (&outcome.verdict, stored.folder.shown("report.html"));
     if args.get(&flags::JSON) {
@@ -200,8 +220,7 @@ pub(crate) fn conclude(
             to_stdout!("{}", reproduction.lines().join("\n"));
         }
     }
-    let exit = exit_of(verdict.verdict);
-    if exit == Exit::Stalled
+    if verdict.verdict == Conclusion::Stalled
         && !config.is_simulated()
         && let Some(warning) = crate::machine::overloaded()
     {
@@ -210,7 +229,7 @@ pub(crate) fn conclude(
              on an idle machine before you report it"
         );
     }
-    publish::one(args, stored.folder.path(), exit)
+    publish::one(stored.folder.path())
 }
 
 pub(crate) fn shard_of(args: &RunOptions) -> Result<Shard, String> {
@@ -235,7 +254,7 @@ pub(crate) fn testbed_failed(
     seed: u64,
     folder: Option<Folder>,
     why: &str,
-) -> Exit {
+) -> Results {
     to_stderr!("error: {why}");
     let own = folder.or_else(assigned_folder);
     let stored = own.and_then(|own| store::failure(args, seed, Some(&own), why).ok());
@@ -251,20 +270,16 @@ pub(crate) fn testbed_failed(
             json!({"verdict": "infrastructure", "sentence": sentence})
         );
     }
-    let mut args = args.clone();
-    if args.get(&flags::SEEDS) > 1 {
-        // `--fail-on` cannot excuse it, since the series' earlier runs are not considered here.
-        args.derive(&flags::FAIL_ON, None);
-    }
     match stored.map(|outcome| outcome.folder) {
-        Ok(Some(folder)) => return publish::one(&args, folder.path(), Exit::Infrastructure),
-        Ok(None) => {}
+        // `--fail-on` can let one such run pass, but not a series that has run no seed.
+        Ok(Some(folder)) if args.get(&flags::SEEDS) == 1 => return publish::one(folder.path()),
+        Ok(_) => {}
         Err(error) => to_stderr!(
             "nothing can be stored in {}: {error:#}",
             args.get(&flags::OUT).display()
         ),
     }
-    Exit::Infrastructure
+    publish::failure(why)
 }
 
 fn shown(args: &RunOptions, schedule: &Schedule, form: Form) -> String {

@@ -2,9 +2,9 @@
 //! [`harness_run::run`].
 //!
 //! * `command`: from flags to an exit code; `sparing`: doing less than a stored run
-//! * `seeds`: the runner for many seeds; `series`: `--seeds`
+//! * `seeds`: the runner for many seeds; `series`, `record`: `--seeds`
 //! * `console`, `progress`, `tui`: events on the terminal; `wording`: their lines
-//! * `publish`: the index, GitHub and `--fail-on`
+//! * `publish`: from results to the index and the exit code
 
 mod command;
 pub(crate) mod console;
@@ -12,11 +12,12 @@ mod housekeeping;
 pub(crate) mod power_loss;
 mod power_loss_args;
 mod progress;
-mod publish;
+pub(crate) mod publish;
+mod record;
 pub(crate) mod replay;
 mod replay_args;
 pub(crate) mod seeds;
-pub(crate) mod series;
+mod series;
 mod sparing;
 mod tui;
 mod wording;

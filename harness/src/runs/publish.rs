@@ -1,150 +1,82 @@
-//! Publishes a verdict: updates the results index, reports to GitHub, and applies `--fail-on`.
+//! Hands the results of a command to the [`Publisher`], which gives the exit code.
 
 use std::path::Path;
-use std::time::Instant;
+use std::sync::Arc;
 
-use anyhow::Context as _;
-use checker_report::ci::summary;
 use checker_report::digest::Digest;
 use checker_verdict::Conclusion;
-
 use harness_base::exit::Exit;
-use harness_index as index;
-use harness_options::repeat;
-use harness_options::{RunOptions, RuntimeName, flags, settings};
-use harness_results::ci::Shard;
-use harness_results::ci::github::{self, Annotation};
-use harness_results::stored::series::{self, Plan, Writer};
-use harness_results::stored::{Run, Setups};
+use harness_base::flag::Settings;
+use harness_base::folder::Folder;
+use harness_base::output;
+use harness_hunt::Refusal;
+use harness_index::{Publisher, Results};
+use harness_kafka::secure::concealed;
+use harness_options::{flags, settings};
+use harness_results::stored::series::Ending;
+use harness_results::stored::{Run, RunFile, Setup, Setups};
+use harness_run::Outcome;
+use serde_json::json;
 
-/// Whether a run fails the CI job.
-fn is_red(args: &RunOptions, run: &Digest) -> bool {
-    match (&args.get(&flags::FAIL_ON), run.verdict) {
-        (Some(list), _) => list.matches(run),
-        (None, Conclusion::Vacuous) => args.runtime() != RuntimeName::Sim,
-        (None, verdict) => verdict != Conclusion::Valid,
-    }
-}
-
-/// Publishes the run in `folder`. `usual` is its exit code without `--fail-on`.
-pub fn one(args: &RunOptions, folder: &Path, usual: Exit) -> Exit {
+/// Does the `work` of a command with these flags, and returns its exit code.
+pub fn around(
+    given: &Settings,
+    work: impl FnOnce(&Arc<Publisher>) -> Result<Results, Refusal>,
+) -> Result<Exit, Refusal> {
     // A parent harness publishes all of its runs together.
-    if std::env::var_os(settings::NONE).is_some() {
-        return usual;
-    }
-    index::refresh(&args.get(&flags::OUT));
-    let Some(Run { digest: run, .. }) = Run::read(folder, &mut Setups::default()) else {
-        return usual;
-    };
-    let of_the_run = (run.verdict != Conclusion::Valid).then(|| {
-        (
-            format!("{}: {}", run.verdict.word(), run.title),
-            run.sentence.clone(),
-        )
-    });
-    let found = run.findings.iter().map(|one| (one.heading(), one.text()));
-    let annotations = of_the_run
-        .into_iter()
-        .chain(found)
-        .map(|(title, text)| Annotation {
-            red: is_red(args, &run),
-            title,
-            text,
-            command: run.command.clone(),
-        });
-    github::report(&summary::document(&run), &Vec::from_iter(annotations));
-    chosen(args, [&run], usual)
+    let is_child = std::env::var_os(settings::NONE).is_some();
+    let writes = !is_child && given.get(&flags::DRY_RUN).is_none();
+    let out = writes.then(|| given.get(&flags::OUT));
+    let fail_on = given.get(&flags::FAIL_ON).unwrap_or_default();
+    Publisher::around(out, fail_on, name_of_command(given), work)
 }
 
-fn chosen<'a>(args: &RunOptions, runs: impl IntoIterator<Item = &'a Digest>, usual: Exit) -> Exit {
-    // Usage and internal errors are not verdicts, so `--fail-on` never suppresses them.
-    let list = args
-        .get(&flags::FAIL_ON)
-        .filter(|_| usual.code() < Exit::Usage.code());
-    let exit = list.map_or(usual, |list| list.worst_exit(runs));
-    if exit != usual {
-        to_stderr!(
-            "--fail-on: exit code {} instead of {}",
-            exit.code(),
-            usual.code()
-        );
-    }
-    exit
+/// It outlasts entering namespaces, which starts the program again, and differs between shards.
+fn name_of_command(given: &Settings) -> String {
+    let words = std::env::args_os().skip(1);
+    // An application's command may have a password, which even a checksum helps to guess.
+    let words = words.take_while(|word| word != "--" && word != "--exec");
+    let words = Vec::from_iter(words.map(|word| concealed::word(&word.to_string_lossy())));
+    let shard = given.get(&flags::SHARD);
+    let shard = shard.map(|flag| flag.resolve(|name| std::env::var(name).ok()));
+    let checksum = crc32c::crc32c(format!("{words:?}{shard:?}").as_bytes());
+    format!("unfinished-{checksum:08x}")
 }
 
-/// A series, or one shard of it, in progress.
-pub struct Series<'a> {
-    args: &'a RunOptions,
-    record: Writer,
-    runs: Vec<Run>,
-    index_due: Instant,
+/// The results of a command that has stored one run in `folder`.
+pub fn one(folder: &Path) -> Results {
+    match Run::read(folder, &mut Setups::default()) {
+        Some(run) => Results::new(vec![run], Ending::Finished),
+        None => failure(&format!("{} is gone", folder.display())),
+    }
 }
 
-impl<'a> Series<'a> {
-    pub fn begin(args: &'a RunOptions, first: u64, shard: Shard) -> anyhow::Result<Self> {
-        let schedule = args
-            .get(&flags::SCHEDULE)
-            .map(|path| path.display().to_string());
-        let going = if args.get(&flags::KEEP_GOING) {
-            " --keep-going"
-        } else {
-            ""
-        };
-        let plan = Plan {
-            schema: series::SCHEMA,
-            first,
-            seeds: args.get(&flags::SEEDS),
-            shard,
-            command: format!(
-                "{} --seeds {}{going}",
-                repeat::command_of_seed(args, first),
-                args.get(&flags::SEEDS)
-            ),
-            flags: repeat::flags(args, first)
-                .into_iter()
-                .chain(schedule)
-                .collect(),
-        };
-        let record = Writer::create(&args.get(&flags::OUT), &plan).with_context(|| {
-            format!(
-                "the series cannot be recorded in {}; use another --out",
-                args.get(&flags::OUT).display()
-            )
-        })?;
-        Ok(Self {
-            args,
-            record,
-            runs: Vec::new(),
-            index_due: Instant::now(),
-        })
-    }
+/// The results of a command that has no run to show for its failure.
+pub fn failure(why: &str) -> Results {
+    Results::new(Vec::new(), cut_short_by(why))
+}
 
-    /// Records a run, and returns whether to continue. The series continues after a failure that
-    /// `--fail-on` ignores; otherwise a job could pass with most of its seeds not run.
-    pub fn add(&mut self, run: Run) -> anyhow::Result<bool> {
-        let failed = is_red(self.args, &run.digest) && run.digest.verdict != Conclusion::Vacuous;
-        let last = failed && !self.args.get(&flags::KEEP_GOING);
-        self.record
-            .append(&run, last)
-            .context("the record of the series cannot be written")?;
-        self.runs.push(run);
-        let began = Instant::now();
-        if began >= self.index_due {
-            index::refresh(&self.args.get(&flags::OUT));
-            // Spend at most 2 % of the time on the index, however many runs the folder holds.
-            self.index_due = began + began.elapsed() * 50;
-        }
-        Ok(!last)
-    }
+pub fn cut_short_by(why: &str) -> Ending {
+    let sentence = format!("A command did not finish: {why}");
+    Ending::cut_short(Conclusion::Infrastructure, &sentence)
+}
 
-    /// Publishes all runs. `usual` is the exit code without `--fail-on`.
-    pub fn end(self, usual: Exit) -> Exit {
-        index::refresh(&self.args.get(&flags::OUT));
-        to_stderr!(
-            "index: {}",
-            self.args.get(&flags::OUT).join("index.html").display()
-        );
-        index::report_to_github(&self.runs, &|run| is_red(self.args, run));
-        chosen(self.args, self.runs.iter().map(|run| &run.digest), usual)
+/// Summarizes a run from memory.
+pub fn run_of(outcome: &Outcome, file: &RunFile, folder: Option<&Folder>) -> Run {
+    let name = folder.map(Folder::name).unwrap_or_default();
+    let history = outcome.history.as_ref().map(|history| &history.parsed);
+    Run {
+        digest: Digest::of(&name, &json!(file), Some(&outcome.verdict), history),
+        sort: Setup::new(outcome.summary.setup.clone().unwrap_or_default()),
+        sample: true,
+        slight: !outcome.summary.is_substantial(),
+        folder: folder.map(|folder| folder.path().to_owned()),
     }
+}
+
+/// Tells the verdict of a run that could not be stored, and the command that repeats it.
+pub fn announce_unstored(outcome: &Outcome, file: &RunFile, error: &anyhow::Error) {
+    to_stderr!("{}", outcome.verdict.headline());
+    to_stderr!("replay: {}", file.command.as_deref().unwrap_or_default());
+    output::report_unwritten(format!("the run cannot be stored: {error:#}"));
 }

@@ -8,40 +8,40 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use checker_base::text::plural;
-use checker_report::digest::{Digest, Excused};
-use harness_base::exit::Exit;
+use checker_report::digest::Excused;
+use checker_verdict::Conclusion;
+use harness_base::exit::{Exit, exit_of};
 use harness_base::folder::Folder;
 use harness_cluster::artifacts::{Artifacts, Executable};
 use harness_hunt::investigation::Reproduction;
+use harness_index::{Publisher, Results};
 use harness_kafka::secure::concealed;
 use harness_results::ci::Shard;
 use harness_results::confidence::bound;
-use harness_results::stored::{Run, Setup, Setups};
+use harness_results::stored::series::Ending;
+use harness_results::stored::{Run, Setups};
 use harness_run::{IS_DETERMINISTIC, Outcome};
 use serde_json::{Value as Json, json};
 
 use super::console::{print_next_steps, print_not_checked, print_verdict};
-use super::publish::{self, Series};
+use super::publish;
+use super::record::Record;
 use super::seeds::{Finished, Job, Runner};
 use harness_base::in_order::cores;
 use harness_options::store::{self, Stored};
 use harness_options::{RunOptions, RuntimeName, flags, schedule_of};
 
 /// Runs this shard's seeds, starting at `first`. The first failure ends the series unless
-/// `--keep-going` is set. A vacuous run is not a failure.
-pub fn run(args: &RunOptions, first: u64, shard: Shard) -> anyhow::Result<Exit> {
-    run_counting(args, first, shard, None)
-}
-
-/// The same, and says whether the runs have shown a stored finding again.
-pub(super) fn run_counting(
+/// `--keep-going` is set. A vacuous run does not end it. With a `reproduction`, it says whether the
+/// runs have shown a stored finding again.
+pub fn run(
     args: &RunOptions,
     first: u64,
     shard: Shard,
     mut reproduction: Option<Reproduction>,
-) -> anyhow::Result<Exit> {
-    let record = (args.get(&flags::SEEDS) > 1).then(|| Series::begin(args, first, shard));
-    let (mut record, mut tally) = (record.transpose()?, Tally::new());
+    publisher: &Publisher,
+) -> anyhow::Result<Results> {
+    let mut tally = Tally::new();
     let simulated_broker = if args.runtime() == RuntimeName::Sim {
         let harness = Executable::this().context("cannot find the harness's own executable")?;
         let broker = Artifacts::of_itself(&harness, None);
@@ -51,6 +51,9 @@ pub(super) fn run_counting(
         concealed::wipe_command_line();
         None
     };
+    let is_series = args.get(&flags::SEEDS) > 1;
+    let record = is_series.then(|| Record::begin(args, first, shard, publisher));
+    let mut record = record.transpose()?;
     let seeds = shard.seeds(first, args.get(&flags::SEEDS));
     let count = seeds.clone().count();
     let jobs = (1..).zip(seeds).map(|(number, seed)| {
@@ -60,18 +63,19 @@ pub(super) fn run_counting(
         let schedule = schedule_of(args, seed)?;
         Ok(Job { args, schedule })
     });
-    let mut last_folder = None;
+    let mut results = Results::none();
     // Real clusters would disturb each other.
     let parallelism = if simulated_broker.is_some() {
         cores()
     } else {
         1
     };
-    Runner::new(parallelism, false).run_all(jobs, |_, mut finished| {
+    let runner = Runner::new(parallelism, false);
+    let ran = runner.run_all(jobs, |_, mut finished| {
         let run = if simulated_broker.is_some() {
             let summary = &mut finished.outcome.summary;
             summary.broker.clone_from(&simulated_broker);
-            tally.add_simulated(args, &finished)?
+            tally.add_simulated(args, &finished)
         } else {
             tally.add(finished.exit, finished.schedule.seed);
             let folder = finished.outcome.folder.as_ref().map(Folder::path);
@@ -82,9 +86,27 @@ pub(super) fn run_counting(
             reproduction.count(&finished.outcome.verdict);
         }
         tally.excused.add(&run.digest);
-        last_folder.clone_from(&run.folder);
-        record.as_mut().map_or(Ok(true), |record| record.add(run))
-    })?;
+        if finished.exit != exit_of(run.digest.verdict) {
+            results.delegated = results.delegated.or_worse(finished.exit);
+        }
+        let goes_on = record.as_mut().map_or(Ok(true), |record| record.add(&run));
+        results.runs.push(run);
+        goes_on
+    });
+    if let Err(error) = ran {
+        if record.is_none() {
+            return Err(error);
+        }
+        to_stderr!("error: {error:#}");
+        results.ending = publish::cut_short_by(&format!("{error:#}"));
+    } else if results.delegated != Exit::Valid {
+        let why = format!("a run has ended with {}", results.delegated.meaning());
+        results.ending = publish::cut_short_by(&why);
+    } else if runner.is_interrupted() && results.runs.len() < count {
+        let done = results.runs.len();
+        let sentence = format!("The series did not finish: it was interrupted after {done} runs.");
+        results.ending = Ending::cut_short(Conclusion::Unknown, &sentence);
+    }
     let excused = tally
         .excused
         .sentence()
@@ -105,17 +127,13 @@ pub(super) fn run_counting(
             }
         }
     }
-    // There may be more shards than seeds.
-    let usual = if count == 0 {
-        Exit::Valid
-    } else {
-        tally.worst()
-    };
-    Ok(match (record, last_folder) {
-        (Some(record), _) => record.end(usual),
-        (None, Some(folder)) => publish::one(args, &folder, usual),
-        (None, None) => usual,
-    })
+    if let Some(record) = record {
+        record.end(&results.ending);
+    } else if let Some(folder) = results.runs.first().and_then(|run| run.folder.as_ref()) {
+        // The stored summary also quotes the run's logs and requests.
+        return Ok(publish::one(folder));
+    }
+    Ok(results)
 }
 
 /// The results of a series so far.
@@ -125,7 +143,7 @@ struct Tally {
     seeds: BTreeMap<u8, Vec<u64>>,
     /// Valid simulations with enough activity to count towards the confidence bound.
     counted: u64,
-    /// Vacuous simulations. They do not fail a series, so `seeds` has them as valid.
+    /// Vacuous simulations. They may be too many to list, so `seeds` has them as valid.
     vacuous: u64,
     /// Simulated seeds that failed, in order.
     failed: Vec<u64>,
@@ -158,7 +176,7 @@ impl Tally {
     }
 
     /// Counts a simulation, and stores and prints it if it failed or is the only one.
-    fn add_simulated(&mut self, args: &RunOptions, finished: &Finished) -> anyhow::Result<Run> {
+    fn add_simulated(&mut self, args: &RunOptions, finished: &Finished) -> Run {
         let (outcome, seed) = (&finished.outcome, finished.schedule.seed);
         let failed = !matches!(finished.exit, Exit::Valid | Exit::Vacuous);
         let substantial = outcome.summary.is_substantial();
@@ -169,7 +187,6 @@ impl Tally {
         self.simulated += outcome.summary.elapsed;
 
         let mut file = store::run_file(args, seed, &finished.start, outcome);
-        let setup = Setup::new(file.setup.clone().unwrap_or_default());
         // A run stored only because it failed would bias the statistics of its setup.
         file.setup.take_if(|_| args.get(&flags::SEEDS) > 1);
         let mut folder = None;
@@ -177,22 +194,18 @@ impl Tally {
             .get(&flags::FAIL_ON)
             .is_some_and(|it| it.rejects(&outcome.verdict.excused));
         if failed || is_rejected || args.get(&flags::SEEDS) == 1 {
-            let stored = store::outcome(args, Some(&finished.schedule), outcome, &mut file)?;
-            self.print(args, seed, outcome, &stored);
-            folder = Some(stored.folder);
+            match store::outcome(args, Some(&finished.schedule), outcome, &mut file) {
+                Ok(stored) => {
+                    self.print(args, seed, outcome, &stored);
+                    folder = Some(stored.folder);
+                }
+                Err(error) => publish::announce_unstored(outcome, &file, &error),
+            }
         }
         if self.runs().is_multiple_of(50) {
             to_stderr!("{}", self.sentence());
         }
-        let name = folder.as_ref().map(Folder::name).unwrap_or_default();
-        let history = outcome.history.as_ref().map(|it| &it.parsed);
-        Ok(Run {
-            digest: Digest::of(&name, &json!(file), Some(&outcome.verdict), history),
-            sort: setup,
-            sample: true,
-            slight: !substantial,
-            folder: folder.map(|folder| folder.path().to_owned()),
-        })
+        publish::run_of(outcome, &file, folder.as_ref())
     }
 
     fn print(&mut self, args: &RunOptions, seed: u64, outcome: &Outcome, stored: &Stored) {
@@ -298,22 +311,6 @@ impl Tally {
             Vec::from_iter(passed.chain(others)).join(", ")
         )
     }
-
-    /// The worst exit code: errors of the harness first, then in the order of verdicts.
-    fn worst(&self) -> Exit {
-        use Exit::{BadInput, Infrastructure, Internal, Invalid, Stalled, Unknown, Usage, Vacuous};
-        let errors = [Usage, BadInput, Internal].into_iter();
-        let mut all = errors.chain([
-            Invalid,
-            Infrastructure,
-            Stalled,
-            Vacuous,
-            Unknown,
-            Exit::Valid,
-        ]);
-        let worst = all.find(|exit| self.seeds.contains_key(&exit.code()));
-        worst.unwrap_or(Unknown)
-    }
 }
 
 #[cfg(test)]
@@ -337,20 +334,15 @@ mod tests {
     }
 
     #[test]
-    fn a_series_names_the_runs_that_were_not_valid_and_exits_as_the_worst() {
-        let of = |exits: &[Exit]| {
-            let mut tally = Tally::new();
-            (1..).zip(exits).for_each(|(seed, it)| tally.add(*it, seed));
-            (tally.by_verdict(), tally.worst())
-        };
-        let (text, worst) = of(&[Exit::Valid, Exit::Vacuous, Exit::Invalid, Exit::Invalid]);
+    fn a_series_names_the_runs_that_were_not_valid() {
+        let mut tally = Tally::new();
+        let exits = [Exit::Valid, Exit::Vacuous, Exit::Invalid, Exit::Invalid];
+        for (seed, exit) in (1..).zip(exits) {
+            tally.add(exit, seed);
+        }
         assert_eq!(
-            text,
+            tally.by_verdict(),
             "4 runs: 1 valid, 2 invalid (seeds 3, 4), 1 vacuous (seed 2)"
         );
-        assert_eq!(worst, Exit::Invalid);
-        assert_eq!(of(&[Exit::Valid]).1, Exit::Valid);
-        assert_eq!(of(&[Exit::Valid, Exit::Vacuous]).1, Exit::Vacuous);
-        assert_eq!(of(&[Exit::Unknown, Exit::Stalled]).1, Exit::Stalled);
     }
 }

@@ -1,8 +1,8 @@
 //! JUnit XML, restricted to the subset that Jenkins, GitLab and GitHub Actions all read.
 //!
 //! A broker anomaly is a `failure`, with one test case per type, because GitLab shows only one
-//! failure per case. An inconclusive run is an `error`, or `skipped` in a hunt. There is no
-//! `system-out`, because CI servers scan it for directives to attach files.
+//! failure per case. An inconclusive run is an `error`. What does not fail the job is `skipped`.
+//! There is no `system-out`, because CI servers scan it for directives to attach files.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,6 +41,7 @@ struct Sums {
     tests: u64,
     failures: u64,
     errors: u64,
+    skipped: u64,
     took_ms: u64,
 }
 
@@ -49,6 +50,7 @@ impl Sums {
         self.tests += 1;
         self.failures += u64::from(blame == Some(Blame::Failure));
         self.errors += u64::from(blame == Some(Blame::Error));
+        self.skipped += u64::from(blame == Some(Blame::Skipped));
         self.took_ms = self.took_ms.saturating_add(took_ms);
     }
 
@@ -62,6 +64,12 @@ impl Sums {
 /// The document for these suites, each a name and its runs.
 #[must_use]
 pub fn document(suites: &[(&str, Vec<&Digest>)]) -> String {
+    of_job(suites, &|run| run.verdict != Conclusion::Valid)
+}
+
+/// The same, with a failure or an error for exactly those runs that are red.
+#[must_use]
+pub fn of_job(suites: &[(&str, Vec<&Digest>)], is_red: &dyn Fn(&Digest) -> bool) -> String {
     let (mut body, mut all, mut room) = (String::new(), Sums::default(), STORIES);
     for (suite, runs) in suites {
         let (mut cases, mut sums) = (String::new(), Sums::default());
@@ -75,7 +83,7 @@ pub fn document(suites: &[(&str, Vec<&Digest>)]) -> String {
                 1 => run.label(),
                 times => format!("{} (run {times})", run.label()),
             };
-            let problems = problems(run);
+            let problems = problems_in_job(run, is_red(run));
             for at in 0..problems.len().max(1) {
                 let (problem, took_ms) = (problems.get(at), if at == 0 { run.took_ms } else { 0 });
                 for sums in [&mut sums, &mut all] {
@@ -95,7 +103,7 @@ pub fn document(suites: &[(&str, Vec<&Digest>)]) -> String {
             "  <testsuite name=\"{}\" {} skipped=\"{}\">\n{}{cases}  </testsuite>\n",
             attribute(suite),
             sums.attributes(),
-            runs.iter().filter(|run| run.tolerated).count(),
+            sums.skipped,
             properties(runs)
         );
     }
@@ -127,19 +135,17 @@ pub(crate) fn of_cases(run: &Digest, cases: &[CaseResult]) -> String {
     let of_the_run = problems(run)
         .into_iter()
         .filter(|it| it.kind != Kind::Nonconformance.name());
-    let (mut body, mut sums, mut skipped, mut room) = (
+    let (mut body, mut sums, mut room) = (
         String::new(),
         Sums {
             took_ms: run.took_ms,
             ..Sums::default()
         },
-        0,
         STORIES,
     );
     for (name, problem) in each.chain(of_the_run.map(|it| (it.kind, Some(it)))) {
         let blame = problem.as_ref().map(|it| it.blame);
         sums.add(blame, 0);
-        skipped += u32::from(blame == Some(Blame::Skipped));
         let inside = problem
             .map(|it| element(run, &it, &mut room))
             .unwrap_or_default();
@@ -149,6 +155,7 @@ pub(crate) fn of_cases(run: &Digest, cases: &[CaseResult]) -> String {
         );
     }
     let (name, counts) = (attribute(&run.title), sums.attributes());
+    let skipped = sums.skipped;
     with_root(
         &sums,
         &format!(
@@ -203,6 +210,25 @@ fn fingerprints(runs: &[&Digest]) -> BTreeSet<String> {
     incidents.filter_map(property).collect()
 }
 
+fn problems_in_job(run: &Digest, is_red: bool) -> Vec<Problem<'_>> {
+    let mut problems = problems(run);
+    if !is_red {
+        for problem in &mut problems {
+            problem.blame = Blame::Skipped;
+        }
+    } else if problems.is_empty() {
+        let mut reasons = Excused::of([run]).lines();
+        reasons.extend(run.suspicions.iter().cloned());
+        problems.push(Problem {
+            blame: Blame::Failure,
+            kind: "rejected",
+            message: "The job rejects the run's excused findings or suspicions.".to_owned(),
+            story: reasons.join("\n"),
+        });
+    }
+    problems
+}
+
 fn problems(run: &Digest) -> Vec<Problem<'_>> {
     let is_new = |finding: &&Finding| !run.known.contains(&finding.name);
     let found = run.findings.iter().filter(is_new).map(|finding| {
@@ -229,7 +255,6 @@ fn problems(run: &Digest) -> Vec<Problem<'_>> {
     });
     let blame = match run.verdict {
         Conclusion::Valid => None,
-        _ if run.tolerated => Some(Blame::Skipped),
         Conclusion::Invalid | Conclusion::Stalled => {
             run.findings.is_empty().then_some(Blame::Failure)
         }

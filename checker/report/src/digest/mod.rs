@@ -82,8 +82,8 @@ pub struct Digest {
     /// The conformance cases that make it invalid.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failed_cases: Vec<String>,
-    /// It is a vacuous or unknown run of a hunt. A drawn plan need not be conclusive, so this
-    /// verdict fails no job.
+    /// It is an inconclusive run of a hunt. A drawn plan need not be conclusive, so this verdict
+    /// does not fail the hunt by itself.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub tolerated: bool,
     /// The names of the unmet criteria.

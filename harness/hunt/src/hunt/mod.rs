@@ -326,14 +326,14 @@ impl Hunt {
             let Some(trial) = group.take_unshrunk_trial() else {
                 continue;
             };
-            if time.is_zero() {
+            let Some(run_folder) = group.folder.clone().filter(|_| !time.is_zero()) else {
                 continue;
-            }
+            };
             let failure = Failure {
                 subject: self.setup.subject.clone(),
                 trial,
                 anomaly: group.worst_anomaly().to_owned(),
-                run_folder: group.folder.clone(),
+                run_folder,
                 // Only an estimate for the user needs it, and a hunt gives none.
                 took: Duration::ZERO,
             };
@@ -343,6 +343,10 @@ impl Hunt {
                 headline: shrunk.headline.as_deref(),
             });
             group.adopt(shrunk.file, &shrunk.plan.kinds(), shrunk.headline);
+            self.report(Event::Recorded {
+                summary: &self.summary,
+                is_news: true,
+            });
         }
         Ok(())
     }
@@ -391,8 +395,7 @@ impl Hunt {
         self.report_end()?;
 
         let mut summary = self.summary;
-        let is_complete = summary.error.is_none() && !was_interrupted;
-        let runs = self.record.end(is_complete, summary.drawn_plans > 0)?;
+        let runs = self.record.end(&mut summary);
         summary.excused = Excused::of(runs.iter().map(|run| &run.digest));
         Ok(Outcome { summary, runs })
     }

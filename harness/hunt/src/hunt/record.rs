@@ -14,7 +14,10 @@ use harness_results::stored::series::{self, Writer};
 use harness_results::stored::{ACCEPTED, Run, Setup, Suspicion};
 use serde_json::{Value as Json, json};
 
+use super::Summary;
 use crate::{Ran, is_failure};
+
+const UNWRITABLE: &str = "the record of the hunt cannot be written";
 
 /// What is no news about a run.
 #[derive(Default)]
@@ -53,10 +56,6 @@ pub(super) struct Record {
     setup: Option<Arc<Setup>>,
     is_divided: bool,
     runs: Vec<Run>,
-    /// Whether any run has proven something.
-    is_conclusive: bool,
-    /// The newest run, before the hunt's leniency.
-    newest: Option<Digest>,
 }
 
 impl Record {
@@ -80,8 +79,6 @@ impl Record {
             setup: None,
             is_divided: shard != Shard::WHOLE || hunt.worker.is_some(),
             runs: Vec::new(),
-            is_conclusive: false,
-            newest: None,
         })
     }
 
@@ -147,11 +144,9 @@ impl Record {
     /// Adds a run. One whose findings are all known counts as valid.
     pub fn add(&mut self, entry: Entry) -> anyhow::Result<()> {
         let mut digest = entry.digest;
-        self.is_conclusive |= is_failure(digest.verdict) || digest.verdict == Conclusion::Valid;
-        self.newest = Some(digest.clone());
-
-        // A drawn plan need not exercise what a single run must, and then proves nothing.
-        digest.tolerated = matches!(digest.verdict, Conclusion::Vacuous | Conclusion::Unknown);
+        // A drawn plan need not exercise what a single run must, and then proves nothing. The
+        // ending says whether too many were like that.
+        digest.tolerated = !is_failure(digest.verdict) && digest.verdict != Conclusion::Valid;
         if entry.are_all_findings_known {
             digest.verdict = Conclusion::Valid;
         }
@@ -163,40 +158,24 @@ impl Record {
         digest.figures = None;
         digest.not_checked.clear();
 
-        // Each line is written one run late, so that the last can say that it is.
-        self.write_newest(false)?;
-        self.runs.push(Run {
+        let run = Run {
             digest,
             sort: self.setup.clone().context("no entry was made")?,
             sample: true,
             slight: proves_nothing,
             folder: entry.folder,
-        });
-        Ok(())
-    }
-
-    fn write_newest(&mut self, is_last: bool) -> anyhow::Result<()> {
-        let Some(run) = self.runs.last() else {
-            return Ok(());
         };
-        let written = self.writer.append(run, is_last);
-        written.context("the record of the hunt cannot be written")
+        let written = self.writer.append(&run);
+        self.runs.push(run);
+        written.context(UNWRITABLE)
     }
 
-    /// Ends the record. In the index, a hunt that is not complete shows as cut off, and so does one
-    /// that passed without running a drawn plan.
-    pub fn end(mut self, is_complete: bool, has_drawn_plan: bool) -> anyhow::Result<Vec<Run>> {
-        // A hunt that has proven nothing must not pass, so its last run keeps its own verdict.
-        if !self.is_conclusive
-            && let Some(last) = self.runs.last_mut()
-            && let Some(digest) = self.newest.take()
-        {
-            last.digest = digest;
-            last.slight = false;
+    /// Ends the record, and returns its runs. If that fails, `summary` gets the error.
+    pub fn end(mut self, summary: &mut Summary) -> Vec<Run> {
+        if let Err(error) = self.writer.end(&summary.ending()) {
+            (summary.error).get_or_insert(format!("{UNWRITABLE}: {error}"));
         }
-        let has_failure = self.runs.iter().any(|run| is_failure(run.digest.verdict));
-        self.write_newest(is_complete && (has_drawn_plan || has_failure))?;
         self.runs.iter_mut().for_each(Run::tell_shrunk);
-        Ok(self.runs)
+        self.runs
     }
 }

@@ -168,21 +168,36 @@ impl Hunt {
         let is_early_testbed_failure = conclusion == Conclusion::Infrastructure
             && self.summary.of(conclusion) <= TESTBED_FAILURES_STORED;
         let is_news = new_symptoms.is_some() || !new_suspicions.is_empty();
+        let mut stored = Ok(None);
         if is_news || is_hopeless || is_early_testbed_failure {
-            let stored = self.store_in(&self.setup.out, &mut ran)?;
-            entry.set_folder(&stored);
-            self.add_suspicions(new_suspicions, ran.trial.seed, &stored);
-            if let Some(symptoms) = new_symptoms {
-                let mut group = Group::new(&ran, symptoms, &stored, self.began.elapsed());
-                group.unexplained = resemblance.unexplained;
-                let (accepted, given) = (&self.setup.accepted, &self.setup.subject.given);
-                group.lacking_anomalies = accepted.lacking_anomalies(&ran, given, &known.anomalies);
-                self.begin_group(group, &stored)?;
-            }
+            stored = (self.store_in(&self.setup.out, &mut ran, &command_of_seed)).map(Some);
         } else if let Some(finding) = finding_to_keep {
-            let stored = self.store_in(&self.setup.out.join(ACCEPTED_RUNS), &mut ran)?;
-            finding.store(&stored.folder)?;
+            let parent = self.setup.out.join(ACCEPTED_RUNS);
+            let kept = self.store_in(&parent, &mut ran, &command_of_seed);
+            stored = kept.and_then(|kept| finding.store(&kept.folder).map(|()| None));
         }
+        // A run that cannot be stored ends the hunt, but it counts first.
+        let folder = stored.as_ref().ok().and_then(Option::as_ref);
+        if let Some(stored) = folder {
+            entry.set_folder(stored);
+            self.add_suspicions(new_suspicions, ran.trial.seed, stored);
+        }
+        let mut marked = Ok(());
+        if let Some(symptoms) = new_symptoms {
+            let after = self.began.elapsed();
+            let mut group = Group::new(&ran, symptoms, folder, &entry.digest.command, after);
+            group.unexplained = resemblance.unexplained;
+            let (accepted, given) = (&self.setup.accepted, &self.setup.subject.given);
+            group.lacking_anomalies = accepted.lacking_anomalies(&ran, given, &known.anomalies);
+            marked = folder.map_or(Ok(()), |stored| self.mark_as_finding(&group, stored));
+            self.summary.groups.push(group);
+        }
+        let recorded = self.record.add(entry);
+        self.note_newest_run(command_of_seed);
+        self.report(Event::Recorded {
+            summary: &self.summary,
+            is_news,
+        });
 
         self.report(Event::RunEnded {
             verdict: &ran.outcome.verdict,
@@ -191,8 +206,7 @@ impl Hunt {
             nemesis: &ran.args.nemesis().to_string(),
             progress: self.summary.progress(),
         });
-        self.record.add(entry)?;
-        self.note_newest_run(command_of_seed);
+        stored.and(marked).and(recorded)?;
 
         let sentence = &ran.outcome.verdict.sentence;
         if is_hopeless {
@@ -275,24 +289,28 @@ impl Hunt {
         Some(Finding::reported(&fingerprint.anomaly, fingerprints))
     }
 
-    fn store_in(&self, parent: &Path, ran: &mut Ran) -> anyhow::Result<Stored> {
-        let folder = Folder::create(parent, ran.trial.seed)?;
-        let stored = ran.store(folder.path())?;
-        self.report(Event::Stored {
-            verdict: &ran.outcome.verdict,
-            folder: &folder,
-        });
+    /// Announces a run, and then stores it. `command` repeats it.
+    fn store_in(&self, parent: &Path, ran: &mut Ran, command: &str) -> anyhow::Result<Stored> {
+        let verdict = &ran.outcome.verdict;
+        self.report(Event::Found { verdict, command });
+        let folder = Folder::create(parent, ran.trial.seed);
+        let folder = folder.with_context(|| format!("{} cannot be written", parent.display()))?;
+        let stored = ran.store(folder.path()).inspect_err(|_| {
+            // Its seed repeats a simulation, and on a full disk the index needs the room.
+            if self.capabilities.is_simulated {
+                let _ = std::fs::remove_dir_all(folder.path());
+            }
+        })?;
+        self.report(Event::Stored(&folder));
         Ok(Stored { folder, ..stored })
     }
 
-    fn begin_group(&mut self, group: Group, stored: &Stored) -> anyhow::Result<()> {
+    fn mark_as_finding(&self, group: &Group, stored: &Stored) -> anyhow::Result<()> {
         // `shrink` and `explain` have more to say about a plan than about a conformance case.
         if self.summary.groups.is_empty() || group.cases.is_empty() {
             stored.folder.make_latest()?;
         }
-        Finding::reported(group.worst_anomaly(), &group.fingerprints).store(&stored.folder)?;
-        self.summary.groups.push(group);
-        Ok(())
+        Finding::reported(group.worst_anomaly(), &group.fingerprints).store(&stored.folder)
     }
 
     fn give_up_on_broken_testbed(&mut self, last: Conclusion, why: &str) -> anyhow::Result<()> {

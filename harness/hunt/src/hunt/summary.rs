@@ -1,4 +1,4 @@
-//! The result of a hunt, which is the object of `--json`, and the exit code that it calls for.
+//! The result of a hunt, which is the object of `--json`, and how it has ended.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -7,11 +7,11 @@ use std::time::Duration;
 use checker_base::text::capitalised;
 use checker_report::digest::Excused;
 use checker_verdict::{Conclusion, Fingerprint, Incident, Verdict};
-use harness_base::exit::{Exit, exit_of};
 use harness_base::flag::Speed;
 use harness_base::folder::Folder;
 use harness_options::flags;
 use harness_options::store::Stored;
+use harness_results::stored::series::Ending;
 use nemesis_core::FaultKind;
 use serde::Serialize;
 
@@ -194,25 +194,40 @@ impl Summary {
         }
     }
 
-    /// The exit code of the worst failure. Without one, a hunt passes only if it has hunted.
+    /// What counts besides its findings: a hunt passes only if it has hunted.
     #[must_use]
-    pub fn exit(&self) -> Exit {
-        let worst_failure = self.groups.iter().map(|group| group.verdict).min();
-        if let Some(verdict) = worst_failure.or(self.hopeless) {
-            return exit_of(verdict);
-        }
-        let has_testbed_mostly_failed = self.of(Conclusion::Infrastructure) * 2 > self.runs;
-        let is_application_unchecked =
-            self.application.is_some() && self.of(Conclusion::Unknown) == self.runs;
-
-        if self.error.is_some() || has_testbed_mostly_failed {
-            Exit::Infrastructure
-        } else if self.interrupted || !self.has_hunted() || is_application_unchecked {
-            Exit::Unknown
+    pub fn ending(&self) -> Ending {
+        use Conclusion::{Infrastructure, Unknown, Vacuous};
+        let inconclusive = |verdict, sentence: &str| Ending::Inconclusive {
+            verdict,
+            sentence: sentence.to_owned(),
+        };
+        let has_testbed_mostly_failed = self.of(Infrastructure) * 2 > self.runs;
+        if let Some(error) = &self.error {
+            let verdict = self.hopeless.unwrap_or(Infrastructure);
+            Ending::cut_short(verdict, &format!("The hunt ended early: {error}"))
+        } else if self.interrupted {
+            Ending::cut_short(Unknown, "The hunt did not finish: it was interrupted.")
+        } else if !self.has_hunted() {
+            let verdict = if has_testbed_mostly_failed {
+                Infrastructure
+            } else {
+                Unknown
+            };
+            let why = "Inconclusive: no drawn plan ran to a verdict, so nothing was searched.";
+            Ending::cut_short(verdict, why)
+        } else if !self.groups.is_empty() {
+            Ending::Finished
+        } else if has_testbed_mostly_failed {
+            let why = "Infrastructure: the test bed failed in most runs.";
+            inconclusive(Infrastructure, why)
+        } else if self.application.is_some() && self.of(Unknown) == self.runs {
+            inconclusive(Unknown, "Unknown: no run could check the application.")
         } else if !self.has_drawn_plan_passed {
-            Exit::Vacuous
+            let why = "Vacuous: no drawn plan exercised the cluster enough to be valid.";
+            inconclusive(Vacuous, why)
         } else {
-            Exit::Valid
+            Ending::Finished
         }
     }
 
@@ -250,7 +265,8 @@ pub struct Group {
     pub seed: u64,
     /// When it was found, in seconds since the hunt began.
     pub found_after_seconds: f64,
-    pub folder: PathBuf,
+    /// `None` if the run could not be stored.
+    pub folder: Option<PathBuf>,
     /// The folder as the user would type it.
     #[serde(skip)]
     pub shown_folder: String,
@@ -291,7 +307,7 @@ pub(super) struct FirstFailure<'a> {
     pub sentence: String,
     pub seed: u64,
     pub found_after: Duration,
-    pub folder: &'a Folder,
+    pub folder: Option<&'a Folder>,
     pub replay: &'a str,
     pub kinds: Vec<FaultKind>,
 }
@@ -314,7 +330,13 @@ fn headline_about(verdict: &Verdict, anomaly: &str, bug: Option<&Bug>) -> String
 }
 
 impl Group {
-    pub(super) fn new(ran: &Ran, symptoms: Symptoms, stored: &Stored, after: Duration) -> Self {
+    pub(super) fn new(
+        ran: &Ran,
+        symptoms: Symptoms,
+        stored: Option<&Stored>,
+        replay: &str,
+        after: Duration,
+    ) -> Self {
         let verdict = &ran.outcome.verdict;
         // A conformance run has no faults to remove.
         let can_shrink = !ran.trial.plan.settings.is_given(&flags::CONFORM);
@@ -326,8 +348,8 @@ impl Group {
             symptoms,
             seed: ran.trial.seed,
             found_after: after,
-            folder: &stored.folder,
-            replay: &stored.replay,
+            folder: stored.map(|stored| &stored.folder),
+            replay,
             kinds: ran.trial.plan.kinds(),
         };
         Self {
@@ -338,6 +360,12 @@ impl Group {
 
     pub(super) fn beginning_with(first: FirstFailure<'_>) -> Self {
         let symptoms = first.symptoms;
+        let shown = |file| {
+            first
+                .folder
+                .map(|folder| folder.shown(file))
+                .unwrap_or_default()
+        };
         Self {
             resembles: symptoms.resembles.iter().cloned().collect(),
             unexplained: Vec::new(),
@@ -350,9 +378,9 @@ impl Group {
             runs: 1,
             seed: first.seed,
             found_after_seconds: first.found_after.as_secs_f64(),
-            folder: first.folder.path().to_owned(),
-            shown_folder: first.folder.shown("").trim_end_matches('/').to_owned(),
-            report: first.folder.shown("report.html"),
+            folder: first.folder.map(|folder| folder.path().to_owned()),
+            shown_folder: shown("").trim_end_matches('/').to_owned(),
+            report: shown("report.html"),
             replay: first.replay.to_owned(),
             shrunk: None,
             needed_kinds: Vec::new(),
@@ -413,9 +441,9 @@ impl Group {
 mod tests {
     use super::*;
 
-    /// The exit code after a valid calibration, and plans with these verdicts. `None` stands for
+    /// The verdict after a valid calibration, and plans with these verdicts. `None` stands for
     /// a plan whose settings the cluster refused.
-    fn exit_after(plans: &[Option<Conclusion>]) -> Exit {
+    fn verdict_after(plans: &[Option<Conclusion>]) -> Conclusion {
         let mut summary = Summary {
             runs: 1,
             verdicts: [(Conclusion::Valid.word().to_owned(), 1)].into(),
@@ -432,7 +460,8 @@ mod tests {
             }
             summary.count_drawn_plan(before);
         }
-        summary.exit()
+        let gap = summary.ending().gap(None);
+        gap.map_or(Conclusion::Valid, |gap| gap.verdict)
     }
 
     #[test]
@@ -450,13 +479,19 @@ mod tests {
 
     #[test]
     fn a_valid_calibration_alone_does_not_pass() {
-        assert_eq!(exit_after(&[]), Exit::Unknown);
-        assert_eq!(exit_after(&[None]), Exit::Unknown);
+        assert_eq!(verdict_after(&[]), Conclusion::Unknown);
+        assert_eq!(verdict_after(&[None]), Conclusion::Unknown);
         assert_eq!(
-            exit_after(&[Some(Conclusion::Infrastructure)]),
-            Exit::Unknown
+            verdict_after(&[Some(Conclusion::Infrastructure)]),
+            Conclusion::Unknown
         );
-        assert_eq!(exit_after(&[Some(Conclusion::Vacuous)]), Exit::Vacuous);
-        assert_eq!(exit_after(&[None, Some(Conclusion::Valid)]), Exit::Valid);
+        assert_eq!(
+            verdict_after(&[Some(Conclusion::Vacuous)]),
+            Conclusion::Vacuous
+        );
+        assert_eq!(
+            verdict_after(&[None, Some(Conclusion::Valid)]),
+            Conclusion::Valid
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! `--fail-on`: selects the runs that fail a CI job.
+//! Decides which runs fail a CI job. The exit code, `junit.xml`, `summary.md`, the index and
+//! GitHub's annotations all follow from [`FailOn::verdict`].
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
@@ -7,8 +8,6 @@ use checker_base::suggest::nearest;
 use checker_report::digest::Digest;
 use checker_report::glossary;
 use checker_verdict::Conclusion;
-
-use harness_base::exit::{Exit, exit_of};
 
 const EXCUSED: &str = "excused";
 const SUSPICION: &str = "suspicion";
@@ -21,21 +20,67 @@ const BAD: [Conclusion; 5] = [
 ];
 
 /// The verdicts and anomalies that fail a job.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FailOn {
     verdicts: Vec<Conclusion>,
     anomalies: Vec<String>,
     excused: bool,
     suspicions: bool,
+    /// Whether a failure of the test bed passes in a hunt that has gone on after it.
+    tolerates_testbed: bool,
+}
+
+/// The rule without `--fail-on`.
+impl Default for FailOn {
+    fn default() -> Self {
+        Self {
+            verdicts: BAD.to_vec(),
+            tolerates_testbed: true,
+            ..Self::NONE
+        }
+    }
 }
 
 impl FailOn {
-    /// Whether this run matches. An anomaly also matches its variants (`G1c-realtime`).
+    const NONE: Self = Self {
+        verdicts: Vec::new(),
+        anomalies: Vec::new(),
+        excused: false,
+        suspicions: false,
+        tolerates_testbed: false,
+    };
+
+    /// The verdict of a job with these runs. It is `valid` if and only if the job passes.
+    pub fn verdict<'a>(&self, runs: impl IntoIterator<Item = &'a Digest>) -> Conclusion {
+        let verdicts = runs.into_iter().map(|run| self.verdict_of(run));
+        verdicts.min().unwrap_or(Conclusion::Valid)
+    }
+
+    /// What one run counts as. No list lets a run pass that is missing or was cut short.
     #[must_use]
-    pub fn matches(&self, run: &Digest) -> bool {
+    pub fn verdict_of(&self, run: &Digest) -> Conclusion {
+        if self.rejects(&run.excused) || self.suspicions && !run.suspicions.is_empty() {
+            Conclusion::Invalid
+        } else if self.names(run) || !run.checked {
+            run.verdict
+        } else if run.interrupted && run.verdict != Conclusion::Valid {
+            Conclusion::Unknown
+        } else {
+            Conclusion::Valid
+        }
+    }
+
+    #[must_use]
+    pub fn is_red(&self, run: &Digest) -> bool {
+        self.verdict_of(run) != Conclusion::Valid
+    }
+
+    /// An anomaly also names its variants (`G1c-realtime`).
+    fn names(&self, run: &Digest) -> bool {
         let named = |name: &str| self.anomalies.iter().any(|one| one == name);
-        self.verdicts.contains(&run.verdict) && !run.tolerated
-            || self.overrules(run)
+        let is_tolerated =
+            run.tolerated && (self.tolerates_testbed || run.verdict != Conclusion::Infrastructure);
+        self.verdicts.contains(&run.verdict) && !is_tolerated
             || run.findings.iter().any(|found| {
                 named(&found.name)
                     || glossary::anomaly(&found.name).is_some_and(|of| named(of.name))
@@ -47,31 +92,13 @@ impl FailOn {
     pub fn rejects(&self, excused: &BTreeMap<String, u64>) -> bool {
         self.excused && !excused.is_empty()
     }
-
-    /// Whether a run fails the job as if it were invalid, whatever its verdict is.
-    fn overrules(&self, run: &Digest) -> bool {
-        self.rejects(&run.excused) || self.suspicions && !run.suspicions.is_empty()
-    }
-
-    /// The exit code of the worst matching run.
-    pub fn worst_exit<'a>(&self, runs: impl IntoIterator<Item = &'a Digest>) -> Exit {
-        let red = runs.into_iter().filter(|run| self.matches(run));
-        let verdict = |run: &Digest| {
-            if self.overrules(run) {
-                Conclusion::Invalid
-            } else {
-                run.verdict
-            }
-        };
-        red.map(verdict).min().map_or(Exit::Valid, exit_of)
-    }
 }
 
 impl FromStr for FailOn {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let mut list = Self::default();
+        let mut list = Self::NONE;
         if text == "none" {
             return Ok(list);
         }

@@ -17,7 +17,7 @@ pub const SCHEMA: u32 = 1;
 #[non_exhaustive]
 pub struct Coverage {
     pub schema: u32,
-    /// When the hunt ended, in UTC.
+    /// When the hunt ended, or last wrote this, in UTC.
     pub ended: String,
     /// The seed of its first run.
     pub seed: u64,
@@ -50,7 +50,8 @@ impl Coverage {
         let folder = out.join(FOLDER);
         std::fs::create_dir_all(&folder)?;
         let unfinished = folder.join(format!(".{name}.half"));
-        std::fs::write(&unfinished, serde_json::to_vec_pretty(self)?)?;
+        let written = std::fs::write(&unfinished, serde_json::to_vec_pretty(self)?);
+        written.inspect_err(|_| _ = std::fs::remove_file(&unfinished))?;
         std::fs::rename(unfinished, folder.join(format!("{name}.json")))?;
         Ok(())
     }

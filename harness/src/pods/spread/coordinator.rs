@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use harness_base::exit::Exit;
 use harness_hunt::Refusal;
 use harness_hunt::hunt::divided::{Merger, Report};
+use harness_index::Publisher;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
@@ -33,6 +34,9 @@ struct Order {
 pub struct Coordinator<'a> {
     hunt: &'a DividedHunt,
     pub merger: Merger,
+    publisher: &'a Publisher,
+    /// Whether a folder has arrived since the index was written.
+    has_news: bool,
     progress: Progress,
     order: Option<Order>,
     /// The pods that have found a failure. Those wait for an order before they end.
@@ -50,11 +54,13 @@ pub struct Coordinator<'a> {
 }
 
 impl<'a> Coordinator<'a> {
-    pub fn new(job: &Job, hunt: &'a DividedHunt, merger: Merger) -> Self {
+    pub fn new(job: &Job, hunt: &'a DividedHunt, merger: Merger, publisher: &'a Publisher) -> Self {
         let order = std::fs::read(job.folder.file(ORDER_FILE)).unwrap_or_default();
         Self {
             hunt,
             merger,
+            publisher,
+            has_news: false,
             progress: Progress::new(&job.assignment, hunt),
             order: serde_json::from_slice(&order).ok(),
             finders: BTreeSet::new(),
@@ -215,6 +221,7 @@ impl Follower for Coordinator<'_> {
                 let has_news = !self.merger.wanted_folders(&report).is_empty();
                 self.merger.take_in(report)?;
                 if has_news {
+                    self.has_news = true;
                     self.progress.show_news(&self.merger, &job.out);
                 }
             }
@@ -226,6 +233,9 @@ impl Follower for Coordinator<'_> {
 
     fn after_round(&mut self, job: &Job, working: &[&Pod]) -> anyhow::Result<()> {
         self.progress.show_totals(&self.merger, working.len());
+        if std::mem::take(&mut self.has_news) || self.publisher.is_refresh_due() {
+            self.publisher.refresh();
+        }
         let ordered = self.have_finding_shrunk(job, working);
         self.has_found_enough =
             self.hunt.stops_at_first_failure && !self.merger.findings().is_empty();

@@ -21,15 +21,18 @@ use harness_hunt::Refusal;
 use harness_hunt::hunt::Outcome;
 use harness_hunt::hunt::divided::Merger;
 use harness_hunt::ledger::Ledger;
+use harness_index::{Publisher, Results};
 use harness_options::flags;
 use harness_options::settings::Origins;
 use harness_results::ci::Shard;
+use harness_results::stored::Run;
 use harness_results::stored::series::{self, Writer};
 
 use super::job::{self, Blueprint, Endings, Job};
 use super::protocol::{DividedHunt, OVERTIME};
 use crate::dry_run::Description;
 use crate::hunt::{self, HuntArgs, shown_time};
+use crate::runs::publish;
 pub use args::PodArgs;
 use coordinator::Coordinator;
 
@@ -52,14 +55,13 @@ pub fn spread_hunt(
         describe(&blueprint, &kubectl)?.print(form, as_json);
         return Ok(Exit::Valid);
     }
-    job::require_rights(&kubectl, &job::RIGHTS)?;
-    let job = Job::create(kubectl, &blueprint, &given.get(&flags::OUT))?;
-    let hunt = job
-        .assignment
-        .hunt
-        .as_ref()
-        .expect("it is the Job of a hunt");
-    follow(&job, hunt, false, as_json)
+    publish::around(given, |publisher| {
+        job::require_rights(&kubectl, &job::RIGHTS)?;
+        let job = Job::create(kubectl, &blueprint, &given.get(&flags::OUT))?;
+        let hunt = job.assignment.hunt.as_ref();
+        let hunt = hunt.expect("it is the Job of a hunt");
+        results_of(&job, hunt, false, as_json, publisher)
+    })
 }
 
 fn describe(blueprint: &Blueprint, kubectl: &Kubectl) -> Result<Description, Refusal> {
@@ -91,24 +93,45 @@ fn describe(blueprint: &Blueprint, kubectl: &Kubectl) -> Result<Description, Ref
 
 /// Follows the Job of a hunt to its end, prints the result, and removes the Job.
 pub fn follow(job: &Job, hunt: &DividedHunt, stops: bool, as_json: bool) -> Result<Exit, Refusal> {
-    let record = job
-        .out
-        .join(series::FOLDER)
-        .join(format!("{}.jsonl", job.name));
-    let merger = begin(job, hunt, &record).map_err(|error| job.left_after(&error))?;
-    let mut coordinator = Coordinator::new(job, hunt, merger);
-    let endings = job.follow(&mut coordinator, stops).inspect_err(|_| {
-        // The index would report a hunt that never began as cut short.
-        if coordinator.merger.summary().runs == 0 {
-            let _ = fs::remove_file(&record);
-        }
-    })?;
-    let outcome = end(job, hunt, coordinator, &endings, &record);
-    let outcome = outcome.map_err(|error| job.left_after(&error))?;
     let fail_on = hunt.fail_on.as_ref().and_then(|list| list.parse().ok());
-    let exit = hunt::conclude(&outcome, fail_on, as_json);
-    job.finish(&endings);
-    Ok(exit)
+    let out = Some(job.out.clone());
+    let name = format!("unfinished-{}", job.name);
+    Publisher::around(out, fail_on.unwrap_or_default(), name, |publisher| {
+        results_of(job, hunt, stops, as_json, publisher)
+    })
+}
+
+fn results_of(
+    job: &Job,
+    hunt: &DividedHunt,
+    stops: bool,
+    as_json: bool,
+    publisher: &Publisher,
+) -> Result<Results, Refusal> {
+    let records = job.out.join(series::FOLDER);
+    let record = records.join(format!("{}.jsonl", job.name));
+    let merger = begin(job, hunt, &record).map_err(|error| job.left_after(&error))?;
+    publisher.hand_over_to_record();
+    let mut coordinator = Coordinator::new(job, hunt, merger, publisher);
+    let followed = job.follow(&mut coordinator, stops);
+    let has_runs = coordinator.merger.summary().runs > 0;
+    let results = followed.and_then(|endings| {
+        let outcome = end(job, hunt, coordinator, &endings, &record);
+        let outcome = outcome.map_err(|error| job.left_after(&error))?;
+        let results = hunt::conclude(outcome, as_json);
+        job.finish(&endings);
+        Ok(results)
+    });
+    match results {
+        // What it has found so far still counts.
+        Err((_, why)) if has_runs => {
+            to_stderr!("error: {why}");
+            let runs = runs_in(job, &record).unwrap_or_default();
+            Ok(Results::new(runs, publish::cut_short_by(&why)))
+        }
+        // The index would report a hunt that never began as still running.
+        results => results.inspect_err(|_| _ = fs::remove_file(&record)),
+    }
 }
 
 /// A second launcher writes the record again, from the journal of the first.
@@ -168,16 +191,20 @@ fn end(
         .groups
         .iter()
         .max_by_key(|group| group.cases.is_empty());
-    if let Some(group) = latest {
-        Folder::open(&group.folder)?.make_latest()?;
+    if let Some(folder) = latest.and_then(|group| group.folder.as_ref()) {
+        Folder::open(folder)?.make_latest()?;
     }
-    hunt::add_to_index(&summary, &job.out, &job.name);
+    hunt::store_coverage(&summary, &job.out, &job.name);
+    let runs = runs_in(job, record)?;
+    Ok(Outcome { summary, runs })
+}
 
+fn runs_in(job: &Job, record: &Path) -> anyhow::Result<Vec<Run>> {
     let mut runs = Vec::new();
     series::read(record, &mut runs)?;
     for run in runs.iter_mut().filter(|run| !run.digest.name.is_empty()) {
         run.folder = Some(job.out.join(&run.digest.name));
         run.tell_shrunk();
     }
-    Ok(Outcome { summary, runs })
+    Ok(runs)
 }

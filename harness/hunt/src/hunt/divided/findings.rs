@@ -117,7 +117,7 @@ impl<'a> Finding<'a> {
             sentence: first.stored.sentence.clone(),
             seed: first.seed,
             found_after: first.found_after,
-            folder: &Folder::open(&out.join(&first.stored.folder))?,
+            folder: Some(&Folder::open(&out.join(&first.stored.folder))?),
             replay: &first.stored.replay,
             kinds: first.symptoms.fault_kinds.clone(),
         });

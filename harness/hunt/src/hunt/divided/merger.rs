@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use checker_verdict::{Conclusion, Incident};
-use harness_base::exit::Exit;
 use harness_base::folder::Folder;
 use harness_options::store::Stored;
 use harness_results::stored::series::Writer;
@@ -31,8 +30,6 @@ pub struct Merger {
     ledger: Ledger,
     record: Writer,
     setup: Arc<Setup>,
-    /// Each run is written one run late, so that the last can say that it is.
-    unwritten: Option<Run>,
     has_heard_of_clients: bool,
 }
 
@@ -49,7 +46,6 @@ impl Merger {
             ledger,
             record,
             setup: Setup::new(Json::Null),
-            unwritten: None,
             has_heard_of_clients: false,
         }
     }
@@ -235,10 +231,7 @@ impl Merger {
             slight: report.is_slight,
             folder: None,
         };
-        if let Some(earlier) = self.unwritten.replace(run) {
-            self.record.append(&earlier, false)?;
-        }
-        Ok(())
+        Ok(self.record.append(&run)?)
     }
 
     fn take_in_end(&mut self, end: EndReport) {
@@ -262,13 +255,7 @@ impl Merger {
         summary.error = error;
         summary.interrupted = was_interrupted;
         summary.points = self.ledger.coverage();
-        if let Some(mut last) = self.unwritten {
-            // A hunt that has proven nothing must not pass in the index either.
-            last.digest.tolerated &= summary.exit() != Exit::Vacuous;
-            let has_result = summary.has_hunted() || !summary.groups.is_empty();
-            let is_complete = has_result && summary.error.is_none() && !was_interrupted;
-            self.record.append(&last, is_complete)?;
-        }
+        self.record.end(&summary.ending())?;
         Ok(summary)
     }
 }

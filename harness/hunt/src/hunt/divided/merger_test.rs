@@ -4,8 +4,7 @@ use std::fs::{self, File};
 
 use checker_report::digest::Digest;
 use checker_verdict::{Conclusion, Verdict};
-use harness_base::exit::Exit;
-use harness_results::ci::Shard;
+use harness_results::ci::{FailOn, Shard};
 use harness_results::stored::series::{self, Writer};
 use serde_json::json;
 use tempfile::TempDir;
@@ -88,14 +87,16 @@ impl Launch {
     }
 
     /// Also checks that the index has the same runs and findings.
-    fn end(self) -> Summary {
+    fn end(self) -> (Summary, Conclusion) {
         let summary = self.merger.end(None, false).unwrap();
         let mut runs = Vec::new();
-        series::read(&self.out.path().join("record"), &mut runs).unwrap();
+        let record = series::read(&self.out.path().join("record"), &mut runs).unwrap();
         assert_eq!(runs.len() as u64, summary.runs);
         let in_index = groups::of_stored(&Vec::from_iter(&runs));
         assert_eq!(in_index.len(), summary.groups.len());
-        summary
+        let gap = record.ending.unwrap().gap(None);
+        let all = runs.iter().map(|run| &run.digest).chain(&gap);
+        (summary, FailOn::default().verdict(all))
     }
 }
 
@@ -108,7 +109,7 @@ fn one_bug_is_one_finding_in_any_order_and_another_bug_is_a_second() {
             assert!(folders == 0 || seed < 5, "a failure was fetched twice");
         }
         launch.report(Some(20), &["lost-write"]);
-        let groups = launch.end().groups;
+        let groups = launch.end().0.groups;
         assert_eq!(
             Vec::from_iter(groups.iter().map(|group| group.runs)),
             [20, 1]
@@ -127,8 +128,8 @@ fn a_repeated_seed_and_the_preparations_do_not_count() {
     }
     assert_eq!(launch.merger.next_seed(100..200), 102);
     assert_eq!(launch.merger.next_seed(300..400), 300);
-    let summary = launch.end();
-    assert_eq!((summary.runs, summary.exit()), (3, Exit::Valid));
+    let (summary, verdict) = launch.end();
+    assert_eq!((summary.runs, verdict), (3, Conclusion::Valid));
 }
 
 #[test]
@@ -136,13 +137,13 @@ fn a_seed_that_fails_only_at_its_second_attempt_is_a_finding() {
     let mut launch = Launch::new();
     launch.report(Some(7), &[]);
     launch.report(Some(7), &["lost-write"]);
-    let summary = launch.end();
-    assert_eq!((summary.drawn_plans, summary.exit()), (1, Exit::Invalid));
+    let (summary, verdict) = launch.end();
+    assert_eq!((summary.drawn_plans, verdict), (1, Conclusion::Invalid));
 }
 
 #[test]
 fn preparations_alone_do_not_pass() {
     let mut launch = Launch::new();
     launch.report(None, &[]);
-    assert_eq!(launch.end().exit(), Exit::Unknown);
+    assert_eq!(launch.end().1, Conclusion::Unknown);
 }

@@ -68,8 +68,7 @@ impl Hunt {
             ..StoredRun::default()
         };
         let newest_group = self.summary.groups.last();
-        if let Some(group) = newest_group.filter(|group| Some(&group.folder) == run.folder.as_ref())
-        {
+        if let Some(group) = newest_group.filter(|group| group.folder == run.folder) {
             stored.sentence.clone_from(&group.sentence);
             stored.unexplained.clone_from(&group.unexplained);
         }
