@@ -90,7 +90,15 @@ pub(super) fn of(
     let new_ledger = || out.join(format!("ledger-{own_seed}.json"));
     let mut ledger = ledger.unwrap_or_default();
     ledger.divide(shard);
+    let is_named = matches!(
+        job.get(&flags::NEMESIS),
+        Some(NemesisList(_, Choice::Named))
+    );
+    let optional = job.get(&flags::OPTIONAL).unwrap_or_default();
     Ok(Setup {
+        requires_kinds: is_named
+            && origins.stored(flags::NEMESIS.name).is_none()
+            && !optional.contains(flags::NEMESIS.name),
         worker: None,
         command: command(args, &given, &turned_off),
         known_bugs: known_bugs(&subject),

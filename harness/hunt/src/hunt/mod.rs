@@ -54,6 +54,8 @@ const SHRINK_SHARE: u32 = 3;
 pub struct Setup {
     pub subject: Subject,
     pub choices: Choices,
+    /// Whether the user has named the kinds of faults, so that each must take effect.
+    pub requires_kinds: bool,
     pub limits: Limits,
     pub shard: Shard,
     pub accepted: Accepted,
@@ -160,9 +162,13 @@ impl Hunt {
             true => began + time,
             false => timetable.last_start(),
         };
+        let mut summary = Summary::new(first_seed, &setup.accepted, &capabilities);
+        if setup.requires_kinds {
+            summary.required_kinds.clone_from(&setup.choices.kinds);
+        }
         Ok(Self {
             record: Record::begin(&setup)?,
-            summary: Summary::new(first_seed, &setup.accepted, &capabilities),
+            summary,
             began,
             deadline,
             timetable,
@@ -188,6 +194,7 @@ impl Hunt {
         self.send(Report::Began {
             first_seed: self.setup.choices.first_seed,
             kinds: self.capabilities.kinds.clone(),
+            required_kinds: self.summary.required_kinds.clone(),
         })?;
         if !self.capabilities.is_simulated && self.capabilities.application.is_none() {
             self.get_to_know_real_cluster(executor)?;

@@ -55,6 +55,9 @@ pub struct Summary {
     pub ledger: Option<PathBuf>,
     /// The faults of each kind that took effect.
     pub faults: BTreeMap<String, u64>,
+    /// The kinds that the user has named, each of which must take effect.
+    #[serde(skip)]
+    pub(super) required_kinds: Vec<FaultKind>,
     /// The changes of leader that the first workload of each run saw.
     pub leader_changes: u64,
     /// The runs that reached each situation.
@@ -221,14 +224,25 @@ impl Summary {
         } else if has_testbed_mostly_failed {
             let why = "Infrastructure: the test bed failed in most runs.";
             inconclusive(Infrastructure, why)
-        } else if self.application.is_some() && self.of(Unknown) == self.runs {
-            inconclusive(Unknown, "Unknown: no run could check the application.")
+        } else if self.of(Unknown) * 2 > self.runs {
+            inconclusive(Unknown, "Unknown: most runs could not be judged.")
         } else if !self.has_drawn_plan_passed {
             let why = "Vacuous: no drawn plan exercised the cluster enough to be valid.";
             inconclusive(Vacuous, why)
+        } else if let Some(kind) = self.missed_kind() {
+            let why = format!(
+                "Vacuous: no `{kind}` fault took effect; hunt for longer, or give --optional \
+                 nemesis."
+            );
+            inconclusive(Vacuous, &why)
         } else {
             Ending::Finished
         }
+    }
+
+    fn missed_kind(&self) -> Option<&FaultKind> {
+        let has_missed = |kind: &&FaultKind| self.faults.get(kind.name()).is_none_or(|n| *n == 0);
+        self.required_kinds.iter().find(has_missed)
     }
 
     /// The conformance cases and the calibration are only preparations.
@@ -475,6 +489,33 @@ mod tests {
         let mut verdict = Verdict::default();
         verdict.incidents = vec![incident_of("vanished"), incident_of("unseen")];
         assert!(headline_about(&verdict, "unseen", None).ends_with("the story of unseen"));
+    }
+
+    #[test]
+    fn a_hunt_passes_beside_vacuous_plans_but_not_if_most_are_unknown() {
+        let after = |other| verdict_after(&[Conclusion::Valid, other, other, other].map(Some));
+        assert_eq!(after(Conclusion::Vacuous), Conclusion::Valid);
+        assert_eq!(after(Conclusion::Unknown), Conclusion::Unknown);
+        assert_eq!(
+            after(Conclusion::Infrastructure),
+            Conclusion::Infrastructure
+        );
+    }
+
+    #[test]
+    fn a_hunt_is_vacuous_until_each_named_kind_has_taken_effect() {
+        let mut summary = Summary {
+            drawn_plans: 1,
+            has_drawn_plan_passed: true,
+            required_kinds: vec![FaultKind::Kill, FaultKind::Pause],
+            faults: [("kill".to_owned(), 3)].into(),
+            ..Summary::default()
+        };
+        let gap = summary.ending().gap(None).unwrap();
+        assert_eq!(gap.verdict, Conclusion::Vacuous);
+        assert!(gap.sentence.contains("`pause`"), "{}", gap.sentence);
+        summary.faults.insert("pause".to_owned(), 1);
+        assert!(summary.ending().gap(None).is_none());
     }
 
     #[test]

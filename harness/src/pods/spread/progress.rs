@@ -68,7 +68,9 @@ impl Progress {
 
     fn line_of(&mut self, index: u64, report: &Report) -> Option<String> {
         match report {
-            Report::Began { first_seed, kinds } => {
+            Report::Began {
+                first_seed, kinds, ..
+            } => {
                 if !self.begun.insert(index) {
                     return Some(format!(
                         "pod {index} was replaced, and resumes at seed {first_seed}"

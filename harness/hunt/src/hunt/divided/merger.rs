@@ -104,7 +104,7 @@ impl Merger {
 
     pub fn take_in(&mut self, report: Report) -> anyhow::Result<()> {
         match report {
-            Report::Began { .. } => {}
+            Report::Began { required_kinds, .. } => self.summary.required_kinds = required_kinds,
             Report::Plan(plan) => self.take_in_plan(*plan)?,
             Report::Shrunk(shrunk) => {
                 if let Some(candidate) = self.candidate_in(&shrunk.folder) {

@@ -18,6 +18,8 @@ pub enum Report {
     Began {
         first_seed: u64,
         kinds: Vec<FaultKind>,
+        #[serde(default)]
+        required_kinds: Vec<FaultKind>,
     },
     Plan(Box<PlanReport>),
     Shrunk(Box<ShrunkReport>),
