@@ -145,7 +145,8 @@ impl BrokerConfigFile {
         for entry in &self.for_brokers {
             let Entry { key, value, .. } = entry;
             if let Some(destination) = destinations::outside(key, value, &in_force, cluster) {
-                return Err(format!(
+                return Err(refusal!(
+                    OutsideStorage,
                     "{}:{}: {key} names {destination} outside the test cluster, where the test \
                      brokers may write or delete data; remove it, override it with \
                      --broker-config, or add --allow-outside-access if that data is expendable",

@@ -71,7 +71,14 @@ pub fn open_with(args: &mut RunOptions, lock: bool) -> Result<Option<OpenDriver>
         is_possible && driver.is_in_all(*kind) && !restarts.loses_data(*kind)
     };
     args.driven = Some(FaultKind::every().filter(in_all).collect());
-    let refused = |kind| Some(format!("--nemesis {kind}: {}", why_not(&restarts, kind)?));
+    let refused = |kind| {
+        let why = match args.faults {
+            // Their targets are known, so `check_run` asks only for those.
+            Some(_) => why_unsupported(&open, kind),
+            None => why_not(&restarts, kind),
+        };
+        Some(format!("--nemesis {kind}: {}", why?))
+    };
     if let Some(why) = kinds(args).into_iter().find_map(refused) {
         return Err((Exit::Usage, why));
     }
@@ -138,10 +145,12 @@ fn keep_log(folder: &Folder, container: &str, log: &[u8]) -> String {
 
 /// Why a driver's cluster cannot have a fault, and what would enable it.
 pub fn why_not(restarts: &Restarts<'_>, kind: FaultKind) -> Option<String> {
+    why_unsupported(restarts.open, kind).or_else(|| restarts.check_kind(kind).err())
+}
+
+fn why_unsupported(open: &OpenDriver, kind: FaultKind) -> Option<String> {
     // The harness runs the clients and the Kafka proxy, so their faults need no driver support.
-    let lack = restarts.open.driver.why_not(kind);
-    let lack = lack.filter(|_| kind.needs_brokers());
-    lack.or_else(|| restarts.check_kind(kind).err())
+    open.driver.why_not(kind).filter(|_| kind.needs_brokers())
 }
 
 /// The kinds that were asked for, and those of a replayed schedule.

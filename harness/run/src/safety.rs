@@ -61,7 +61,8 @@ fn permit(config: &Config, survival: Survival, step: &str, remedy: &str) -> Resu
         Survival::Unknown(evidence) => ("may", evidence),
         Survival::Lost(evidence) => ("would", evidence),
     };
-    Err(format!(
+    Err(refusal!(
+        DataAtRisk,
         "{step} {modal} destroy data, because {evidence}; {remedy}, or add --allow-data-loss if \
          that data is expendable"
     ))

@@ -2,6 +2,7 @@
 //! programs. `ci/nightly shop` hunts a service with a real database.
 
 use std::fs;
+use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
@@ -231,4 +232,26 @@ fn a_container_that_keeps_latest_values_is_judged_by_its_final_list() {
     "#;
     let output = user.exec(&user.file_of(script, sink), WITHOUT_FAULTS);
     assert_exit(&output, 0, "that of its latest input (10 keys, ");
+}
+
+#[needs(docker, compose, kcat)]
+#[test]
+fn containers_reach_a_server_of_the_host_only_if_that_is_allowed() {
+    let user = User::new();
+    let format = "--format={{(index .IPAM.Config 0).Gateway}}";
+    let host = engine(&["network", "inspect", "bridge", format]);
+    let database = TcpListener::bind((host.as_str(), 0)).unwrap();
+    database.set_nonblocking(true).unwrap();
+    let script = format!("kcat -L -m 1 -b {}; :", database.local_addr().unwrap());
+    let project =
+        format!("services: {{job: {{image: '${{IMAGE}}', command: [sh, -c, '{script}']}}}}");
+    fs::write(user.dir().join("compose.yaml"), project).unwrap();
+    let of_project = "container = { compose = 'compose.yaml', service = 'job' }";
+    for file in [user.file_of(&script, ""), of_project.to_owned()] {
+        for (flag, is_reached) in [("", false), ("--allow-outside-access", true)] {
+            let output = user.exec(&file, &format!("{WITHOUT_FAULTS} {flag}"));
+            let connections = std::iter::from_fn(|| database.accept().ok()).count();
+            assert_eq!(connections > 0, is_reached, "{file}: {output:?}");
+        }
+    }
 }

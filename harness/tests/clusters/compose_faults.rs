@@ -236,3 +236,33 @@ async fn an_http_fault_reaches_a_service_that_a_brokers_settings_name() {
     assert_exit(&run(&hunt, &out), 0, "`kill` on any broker:");
     assert_exit(&durable("wbe"), 64, "no service `wbe`");
 }
+
+#[needs(docker, compose)]
+#[tokio::test]
+async fn containers_whose_data_may_not_survive_are_not_killed() {
+    let project = ComposeProject::new("").await;
+    let (dir, file) = (project.dir.path(), project.file());
+    let out = dir.join("results");
+    let run_with = |more: &str| run(&format!("--compose {} {more}", file.display()), &out);
+    let in_memory = "volumes: {two: {driver_opts: {type: tmpfs, device: tmpfs, o: mode=777}}}";
+    std::fs::write(dir.join("compose.override.yaml"), in_memory).expect("written");
+    let kill = "[[fault]]\nat-ms = 500\nfor-ms = 500\nkind = 'kill'\n\
+                target = { role = 'service', name = 'store' }\n";
+    std::fs::write(dir.join("kill.toml"), kill).expect("written");
+    project.compose("up --detach");
+    for flags in ["", "--dry-run", "--no-restart --nemesis kill"] {
+        assert_exit(&run_with(flags), 64, "-two-1 is on a tmpfs");
+    }
+    assert_exit(&run_with("--dry-run --allow-data-loss"), 0, "KILL ALL");
+    let on_store = format!(
+        "--no-restart --schedule {}",
+        dir.join("kill.toml").display()
+    );
+    assert_exit(
+        &run_with(&on_store),
+        64,
+        "--durable-services does not list store",
+    );
+    let listed = format!("{on_store} --durable-services store --dry-run");
+    assert_exit(&run_with(&listed), 0, "inject `kill`");
+}

@@ -115,12 +115,16 @@ fn broker_with(
 }
 
 fn create(broker: &Broker, name: &str, partitions: i32) {
+    create_with(broker, name, partitions, &[]);
+}
+
+fn create_with(broker: &Broker, name: &str, partitions: i32, settings: &[(String, String)]) {
     let topic = CreateTopic {
         name,
         partitions,
         replication_factor: 1,
         min_insync_replicas: Some(1),
-        settings: &[],
+        settings,
     };
     let brokers = Brokers::new([(1, format!("127.0.0.1:{}", broker.port))]);
     let tokio = tokio::runtime::Runtime::new().expect("a runtime");
@@ -191,6 +195,38 @@ fn an_existing_topic_is_shared_with_other_writers_and_earlier_runs() {
         "no foreign record"
     );
     assert_eq!(*changes.lock().expect("a lock"), []);
+}
+
+#[test]
+fn a_topic_whose_records_a_run_could_push_out_gets_no_write() {
+    let was_written = Arc::new(AtomicBool::new(false));
+    let seen = was_written.clone();
+    let broker = broker_with(move |exchange| {
+        seen.fetch_or(exchange.api == ApiKey::Produce, Ordering::Relaxed);
+        exchange.forward()
+    });
+    for (topic, name, value) in [
+        ("limited", "retention.bytes", "9000000"),
+        ("table", "cleanup.policy", "compact"),
+    ] {
+        create_with(&broker, topic, 1, &[(name.to_owned(), value.to_owned())]);
+        for dry_run in ["", "--dry-run"] {
+            let output = broker.run(&format!("{SMALL} --topic {topic} {dry_run}"));
+            assert_exit(&output, 64, &format!("{name}={value}"));
+        }
+    }
+    assert!(!was_written.load(Ordering::Relaxed));
+
+    let allowed = broker.run(&format!("{SMALL} --topic limited --allow-data-loss"));
+    assert_exit(&allowed, 0, "they stay there");
+    for (flags, code, text) in [
+        ("", 64, "destroy data"),
+        ("--allow-data-loss", 0, "limited"),
+    ] {
+        let mut replay = harness(&format!("replay --dry-run {flags}"));
+        let output = replay.arg(broker.out().join("latest")).output();
+        assert_exit(&output.expect("the binary runs"), code, text);
+    }
 }
 
 #[test]

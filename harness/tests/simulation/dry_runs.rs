@@ -152,7 +152,6 @@ fn the_dry_run_of_a_hunt_names_each_step_until_a_flag_rules_it_out() {
         ("--pipeline 5", "--acks"),
         ("--no-idempotence", "--pipeline"),
         ("--delete-records", "--processors"),
-        ("--topic orders", "create new topics"),
     ] {
         let fewer = place.dry(&format!("{hunt} {flags}"));
         assert!(all.contains(step), "{step}: {all}");
@@ -165,6 +164,59 @@ fn the_dry_run_of_a_hunt_names_each_step_until_a_flag_rules_it_out() {
             .dry(&format!("{run} --no-restart"))
             .contains(KILLS_ALL)
     );
+    // This one asks the broker for the topic's settings.
+    let on_topic = place.run(&format!("{hunt} --topic orders"), 0);
+    assert!(all.contains("create new topics") && !on_topic.contains("create new topics"));
+}
+
+#[test]
+fn no_command_restarts_a_broker_whose_data_may_not_survive() {
+    let place = Place::new();
+    let driver = std::fs::read_to_string(place.dir.path().join("driver.toml")).expect("a file");
+    place.write("driver.toml", &driver.replace("keeps-data = true", ""));
+    for command in [
+        "run",
+        "run --seeds 2",
+        "run --no-restart --nemesis stop",
+        "run --no-restart --compare-replicas restart",
+        "exec --exec=true",
+        "hunt",
+        "hunt --no-restart --nemesis kill",
+    ] {
+        let line = format!("{command} --driver driver.toml");
+        let refusal = place.run(&line, 64);
+        assert!(refusal.contains("--allow-data-loss"), "{line}: {refusal}");
+        assert_eq!(place.run(&format!("{line} --dry-run"), 64), refusal);
+        place.dry(&format!("{line} --dry-run --allow-data-loss"));
+    }
+    for command in [
+        "conform",
+        "run --no-restart --nemesis all",
+        "hunt --no-restart",
+    ] {
+        let said = place.dry(&format!("{command} --driver driver.toml --dry-run"));
+        assert!(
+            !said.contains("`kill`") && !said.contains(KILLS_ALL),
+            "{said}"
+        );
+    }
+    assert!(!place.dir.path().join("calls").exists());
+}
+
+#[test]
+fn no_file_carries_an_allowance() {
+    let place = Place::new();
+    let run = "--driver driver.toml --nemesis kill --allow-data-loss --dry-run=toml";
+    assert!(!place.dry(run).contains("allow-data-loss"));
+    place.write(
+        "allowed.toml",
+        &format!("[run]\nallow-data-loss = true\n{PAUSE}"),
+    );
+    let said = place.run("--driver driver.toml --schedule allowed.toml --dry-run", 64);
+    assert!(said.contains("holds for one command only"), "{said}");
+    place.write("harness.toml", "allow-outside-access = true\n");
+    let said = place.run("hunt --driver driver.toml --dry-run", 64);
+    assert!(said.contains("holds for one command only"), "{said}");
 }
 
 #[test]

@@ -34,6 +34,10 @@ kinds! {
         FlagWithoutEffect,
         /// A hunt could never draw a fault or an ambush that the command line names.
         NeverDrawn,
+        /// The user's data would not survive a kill, a restart or a write, or that is unknown.
+        DataAtRisk,
+        /// A copied configuration names a bucket, an endpoint or a database outside the test.
+        OutsideStorage,
     }
 
     Vacuous {

@@ -227,6 +227,18 @@ fn a_broker_without_storage_is_never_restarted() {
 }
 
 #[test]
+fn a_restart_delay_must_be_below_30_seconds() {
+    let with = |delay| {
+        parse(&format!(
+            "{PORTS}command = ['b']\nrestart-delay-seconds = {delay}"
+        ))
+    };
+    assert!(with(29.5).is_ok());
+    let error = with(30.0).map(drop).unwrap_err().to_string();
+    assert!(error.contains("must be below 30"), "{error}");
+}
+
+#[test]
 fn a_template_beyond_a_limit_is_refused_with_its_line() {
     let loops =
         |body: &str| "{% for a in range(99999) %}".repeat(2) + body + &"{% endfor %}".repeat(2);

@@ -133,7 +133,8 @@ impl Definition {
             }
         }
         match original.outbound.first() {
-            Some((container, ip, port)) if !self.may_reach_outside => Err(format!(
+            Some((container, ip, port)) if !self.may_reach_outside => Err(refusal!(
+                OutsideStorage,
                 "container {container} uses {ip}:{port}, outside the project, where a copy could \
                  destroy data; if that data is expendable, add --allow-outside-access"
             )),
