@@ -216,6 +216,7 @@ jobs:
           path: |
             results/${{ inputs.name }}.shard-${{ matrix.shard }}/2*/
             results/${{ inputs.name }}.shard-${{ matrix.shard }}/series/
+            results/${{ inputs.name }}.shard-${{ matrix.shard }}/coverage/
           overwrite: true
           retention-days: 7
   verdict:

@@ -78,7 +78,9 @@ jobs:
         uses: actions/upload-artifact@v7
         with:
           name: ${{ steps.name.outputs.name }}
-          path: results/2*/
+          path: |
+            results/2*/
+            results/series/
           overwrite: true
           retention-days: 30
   night:
@@ -165,7 +167,10 @@ jobs:
         if: failure()
         with:
           name: adapter
-          path: results/2*/
+          path: |
+            results/2*/
+            results/series/
+            results/coverage/
           retention-days: 30
   reports:
     # Pages in a browser, and files in the parsers and linters of build servers.
@@ -318,7 +323,10 @@ jobs:
         uses: actions/upload-artifact@v7
         with:
           name: kafka
-          path: results/2*/
+          path: |
+            results/2*/
+            results/series/
+            results/coverage/
           retention-days: 30
   kafka-bugs:
     # Published bugs of Apache Kafka must be found, and the releases that fix them must be valid.

@@ -24,7 +24,7 @@ def run(*words, codes=(0,), **variables):
 
 
 def index(folder, *flags):
-    return json.loads(run("harness", "index", folder, "--json", *flags).stdout)
+    return json.loads(run("harness", "index", folder, "--json", *flags, codes=range(6)).stdout)
 
 
 def judge(folder, *flags):
