@@ -23,10 +23,10 @@ pub const EXIT_CODES: &str = "\
 Exit codes:
    0  no finding: drawn plans were run, and nothing was found that is not accepted
    1  invalid: a run has a forbidden anomaly, or a conformance case fails
-   2  inconclusive: the hunt was interrupted, or ran no drawn plan
-   3  vacuous: no drawn plan exercised enough to prove anything
+   2  inconclusive: the hunt was interrupted, ran no drawn plan, or could not judge most runs
+   3  vacuous: no drawn plan exercised enough, or a named kind of fault never took effect
    4  stalled: nothing is proven lost, but progress stopped in a run, or a broker exited
-   5  infrastructure: there was no cluster, or the test bed failed in most runs
+   5  infrastructure: there was no cluster, the test bed failed in most runs, or a result is lost
   64  usage: the command line is wrong
   65  bad input: a file is malformed
   70  internal error: a bug in the harness";
