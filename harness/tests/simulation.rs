@@ -23,6 +23,8 @@ mod diskless;
 mod disks;
 #[path = "simulation/dry_runs.rs"]
 mod dry_runs;
+#[path = "simulation/endings.rs"]
+mod endings;
 #[path = "simulation/excuses.rs"]
 mod excuses;
 #[path = "simulation/faults.rs"]

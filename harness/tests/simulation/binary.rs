@@ -7,7 +7,7 @@ mod support;
 use std::path::Path;
 use std::process::{Command, Output};
 
-pub use support::{HARNESS, assert_exit, assert_runs};
+pub use support::{HARNESS, assert_exit, assert_runs, until};
 
 /// With this variable, no result depends on an engine or on what other tests have left in it.
 pub const NO_ENGINE: [(&str, &str); 1] = [("DOCKER_HOST", "unix:///dev/null/absent")];

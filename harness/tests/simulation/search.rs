@@ -11,7 +11,7 @@ const HUNT: &str = "hunt --runtime sim --for 1h --seed 1";
 /// Few clients and records, for tests of what a hunt does with its results.
 pub const SMALL: &str = "--brokers 3 --partitions 1 --producers 1 --consumers 1 --members 0 \
                          --transactions=false --size 100 --rate 20";
-const CALM: &str = "--nemesis none --no-restart --compare-replicas off";
+pub const CALM: &str = "--nemesis none --no-restart --compare-replicas off";
 
 fn ok(dir: &Path, line: &str, code: i32) -> Json {
     let (actual, result, errors) = step(dir, line);
@@ -60,7 +60,7 @@ fn a_wrong_log_start_in_a_final_read_is_not_taken_for_unseen_records() {
 fn a_hunt_lets_a_leader_miss_the_confirmation_of_an_isr_expansion() {
     let dir = tempfile::tempdir().expect("a folder");
     let hunt = "hunt --runtime sim --seed 12 --runs 1 --no-shrink --no-conform \
-                --nemesis pause,kill,one-way,port-partition";
+                --nemesis pause,kill,one-way,port-partition --optional nemesis";
     ok(dir.path(), hunt, 0);
     for bug in ["expand-after-commit", "rollback-on-unknown"] {
         ok(dir.path(), &format!("{hunt} --seeded-bug {bug}"), 1);
@@ -72,7 +72,7 @@ fn the_index_has_the_groups_of_its_hunt() {
     let dir = tempfile::tempdir().expect("a folder");
     let hunt = format!("{HUNT} --runs 8 --no-shrink --seeded-bug M04 --nemesis partition,kill");
     let found = ok(dir.path(), &hunt, 1);
-    let index = ok(dir.path(), "index results", 0);
+    let index = ok(dir.path(), "index results", 1);
     let sizes = |groups: &Json, size: fn(&Json) -> (String, u64)| {
         let mut sizes = Vec::from_iter(groups.as_array().expect("groups").iter().map(size));
         sizes.sort();
@@ -176,7 +176,7 @@ fn shrinking_removes_faults_that_the_bug_does_not_need() {
     assert_eq!(shrunk["finished"], true);
     assert!(shrunk["rate"]["failed"].as_u64() > Some(20), "{shrunk}");
     ok(dir, "replay bad/latest/shrunk --out again", 1);
-    ok(dir, "index bad", 0);
+    ok(dir, "index bad", 1);
     assert!(read(dir, "bad/index.html").contains("shrunk/report.html"));
     assert!(read(dir, "bad/latest/summary.md").contains("fault"));
     assert!(read(dir, "bad/summary.md").contains("excluded acknowledged messages."));

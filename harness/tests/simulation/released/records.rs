@@ -22,7 +22,7 @@ fn the_trends_of_an_earlier_night_are_shown_beside_another_run() {
     let dir = dir.path();
     std::fs::copy(fixture("16bfaa7/trends.jsonl"), dir.join("trends.jsonl")).expect("copied");
     let then = read_json(dir, "trends.jsonl");
-    let index = printed_json(dir, "index . --trends trends.jsonl --json", 0);
+    let index = printed_json(dir, "index . --trends trends.jsonl --json", 1);
     let mut points = index["trends"].as_array().expect("points").iter();
     let now = points.find(|point| point["setup"] == then["setup"]);
     assert_keeps(now.expect("the stored point"), &then, "trends");
