@@ -62,7 +62,7 @@ fn mistakes_are_reported_before_anything_is_done() {
     let refused = |flags, code, text| assert_exit(&driver.run(flags), code, text);
     refused("--nemesis partition", 64, "has no command `exec`");
     driver.edit("resume = ", "resum = ");
-    refused("", 65, "driver.toml:6:1: unknown key `resum`");
+    refused("", 65, "driver.toml:7:1: unknown key `resum`");
     driver.edit("pause = 'false'\nresum = 'false'\n", "");
     refused("--nemesis pause", 64, "has no command `pause`");
 }
