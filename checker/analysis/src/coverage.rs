@@ -10,6 +10,7 @@ use checker_history::observation::RECOVERED;
 use checker_history::record_keys::TOMBSTONES;
 use checker_history::transactions::{BY_TIME, UNANSWERED};
 use checker_history::{Acks, Detail, FaultStage, Function, History, Op, Outcome, RunKind};
+use serde_json::{Value as Json, json};
 
 use crate::anomalies;
 use crate::evidence::faults::Faults;
@@ -67,6 +68,7 @@ impl Need {
             Need::SearchesByTime => any_detail(|it| it.other.contains_key(BY_TIME)),
             Need::SteadyClocks => Faults::of(history).of_clocks(0, u32::MAX).next().is_none(),
             Need::ProducerEpochs => any_detail(|detail| detail.producer.is_some()),
+            Need::SequenceNumbers => has_own_producers(history),
             Need::Commits => {
                 let mut ops = history.group_offsets.iter().map(|one| history.op(one.op));
                 ops.any(|op| op.outcome == Outcome::Ok || op.function == Function::FetchOffsets)
@@ -95,6 +97,16 @@ impl Need {
             }
         }
     }
+}
+
+/// Whether the harness sent with its own client, and not with librdkafka.
+fn has_own_producers(history: &History) -> bool {
+    let is = |name: &str, value: Json| history.config.get(name) == Some(&value);
+    let is_asked_for = is("client-library", json!("own"))
+        || is("random-versions", json!(true))
+        || is("random-arguments", json!(true))
+        || is("transaction-version", json!(2));
+    is("runtime", json!("sim")) || is_asked_for && history.config.contains_key("runtime")
 }
 
 fn sends_and_polls(history: &History, op: &Op) -> bool {

@@ -28,6 +28,7 @@ pub(crate) enum Need {
     SearchesByTime,
     SteadyClocks,
     ProducerEpochs,
+    SequenceNumbers,
     Commits,
     Generations,
     HealedFault,
@@ -66,6 +67,10 @@ impl Need {
             Need::SearchesByTime => "no search by time was recorded",
             Need::SteadyClocks => "a fault changed a broker's clock",
             Need::ProducerEpochs => "the clients do not record producer epochs",
+            Need::SequenceNumbers => {
+                "the clients do not record sequence numbers, so OUT_OF_ORDER_SEQUENCE_NUMBER is \
+                 not judged"
+            }
             Need::Commits => "no consumer group committed offsets",
             Need::Generations => "the clients do not record group generations",
             Need::HealedFault => "no fault was injected and healed",

@@ -7,6 +7,7 @@ use super::shared::observed;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
 use crate::findings::Findings;
 use crate::kind::Kind;
+use crate::need::Need;
 use crate::promise::{Allowed, rule, source};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -29,6 +30,7 @@ const IN_LOGS: InLogs = InLogs {
         source::KIP_98,
     ),
     tags: &[Tag::Keyless],
+    needs: &[Need::SequenceNumbers],
     counted: Counted::Each(
         "valid producer sequence number was rejected",
         "valid producer sequence numbers were rejected",

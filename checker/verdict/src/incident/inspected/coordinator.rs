@@ -187,11 +187,14 @@ impl<'a> Coordinator<'a> {
             Some((at, _)) => moment(at.time),
             None => "the end".to_owned(),
         };
+        let replicas = smallest.replicas.len();
+        let state = match &smallest.isr[..] {
+            [] => "was empty".to_owned(),
+            isr => format!("had only {} of {replicas} replicas", super::brokers(isr)),
+        };
         Some(format!(
-            "From {} until {until}, that partition's ISR had only {} of {} replicas.",
-            moment(since.time),
-            super::brokers(&smallest.isr),
-            smallest.replicas.len()
+            "From {} until {until}, that partition's ISR {state}.",
+            moment(since.time)
         ))
     }
 }
