@@ -24,8 +24,10 @@ pub struct Comparisons {
     pub in_doubt: u64,
     /// The keys of an aggregation, or else those that have several outputs in a topic.
     pub keys: u64,
-    /// For a sink with latest values, the faults during which inputs were sent, but no key's last
-    /// one. Later inputs have overwritten whatever such a fault may have caused.
+    /// For a sink with latest values, the faults during which inputs were sent.
+    pub faults_with_inputs: u64,
+    /// Those during which no key's last input was sent. Later inputs have overwritten whatever such
+    /// a fault may have caused.
     pub faults_overwritten: u64,
     /// The topics in which a key has several outputs.
     pub keyed_topics: BTreeSet<String>,
@@ -85,8 +87,9 @@ impl Comparisons {
                 let next = sends.range(began..).next();
                 next.is_some_and(|sent| *sent <= step.at.seq)
             };
-            if step.step == FaultStage::Verified && has_any(&all_sends) && !has_any(&last_sends) {
-                self.faults_overwritten += 1;
+            if step.step == FaultStage::Verified && has_any(&all_sends) {
+                self.faults_with_inputs += 1;
+                self.faults_overwritten += u64::from(!has_any(&last_sends));
             }
         }
     }

@@ -44,7 +44,8 @@ pub const AMOUNTS: &str = "amounts";
 pub const TOTALS: &str = "totals";
 /// A sink has listed the outputs of the inputs in `"numbers"`, and its last list lacks them.
 pub const REMOVED_OUTPUTS: &str = "removed-outputs";
-/// A sink could not be listed after its shutdown, so its outputs are those of an earlier list.
+/// A sink's list after its shutdown failed or proves nothing. Its outputs are those of an earlier
+/// list, which can show a violation, but cannot make the run valid.
 pub const LISTED_EARLY: &str = "listed-before-shutdown";
 /// The application has stopped, and its output topic was then read to its end.
 pub const END_OF_OUTPUT: &str = "end-of-output";

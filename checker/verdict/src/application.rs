@@ -6,10 +6,13 @@ mod destinations_test;
 
 use std::collections::BTreeSet;
 
+use checker_analysis::comparisons::Comparisons;
 use checker_analysis::facts::Facts;
 use checker_analysis::{Findings, Kind, ProvenLosses};
-use checker_base::text::capitalised;
-use checker_history::application::{APPLICATION_FINISHED, APPLICATION_UNCHECKED, END_OF_OUTPUT};
+use checker_base::text::{capitalised, plural};
+use checker_history::application::{
+    APPLICATION_FINISHED, APPLICATION_UNCHECKED, Aggregate, END_OF_OUTPUT, LISTED_EARLY,
+};
 use checker_history::{FaultStage, History, NemesisStep};
 
 use crate::blame::Grounds;
@@ -20,8 +23,13 @@ const NOT_CHECKED: &str = "the application's records were not checked";
 
 /// Why a pipeline could not be checked, as a clause.
 pub(super) fn unchecked(history: &History) -> Option<String> {
-    let why = history.observed(APPLICATION_UNCHECKED).next()?.message();
-    Some(format!("{NOT_CHECKED}, because {why}"))
+    if let Some(unchecked) = history.observed(APPLICATION_UNCHECKED).next() {
+        return Some(format!("{NOT_CHECKED}, because {}", unchecked.message()));
+    }
+    let why = history.observed(LISTED_EARLY).next()?.message();
+    Some(format!(
+        "the sink's store cannot be judged after its shutdown, because {why}"
+    ))
 }
 
 /// The inputs of a pipeline that need an output, and the acknowledged ones that need none.
@@ -74,6 +82,39 @@ pub(super) fn criterion(facts: &Facts) -> Option<Criterion> {
             false => {
                 unchecked.unwrap_or("the application's output was not read to its end".to_owned())
             }
+        },
+    })
+}
+
+/// A sink with latest values is tested only if what some fault has left is still in its store.
+pub(super) fn criterion_of_latest_values(
+    facts: &Facts,
+    losses: &ProvenLosses,
+) -> Option<Criterion> {
+    let history = facts.history;
+    let destinations = history.destinations();
+    let mut aggregates = destinations.iter().map(|destination| destination.aggregate);
+    let is_whole = !history.partial && history.excerpt_for().is_none();
+    if !is_whole || !aggregates.any(|aggregate| aggregate == Some(Aggregate::Latest)) {
+        return None;
+    }
+    let visible = |sink: &Comparisons| sink.faults_with_inputs - sink.faults_overwritten;
+    let sinks = Comparisons::all(facts, losses).into_iter();
+    let weakest = sinks
+        .filter(|sink| sink.faults_with_inputs > 0)
+        .min_by_key(visible)?;
+    let faults = plural(weakest.faults_with_inputs, "fault", "faults");
+    Some(Criterion {
+        name: "final-values-in-faults".to_owned(),
+        achieved: visible(&weakest) as f64,
+        required: 1.0,
+        met: visible(&weakest) > 0,
+        says: match visible(&weakest) {
+            0 => format!(
+                "later inputs overwrote every key that was written during {faults}, so a stale \
+                 value would not show; let the input's `key` move on to new keys"
+            ),
+            shown => format!("some key got its final value during {shown} of {faults}"),
         },
     })
 }

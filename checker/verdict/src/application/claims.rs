@@ -4,7 +4,7 @@ use checker_analysis::ProvenLosses;
 use checker_analysis::comparisons::Comparisons;
 use checker_analysis::facts::Facts;
 use checker_base::text::{capitalised, plural, visible};
-use checker_history::application::{Aggregate, LISTED_EARLY};
+use checker_history::application::Aggregate;
 
 use crate::phrase::{grouped, joined};
 
@@ -30,12 +30,6 @@ pub(super) fn of(facts: &Facts, losses: &ProvenLosses, acknowledged: u64) -> Str
             _ => format!("for {name}, {claim}"),
         });
     }
-    if let Some(early) = history.observed(LISTED_EARLY).next() {
-        let why = early.message();
-        sentences.push(format!(
-            "its store was not checked after its shutdown, because {why}"
-        ));
-    }
     for sentence in sentences.iter_mut().skip(1) {
         *sentence = capitalised(sentence);
     }
@@ -50,10 +44,13 @@ fn of_latest_values(compared: &Comparisons) -> String {
     );
     match compared.faults_overwritten {
         0 => claim,
+        // The run is vacuous, and its criterion says why.
+        faults if faults == compared.faults_with_inputs => claim,
         faults => format!(
-            "{claim}; but later inputs overwrote every key that was written during {}, so a stale \
-             value would not show; let the input's `key` move on to new keys",
-            plural(faults, "fault", "faults")
+            "{claim}; that covers only {} of {} faults, because later inputs overwrote every key \
+             that was written during the others",
+            compared.faults_with_inputs - faults,
+            compared.faults_with_inputs
         ),
     }
 }

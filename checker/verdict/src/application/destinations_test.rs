@@ -4,7 +4,7 @@ use checker_base::Options;
 use checker_history::script::script;
 use serde_json::{Value as Json, json};
 
-use crate::{Verdict, check};
+use crate::{Conclusion, Verdict, check};
 
 const THREE_INPUTS: &str = "0 ok send in-0=1@0 in-0=2@1 in-0=3@2\n1 ok poll in-0:1@0,2@1,3@2";
 
@@ -206,12 +206,12 @@ fn a_sink_must_end_with_the_latest_value_of_each_key() {
 }
 
 #[test]
-fn a_fault_whose_keys_were_all_written_again_is_named_as_unchecked() {
+fn a_fault_whose_keys_were_all_written_again_has_tested_nothing() {
     let step = |step: &str| {
         let value = json!({"fault": "pause", "id": 1, "step": step, "targets": ["store"]});
         json!({"process": "nemesis", "type": "info", "f": "pause", "value": value}).to_string()
     };
-    let warns = |during: &str, afterwards: &str| {
+    let is_vacuous = |during: &str, afterwards: &str| {
         let (began, ended) = (step("effective"), step("verified"));
         let inputs = format!(
             "{began}\n0 ok send {during}\n{ended}\n0 ok send {afterwards}\n\
@@ -219,12 +219,16 @@ fn a_fault_whose_keys_were_all_written_again_is_named_as_unchecked() {
         );
         let verdict = latest_values(&inputs, 2, &[("a", 2), ("b", 3)]);
         assert_eq!(anomalies(&verdict), "");
-        json!(verdict)
-            .to_string()
-            .contains("written during 1 fault")
+        let mut criteria = verdict.criteria.iter();
+        let criterion = criteria.find(|criterion| criterion.name == "final-values-in-faults");
+        let is_unmet = !criterion.expect("it is required").met;
+        let says_so = verdict.sentence.contains("written during 1 fault");
+        assert_eq!(says_so, is_unmet, "{}", verdict.sentence);
+        assert!(!is_unmet || verdict.verdict == Conclusion::Vacuous);
+        is_unmet
     };
-    assert!(warns("in-0=1@0", "in-0=2@1 in-0=3@2"));
-    assert!(!warns("in-0=1@0 in-0=2@1", "in-0=3@2"));
+    assert!(is_vacuous("in-0=1@0", "in-0=2@1 in-0=3@2"));
+    assert!(!is_vacuous("in-0=1@0 in-0=2@1", "in-0=3@2"));
 }
 
 #[test]
@@ -257,4 +261,16 @@ fn a_sink_is_not_told_that_it_ignores_failed_sends() {
         assert!(incidents.contains(cause), "{incidents}");
         assert!(!incidents.contains("failed send"), "{incidents}");
     }
+}
+
+#[test]
+fn a_sink_whose_last_list_is_from_before_its_shutdown_is_not_valid() {
+    let early = json!({"kind": "listed-before-shutdown", "message": "its list fails"});
+    let with = |numbers| [early.clone(), outputs(0, "listing", numbers)];
+    let verdict = judged(&json!([{}]), THREE_INPUTS, &with(&[1, 2, 3]));
+    assert_eq!(verdict.verdict, Conclusion::Unknown);
+    let says = "after its shutdown, because its list fails";
+    assert!(verdict.sentence.contains(says), "{}", verdict.sentence);
+    let verdict = judged(&json!([{}]), THREE_INPUTS, &with(&[1, 3]));
+    assert_eq!(anomalies(&verdict), "missing-output");
 }

@@ -176,6 +176,11 @@ impl<'a> Circumstances<'a> {
         criteria.extend(asked::criteria(checked.history(), &checked.faults));
         criteria.extend(checked.compaction_criterion());
         criteria.extend(application::criterion(checked.facts));
+        let losses = &checked.evidence.claims;
+        criteria.extend(application::criterion_of_latest_values(
+            checked.facts,
+            losses,
+        ));
         criteria
     }
 

@@ -20,11 +20,11 @@ use crate::workloads::application_file::outputs::{Aggregation, Output, Total};
 const FEW_IDS: usize = 10;
 
 const EMPTY_AFTER_SHUTDOWN: &str = "the `list` command printed nothing after its shutdown: either \
-    that has emptied its store, or the command needs the running application, and must fail \
-    without it";
+    that has emptied its store, or the command needs the running application, and must read the \
+    store instead";
 
-const CHANGED_IN_SHUTDOWN: &str = "its values changed after they had been right, as they may in a \
-    sink that is stopped while it repeats inputs";
+const CHANGED_IN_SHUTDOWN: &str = "its values were right before it and wrong afterwards: either \
+    the shutdown damages the store, or the sink was stopped while it repeated inputs";
 
 /// An output in a sink's list.
 #[derive(Clone, Copy)]
@@ -310,17 +310,15 @@ impl Lists {
     }
 
     /// Lists each sink after its shutdown, in which it may have stored or harmed anything, and
-    /// records its outputs. One that can be listed only while it runs keeps its earlier list.
-    pub async fn record_final_lists(&self, recorder: &Recorder) -> Result<(), String> {
+    /// records its outputs. If that list fails or proves nothing, the run cannot be valid.
+    pub async fn record_final_lists(
+        &self,
+        recorder: &Recorder,
+        is_pointless: impl Fn() -> bool + Sync,
+    ) -> Result<(), String> {
         for sink in &self.sinks {
-            let began = Instant::now();
             let limit = sink.command.limits.recovery();
-            // A healthy sink may fail here in every run, and is not blamed for it.
-            let patience = limit.time() / 10;
-            let text = sink
-                .command
-                .run_patiently(limit, || began.elapsed() >= patience)
-                .await;
+            let text = sink.command.run_patiently(limit, &is_pointless).await;
             let mut progress = lock(&self.progress);
             match text {
                 Ok(text) if text.trim().is_empty() && !lock(&sink.last_listing).is_empty() => {

@@ -483,7 +483,13 @@ impl Pipeline {
             self.join_reader(consumer).await;
         }
         let recorder = &self.readers.recorder;
-        if is_complete && let Err(why) = self.lists.record_final_lists(recorder).await {
+        let is_interrupted = || context.is_interrupted();
+        if is_complete
+            && let Err(why) = self
+                .lists
+                .record_final_lists(recorder, is_interrupted)
+                .await
+        {
             return recorder.observe(APPLICATION_UNCHECKED, why);
         }
         if let Some((number, record)) = self.progress().first_missing().filter(|_| is_complete) {
