@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+
 /// The model that the history is checked against.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub enum Model {
     /// Logs with offsets.
     #[default]
@@ -13,7 +16,8 @@ pub enum Model {
 }
 
 /// How consumers got their partitions.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub enum SubVia {
     /// Manual assignment.
     Assign,
@@ -25,7 +29,8 @@ pub enum SubVia {
 macro_rules! options {
     ($($(#[$doc:meta])* $field:ident: $type:ty = $default:expr, $with:ident($given:ty);)*) => {
         /// Options of one check; `Options::default()` is what the command line does without flags.
-        #[derive(Clone, Debug)]
+        #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+        #[serde(default, rename_all = "kebab-case")]
         #[non_exhaustive]
         pub struct Options {
             $($(#[$doc])* pub $field: $type,)*
@@ -55,6 +60,7 @@ options! {
     model: Model = Model::Kafka, with_model(Model);
     /// `--profile`: a name from `checker profiles`. If empty, the profile that fits the history's
     /// settings, by default `safe`.
+    #[serde(skip)]
     profile: String = String::new(), with_profile(impl Into<String>);
     /// `--sub-via`; empty means: read it from the history.
     sub_via: Vec<SubVia> = Vec::new(), with_sub_via(Vec<SubVia>);
@@ -75,5 +81,16 @@ options! {
     stories: usize = 200, with_stories(usize);
     /// `--memory`: the approximate number of bytes that checking a file may use; by default, the
     /// available memory. A history that needs more is checked in parts.
+    #[serde(skip)]
     memory: Option<u64> = None, with_memory(impl Into<Option<u64>>);
+}
+
+impl Options {
+    /// These options as a verdict records them, unless they are the default ones. A verdict has its
+    /// profile anyway, and the memory belongs to a machine.
+    #[must_use]
+    pub fn unusual(&self) -> Option<Options> {
+        let recorded = self.clone().with_profile("").with_memory(None);
+        (recorded != Options::default()).then_some(recorded)
+    }
 }

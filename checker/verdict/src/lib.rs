@@ -320,6 +320,10 @@ pub struct Verdict {
     /// The profile's name.
     #[serde(default)]
     pub profile: String,
+    /// The other options of `checker check`, unless they were the default ones. A report applies
+    /// them when it checks the history again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub options: Option<checker_base::Options>,
     /// For each type in `anomalies`, the clause of the profile that it violates.
     #[serde(default)]
     pub clauses: BTreeMap<String, String>,
