@@ -83,6 +83,7 @@ fn exit_code(error: &anyhow::Error) -> u8 {
     match error.downcast_ref::<CheckError>() {
         Some(error) => u8::try_from(error.exit_code()).unwrap_or(INTERNAL),
         None if error.is::<report::RenderError>() => BAD_INPUT,
+        None if error.is::<report::stored::StoredError>() => BAD_INPUT,
         None => INTERNAL,
     }
 }
@@ -129,7 +130,9 @@ fn run_check(check: &Check) -> anyhow::Result<u8> {
     if let Some(warning) = check.by.of_the_other_model() {
         print_error(&warning.to_string());
     }
-    let verdict = check_path(&check.path, &check.by.options())?;
+    let options = check.by.options();
+    let mut verdict = check_path(&check.path, &options)?;
+    verdict.options = options.unusual();
     let text = if check.json {
         serde_json::to_string(&verdict).context("a verdict is JSON")? + "\n"
     } else {
@@ -194,6 +197,7 @@ fn run_convert(path: &Path, output: &Path) -> anyhow::Result<u8> {
     let whole = if output == Path::new("-") {
         translate(&mut ExitOnBrokenPipe(std::io::stdout().lock()))?
     } else {
+        report::overwrite::refuse(output, &[path])?;
         into_file(output, translate)?
     };
     if !whole {

@@ -1,14 +1,12 @@
 //! A check sees only the history, so it cannot know which incidents a hunt has accepted. The
 //! stored verdict does.
 
-use std::fs::File;
-use std::io::{BufReader, Read as _};
 use std::path::Path;
 
 use checker_verdict::Incident;
 use serde::Deserialize;
 
-const VERDICT_BYTES_MAX: u64 = 64 << 20;
+use crate::stored;
 
 #[derive(Deserialize)]
 struct StoredVerdict {
@@ -17,7 +15,9 @@ struct StoredVerdict {
 
 /// Gives each accepted incident its reason, and puts it after the others.
 pub(crate) fn mark(incidents: &mut [Incident], dir: &Path) {
-    let Some(stored) = stored_incidents(dir) else {
+    let Ok(Some(StoredVerdict { incidents: stored })) =
+        stored::json(&dir.join(stored::VERDICT_FILE))
+    else {
         return;
     };
     for incident in incidents.iter_mut().filter(|one| one.accepted.is_none()) {
@@ -25,13 +25,6 @@ pub(crate) fn mark(incidents: &mut [Incident], dir: &Path) {
         incident.accepted = same.and_then(|one| one.accepted.clone());
     }
     incidents.sort_by_key(|incident| incident.accepted.is_some());
-}
-
-fn stored_incidents(dir: &Path) -> Option<Vec<Incident>> {
-    let file = File::open(dir.join("verdict.json")).ok()?;
-    let reader = BufReader::new(file.take(VERDICT_BYTES_MAX));
-    let stored: StoredVerdict = serde_json::from_reader(reader).ok()?;
-    Some(stored.incidents)
 }
 
 #[cfg(test)]

@@ -5,14 +5,18 @@ use std::path::Path;
 use std::{fs, io};
 
 use checker_base::Options;
+use checker_base::text::capitalised;
 use checker_history::History;
+use checker_history::read::history_file;
 use checker_verdict::{Verdict, check};
+use serde::de::DeserializeOwned;
 use serde_json::{Value as Json, json};
 
 use crate::RenderError;
 use crate::broker_log::{self, BrokerLog};
 use crate::digest::Digest;
 use crate::metrics::{self, Metrics};
+use crate::stored::{EarlierCheck, VERDICT_FILE};
 
 /// The contents of a run's folder.
 #[derive(Debug, Default)]
@@ -55,27 +59,26 @@ impl Folder {
 /// The most bytes read from a JSON file. The harness's own files are far smaller.
 const MOST_JSON: u64 = 64 << 20;
 
-/// Reads whichever files exist.
+/// Reads whichever files exist, and checks the history.
 ///
 /// # Errors
 /// If a file exists but cannot be read.
 pub fn read(dir: &Path) -> Result<Folder, RenderError> {
+    read_with(dir, None)
+}
+
+/// The same without the check, if its result is known.
+pub(crate) fn read_with(dir: &Path, verdict: Option<Verdict>) -> Result<Folder, RenderError> {
     let mut folder = Folder {
         name: name(dir),
+        verdict,
         ..Folder::default()
     };
     read_history(&mut folder, dir);
-    if let Some(text) = text(&dir.join("verdict.json"))? {
-        match serde_json::from_str(&text) {
-            Ok(verdict) => folder.verdict = Some(verdict),
-            Err(error) => folder
-                .remarks
-                .push(format!("verdict.json cannot be parsed: {error}")),
-        }
-    } else if let Some(history) = folder.history.as_ref().filter(|it| !it.cut_off()) {
-        folder.verdict = check(history, &Options::default()).ok();
+    if folder.verdict.is_none() {
+        judge(&mut folder, dir)?;
     }
-    if folder.verdict.is_none() && !dir.join("verdict.json").exists() {
+    if folder.verdict.is_none() && !dir.join(VERDICT_FILE).exists() {
         folder.remarks.push(
             "There is no verdict.json, because the run ended before it was checked. Run `checker \
              check` on this folder to check what was recorded."
@@ -111,6 +114,35 @@ pub fn read(dir: &Path) -> Result<Folder, RenderError> {
         );
     }
     Ok(folder)
+}
+
+/// Only a folder without a history gets its stored verdict.
+fn judge(folder: &mut Folder, dir: &Path) -> Result<(), RenderError> {
+    let Some(history) = &folder.history else {
+        if history_file(dir).is_err() {
+            folder.verdict = json(&mut folder.remarks, dir, VERDICT_FILE)?;
+        }
+        return Ok(());
+    };
+    let earlier: Option<EarlierCheck> = json(&mut folder.remarks, dir, VERDICT_FILE)?;
+    if earlier.is_none() && history.cut_off() {
+        return Ok(());
+    }
+    let mut options = Options::default();
+    if let Some(earlier) = &earlier {
+        options = earlier.options(options);
+    }
+    match check(history, &options) {
+        Ok(verdict) => {
+            let difference = earlier.and_then(|earlier| earlier.difference(&verdict));
+            folder
+                .remarks
+                .extend(difference.map(|text| capitalised(&text)));
+            folder.verdict = Some(verdict);
+        }
+        Err(error) => folder.remarks.push(format!("No verdict: {error}")),
+    }
+    Ok(())
 }
 
 /// Reads and checks a history file that has no run's folder around it.
@@ -156,7 +188,7 @@ fn open(path: &Path) -> Result<Option<fs::File>, RenderError> {
     }
 }
 
-/// Reads a file of bounded size, if it exists.
+/// Reads a file of bounded size, if it exists, without its byte order mark.
 pub(crate) fn text(path: &Path) -> Result<Option<String>, RenderError> {
     use io::Read as _;
     let Some(file) = open(path)? else {
@@ -168,10 +200,15 @@ pub(crate) fn text(path: &Path) -> Result<Option<String>, RenderError> {
         path: path.to_owned(),
         reason,
     })?;
-    Ok(Some(String::from_utf8_lossy(&bytes).into_owned()))
+    let text = String::from_utf8_lossy(&bytes);
+    Ok(Some(text.trim_start_matches('\u{feff}').to_owned()))
 }
 
-fn json(remarks: &mut Vec<String>, dir: &Path, name: &str) -> Result<Option<Json>, RenderError> {
+fn json<T: DeserializeOwned>(
+    remarks: &mut Vec<String>,
+    dir: &Path,
+    name: &str,
+) -> Result<Option<T>, RenderError> {
     let Some(text) = text(&dir.join(name))? else {
         return Ok(None);
     };

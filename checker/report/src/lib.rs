@@ -12,7 +12,7 @@
 //! * Every string from the folder is untrusted, and reaches the page only escaped.
 //! * The page works from `file://`, without JavaScript, and loads nothing.
 //!
-//! This crate judges nothing. It only displays the checker's verdict, incidents and anomalies.
+//! This crate judges nothing. It only displays the checker's verdict on the folder's history.
 
 mod accepted;
 pub mod broker_log;
@@ -32,8 +32,10 @@ pub mod log_quotes;
 pub mod metrics;
 mod operations;
 pub mod overview;
+pub mod overwrite;
 mod request_quotes;
 pub mod shell;
+pub mod stored;
 pub mod view;
 pub mod witness;
 
@@ -77,7 +79,7 @@ pub enum RenderError {
         reason: std::io::Error,
     },
     /// The report cannot be written.
-    #[error("cannot write {path}: {reason}; the folder must be writable")]
+    #[error("cannot write {path}: {reason}{}", advice(.reason))]
     Unwritable {
         /// Which file.
         path: PathBuf,
@@ -89,6 +91,14 @@ pub enum RenderError {
     Page(#[from] askama::Error),
 }
 
+/// A refusal to overwrite an input has its own.
+fn advice(reason: &std::io::Error) -> &'static str {
+    match reason.kind() {
+        std::io::ErrorKind::InvalidInput => "",
+        _ => "; the folder must be writable",
+    }
+}
+
 /// Renders the report of the run whose folder is `dir`.
 ///
 /// Reads `history.jsonl`, `verdict.json`, `schedule.json`, `run.json`, `metrics.jsonl`,
@@ -96,8 +106,8 @@ pub enum RenderError {
 /// missing; writes `report.html` and the pictures beside them, and `digest.json`, `junit.xml` and
 /// `summary.md`.
 ///
-/// `dir` may also be a history file, whose report goes into a new folder beside it. A history
-/// without a `verdict.json` is checked with the default options.
+/// `dir` may also be a history file, whose report goes into a new folder beside it. The history is
+/// checked, with the options of `verdict.json` if there is one.
 ///
 /// # Errors
 /// When the folder does not exist, a file in it cannot be read, or nothing can be written to it.
@@ -111,18 +121,40 @@ pub fn render(dir: &Path) -> Result<RenderedFiles, RenderError> {
 /// # Errors
 /// As [`render`].
 pub fn render_within(dir: &Path, bytes: usize) -> Result<RenderedFiles, RenderError> {
-    let (folder, dir) = match dir {
-        _ if dir.is_dir() => (folder::read(dir)?, dir.to_owned()),
-        _ if dir.is_file() => (folder::of_history(dir)?, folder_beside(dir)?),
-        _ => {
-            let path = dir.to_owned();
-            return Err(RenderError::NotARun { path });
-        }
-    };
-    let dir = dir.as_path();
+    if dir.is_dir() {
+        overwrite::refuse_report(dir, dir)?;
+        return write_report(&folder::read(dir)?, dir, bytes);
+    }
+    if !dir.is_file() {
+        let path = dir.to_owned();
+        return Err(RenderError::NotARun { path });
+    }
+    let folder = folder::of_history(dir)?;
+    let beside = folder_beside(dir)?;
+    overwrite::refuse_report(&beside, dir)?;
+    write_report(&folder, &beside, bytes)
+}
+
+/// Like [`render`], for a caller who has just checked the folder's history.
+///
+/// # Errors
+/// As [`render`].
+pub fn render_checked(dir: &Path, verdict: Verdict) -> Result<RenderedFiles, RenderError> {
+    write_report(
+        &folder::read_with(dir, Some(verdict))?,
+        dir,
+        view::MOST_BYTES,
+    )
+}
+
+fn write_report(
+    folder: &folder::Folder,
+    dir: &Path,
+    bytes: usize,
+) -> Result<RenderedFiles, RenderError> {
     let html = dir.join("report.html");
     if let Some((page, verdict)) =
-        conformance::page(std::slice::from_ref(&folder)).zip(folder.verdict.as_ref())
+        conformance::page(std::slice::from_ref(folder)).zip(folder.verdict.as_ref())
     {
         let digest = folder.digest();
         write_digest(dir, &digest)?;
@@ -139,7 +171,7 @@ pub fn render_within(dir: &Path, bytes: usize) -> Result<RenderedFiles, RenderEr
     let nothing = History::default();
     let (brief, facts) = parallel::both(
         || write_digest(dir, &folder.digest()),
-        || Facts::gather(&folder, &nothing),
+        || Facts::gather(folder, &nothing),
     );
     brief?;
     let pictures = facts.pictures();
@@ -226,8 +258,7 @@ fn write_picture(scene: Option<checker_draw::Scene>, path: &Path) -> Result<(), 
 }
 
 fn write_digest(dir: &Path, run: &digest::Digest) -> Result<(), RenderError> {
-    let stored = serde_json::to_string(run).expect("a digest is JSON");
-    write(&dir.join(digest::FILE), &(stored + "\n"))?;
+    run.store(dir)?;
     write(
         &dir.join(ci::junit::FILE),
         &ci::junit::document(&[(&run.title, vec![run])]),

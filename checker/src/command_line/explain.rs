@@ -4,12 +4,12 @@ use std::io::{BufWriter, Write as _};
 use std::path::Path;
 
 use anyhow::Context as _;
-use checker_analysis::profile::Profile;
 use checker_base::text::capitalised;
 use checker_base::{CheckError, Options};
 use checker_draw::{Scene, Theme, png, svg};
 use checker_explain::{Name, explain_path, trace_path};
 use checker_history::read::{Format, STDIN, copy, jsonl_to_edn};
+use checker_report::{overwrite, stored};
 use checker_verdict::{Verdict, check_path};
 use serde_json::json;
 
@@ -24,10 +24,14 @@ const MISSING: &str = "missing";
 impl Explain {
     /// Writes the files that were asked for, and returns the text to print.
     pub fn run(&self) -> anyhow::Result<String> {
+        self.shown.refuse_overwriting(&self.path)?;
+        if let Some(witness) = &self.witness {
+            overwrite::refuse(witness, &[&self.path])?;
+        }
         let witness = self.witness.as_ref();
         let witness = witness.map(|path| Ok((path, convert_to(path, Format::JsonLines)?)));
         let witness: Option<(_, Format)> = witness.transpose().map_err(|e: CheckError| e)?;
-        let options = with_stored_profile(&self.path, self.by.options());
+        let options = stored::options(&self.path, self.by.options())?;
         let (story, name) = match self.finding.as_str() {
             MISSING => return self.missing(&check_path(&self.path, &options)?),
             "" => {
@@ -87,7 +91,8 @@ impl Explain {
 impl Trace {
     /// Writes the files that were asked for, and returns the text to print.
     pub fn run(&self) -> anyhow::Result<String> {
-        let options = with_stored_profile(&self.path, self.by.options());
+        let options = stored::options(&self.path, self.by.options())?;
+        self.shown.refuse_overwriting(&self.path)?;
         let result = trace_path(&self.path, &options, &self.key, &self.value)?;
         draw(&self.shown, &result.picture)?;
         let text = if self.shown.json {
@@ -99,15 +104,11 @@ impl Trace {
     }
 }
 
-/// Defaults to the profile of the run's stored verdict, so that finding numbers match it.
-fn with_stored_profile(path: &Path, mut options: Options) -> Options {
-    if options.profile.is_empty() && path.is_dir() {
-        let verdict = std::fs::read(path.join("verdict.json")).ok();
-        let verdict = verdict.and_then(|text| serde_json::from_slice::<Verdict>(&text).ok());
-        let known = verdict.filter(|verdict| Profile::named(&verdict.profile).is_ok());
-        options.profile = known.map_or_else(String::new, |verdict| verdict.profile);
+impl Shown {
+    fn refuse_overwriting(&self, input: &Path) -> Result<(), CheckError> {
+        let mut pictures = self.svg.iter().chain(&self.png);
+        pictures.try_for_each(|picture| overwrite::refuse(picture, &[input]))
     }
-    options
 }
 
 /// Leaves out the middle of the longest lists, which are indented, until the text fits.

@@ -24,7 +24,7 @@ pub fn convert_to(output: &Path, from: Format) -> Result<Format, CheckError> {
     })
 }
 
-/// Writes a file atomically, so that a history can be converted in place.
+/// Writes a file atomically, so that a failure leaves no half of a history.
 pub fn into_file(
     output: &Path,
     write: impl FnOnce(&mut dyn Write) -> Result<bool, CheckError>,

@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use anyhow::Context as _;
 use checker_history::requests;
+use checker_report::digest::Digest;
 use harness_base::folder::Folder;
 use harness_kafka::secure::concealed;
 use harness_results::confidence::{self, Tally};
@@ -134,12 +135,15 @@ pub fn outcome(
     file.command = Some(replay.clone());
     folder.write_json(RunFile::NAME, file)?;
     folder.write_json("verdict.json", &json!(outcome.verdict))?;
+    // Without it, the tally would check the history again.
+    let digest = Digest::of(&folder.name(), &json!(file), Some(&outcome.verdict), None);
+    digest.store(folder.path())?;
     // The verdict holds even if the bound or the report cannot be written.
     let confidence = confidence::store(folder.path()).unwrap_or_else(|error| {
         warning!(IllustrationMissing, "power.json cannot be written: {error}");
         None
     });
-    if let Err(error) = checker_report::render(folder.path()) {
+    if let Err(error) = checker_report::render_checked(folder.path(), outcome.verdict.clone()) {
         harness_base::output::report_unwritten(format!("the report cannot be rendered: {error}"));
     }
     Ok(Stored {

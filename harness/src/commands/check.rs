@@ -3,23 +3,33 @@
 use std::path::Path;
 
 use checker_base::{CheckError, Options};
+use checker_report::stored::EarlierCheck;
 use checker_verdict::Verdict;
 
 use harness_base::exit::{Exit, exit_of};
 
 /// Checks a run directory or a history file.
 pub fn check(path: &Path, profile: Option<&str>, json: bool) -> Exit {
-    let chosen = profile.is_some();
-    // Older histories do not record the profile that their run was checked with.
-    let judged_by = || Some(stored(path)?["profile"].as_str()?.to_owned());
-    let profile = profile.map(str::to_owned).or_else(judged_by);
-    // Empty selects the profile that fits the history's settings.
-    let options = Options::default().with_profile(profile.unwrap_or_default());
+    // Empty selects the profile of the stored verdict, or that which fits the history's settings.
+    let mut options = Options::default().with_profile(profile.unwrap_or_default());
+    let earlier = match EarlierCheck::read(path) {
+        Ok(earlier) => earlier,
+        Err(error) => {
+            to_stderr!("{error}");
+            return Exit::BadInput;
+        }
+    };
+    if let Some(earlier) = &earlier {
+        options = earlier.options(options);
+    }
     match checker_verdict::check_path(path, &options) {
-        Ok(verdict) => {
+        Ok(mut verdict) => {
+            verdict.options = options.unusual();
             print(&verdict, json, path);
-            if let Some(stored) = stored(path).filter(|_| !chosen) {
-                compare(&stored, &verdict);
+            // An earlier version may have used other rules or unrecorded facts.
+            let earlier = earlier.filter(|_| profile.is_none());
+            if let Some(difference) = earlier.and_then(|earlier| earlier.difference(&verdict)) {
+                to_stderr!("warning: {difference}");
             }
             exit_of(verdict.verdict)
         }
@@ -30,19 +40,6 @@ pub fn check(path: &Path, profile: Option<&str>, json: bool) -> Exit {
                 _ => Exit::BadInput,
             }
         }
-    }
-}
-
-fn stored(folder: &Path) -> Option<serde_json::Value> {
-    serde_json::from_slice(&std::fs::read(folder.join("verdict.json")).ok()?).ok()
-}
-
-/// Warns if the verdicts differ: an earlier version may have used other rules or unrecorded facts.
-fn compare(stored: &serde_json::Value, verdict: &Verdict) {
-    if stored["verdict"] != serde_json::json!(verdict.verdict)
-        && let Some(sentence) = stored["sentence"].as_str()
-    {
-        to_stderr!("warning: the stored verdict.json differs: {sentence}");
     }
 }
 

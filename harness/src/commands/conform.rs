@@ -5,6 +5,7 @@ use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
 use checker_history::conformance::CaseResult;
+use checker_report::{overwrite, stored};
 use checker_verdict::Verdict;
 use clap::{Arg, Args};
 use harness_base::exit::Exit;
@@ -152,6 +153,8 @@ pub fn main(args: ConformArgs, origins: &Origins) -> Result<Exit, (Exit, String)
     }
     if !args.compare.is_empty() {
         let out = run.get(&flags::OUT);
+        let runs = Vec::from_iter(args.compare.iter().map(PathBuf::as_path));
+        overwrite::refuse(&out.join(PAGE), &runs).map_err(|why| (Exit::Usage, why.to_string()))?;
         let Some(form) = run.get(&flags::DRY_RUN) else {
             return compare(&args.compare, &out, run.get(&flags::JSON));
         };
@@ -175,20 +178,19 @@ pub fn main(args: ConformArgs, origins: &Origins) -> Result<Exit, (Exit, String)
 
 /// `folder` may also be the `verdict.json` of a run, which is small enough to be committed.
 fn read_baseline(folder: &Path) -> Result<Vec<CaseResult>, String> {
-    let path = match folder.is_dir() {
-        true => folder.join("verdict.json"),
-        false => folder.to_owned(),
-    };
     let unusable = |why: &dyn Display| {
         format!(
             "--baseline {}: {why}; give the folder of a run of `harness conform`, or its \
              verdict.json",
-            path.display()
+            folder.display()
         )
     };
-    let text = std::fs::read_to_string(&path).map_err(|error| unusable(&error))?;
-    let verdict = serde_json::from_str::<Verdict>(text.trim_start_matches('\u{feff}'));
+    let verdict = match folder.is_dir() {
+        true => stored::verdict(folder).map(Some),
+        false => stored::json(folder),
+    };
     let verdict = verdict.map_err(|error| unusable(&error))?;
+    let verdict: Verdict = verdict.ok_or_else(|| unusable(&"there is no such file"))?;
     if verdict.cases.is_empty() {
         return Err(unusable(&"it has no conformance cases"));
     }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use checker_base::text::visible;
-use checker_report::diff;
+use checker_report::{diff, overwrite};
 use clap::Args;
 use serde_json::json;
 
@@ -30,6 +30,10 @@ pub fn diff(args: &DiffArgs) -> Exit {
         .output
         .clone()
         .unwrap_or_else(|| args.b.join("diff.html"));
+    if let Err(error) = overwrite::refuse(&page, &[&args.a, &args.b]) {
+        to_stderr!("error: {error}");
+        return Exit::Usage;
+    }
     let found = match diff::render(&args.a, &args.b, &page) {
         Ok(found) => found,
         Err(error) => {

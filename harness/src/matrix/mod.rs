@@ -238,8 +238,7 @@ fn empty_row(one: &Experiment) -> Row {
 fn store(dir: &Path, mut matrix: Matrix, args: &MatrixArgs) -> anyhow::Result<Matrix> {
     let path = dir.join(format!("{}.json", matrix.runtime));
     if !args.is_whole()
-        && let Ok(text) = std::fs::read(&path)
-        && let Ok(before) = serde_json::from_slice::<Matrix>(&text)
+        && let Some(before) = checker_report::stored::json(&path)?
     {
         matrix = merged(before, matrix);
     }
@@ -296,12 +295,7 @@ fn stored(dir: &Path) -> anyhow::Result<Vec<Matrix>> {
     let mut all = Vec::new();
     for runtime in [&RuntimeName::Sim].into_iter().chain(real) {
         let path = dir.join(format!("{}.json", runtime.name()));
-        let Ok(text) = std::fs::read(&path) else {
-            continue;
-        };
-        let matrix = serde_json::from_slice(&text)
-            .with_context(|| format!("{} is not a valid table; remove it", path.display()))?;
-        all.push(matrix);
+        all.extend(checker_report::stored::json::<Matrix>(&path)?);
     }
     Ok(all)
 }

@@ -51,6 +51,11 @@ pub fn build(args: &ImageArgs) -> Result<Exit, Refusal> {
         warning!(PodTrouble, "{why}");
     }
     let harness = Executable::this().map_err(|error| failed(error.to_string()))?;
+    if let Some(archive) = &args.archive {
+        let programs = Vec::from_iter(kubectl.iter().chain([&harness]).map(Executable::path));
+        let refused = checker_report::overwrite::refuse(archive, &programs);
+        refused.map_err(|why| (Exit::Usage, why.to_string()))?;
+    }
     let of_kubectl = kubectl.map(|kubectl| portable::files_of(&kubectl, "kubectl"));
     let mut files = of_kubectl.transpose().map_err(failed)?.unwrap_or_default();
     files.extend(portable::files_of(&harness, "harness").map_err(failed)?);

@@ -6,7 +6,6 @@ mod exceptions;
 mod excerpts;
 
 use std::collections::BTreeMap;
-use std::io::Read as _;
 use std::ops::RangeInclusive;
 use std::path::Path;
 
@@ -40,7 +39,6 @@ const SIGNS_OF_SECRETS: [&str; 7] = [
 ];
 /// How far before and after its story an incident's time reaches.
 const MARGIN_NS: i64 = 2_000_000_000;
-const RUN_FILE_BYTES_MAX: u64 = 64 << 20;
 
 /// How much an entry says about an incident. The first is quoted first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -102,9 +100,7 @@ pub fn add(verdict: &mut Verdict, dir: &Path) {
 }
 
 fn start_of(dir: &Path) -> Option<i128> {
-    let file = std::fs::File::open(dir.join("run.json")).ok()?;
-    let run = std::io::BufReader::new(file.take(RUN_FILE_BYTES_MAX));
-    broker_log::started(&serde_json::from_reader(run).ok()?)
+    broker_log::started(&crate::stored::json(&dir.join("run.json")).ok()??)
 }
 
 fn may_hold_secret(text: &str) -> bool {

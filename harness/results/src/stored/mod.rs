@@ -8,6 +8,9 @@ pub mod series;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use checker_report::digest::Digest;
+use checker_verdict::Conclusion;
+
 pub use run::{DRAWN, Run, Setup, Setups, is_drawn, night};
 pub use run_file::{RunFile, Suspicion};
 
@@ -62,7 +65,16 @@ impl Found {
             }
         }
         for run in &mut recorded {
-            run.folder = folders.remove(&run.digest.name).and_then(|own| own.folder);
+            let Some(own) = folders.remove(&run.digest.name) else {
+                continue;
+            };
+            run.folder = own.folder;
+            // Its history, or the rules, may have changed since it was recorded.
+            let is_clean =
+                |digest: &Digest| digest.verdict == Conclusion::Valid && digest.known.is_empty();
+            if is_clean(&run.digest) && own.digest.checked && !is_clean(&own.digest) {
+                run.digest = own.digest;
+            }
         }
         self.runs
             .extend(recorded.into_iter().chain(folders.into_values()));

@@ -94,7 +94,7 @@ struct VerdictFile {
 }
 
 fn parsed<T: DeserializeOwned>(dir: &Path, name: &str) -> Option<T> {
-    serde_json::from_str(&std::fs::read_to_string(dir.join(name)).ok()?).ok()
+    checker_report::stored::json(&dir.join(name)).ok()?
 }
 
 impl Run {
@@ -108,8 +108,7 @@ impl Run {
         }
         let file = RunFile::read(dir).unwrap_or_default();
         let name = dir.file_name().unwrap_or_default().to_string_lossy();
-        let stored = parsed::<Digest>(dir, digest::FILE);
-        let stored = stored.filter(|stored| stored.schema == digest::SCHEMA && stored.checked);
+        let stored = Digest::current(dir);
         let sort = file.setup.clone();
         Some(Self {
             digest: stored.unwrap_or_else(|| without_history(dir, &name, &json!(file))),
@@ -176,7 +175,7 @@ pub fn night(started: &str) -> &str {
     started.get(..10).unwrap_or("(no date)")
 }
 
-/// A folder without `digest.json` gets no metrics, because reading its history would take seconds.
+/// For a run that has not ended, or whose folder has no history.
 fn without_history(dir: &Path, name: &str, run: &Json) -> Digest {
     let verdict = parsed::<Verdict>(dir, "verdict.json");
     let mut digest = Digest::of(name, run, verdict.as_ref(), None);

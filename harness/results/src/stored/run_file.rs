@@ -87,6 +87,7 @@ impl RunFile {
         let shown = path.display();
         let text = std::fs::read_to_string(&path);
         let text = text.with_context(|| format!("{shown} cannot be read"))?;
-        serde_json::from_str(&text).with_context(|| format!("{shown} is not a valid run.json"))
+        serde_json::from_str(text.trim_start_matches('\u{feff}'))
+            .with_context(|| format!("{shown} is not a valid run.json"))
     }
 }

@@ -1,0 +1,106 @@
+//! `digest.json`, which spares an index the reading of every history. It names the history and the
+//! release that it was made from, and holds only for those.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+
+use checker_history::read::history_file;
+use serde::{Deserialize, Serialize};
+
+use super::{Digest, FILE, SCHEMA};
+use crate::{RenderError, folder, stored};
+
+const RELEASE: &str = env!("CARGO_PKG_VERSION");
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+struct Source {
+    release: String,
+    history_bytes: u64,
+    history_crc32c: u32,
+}
+
+#[derive(Serialize)]
+struct Written<'a> {
+    #[serde(flatten)]
+    digest: &'a Digest,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    source: Option<Source>,
+}
+
+#[derive(Deserialize)]
+struct SourceField {
+    source: Source,
+}
+
+impl Source {
+    fn of(history: &Path) -> io::Result<Self> {
+        let mut checksum = crc32c::Crc32cWriter::new(io::sink());
+        let history_bytes = io::copy(&mut File::open(history)?, &mut checksum)?;
+        Ok(Self {
+            release: RELEASE.to_owned(),
+            history_bytes,
+            history_crc32c: checksum.crc32c(),
+        })
+    }
+
+    fn is(&self, history: &Path, digest: &Path) -> io::Result<bool> {
+        let read = fs::metadata(history)?;
+        let written = fs::metadata(digest)?;
+        if self.release != RELEASE || self.history_bytes != read.len() {
+            return Ok(false);
+        }
+        // Unlike the time of modification, the time of change cannot be set back.
+        let is_untouched =
+            (read.ctime(), read.ctime_nsec()) < (written.mtime(), written.mtime_nsec());
+        Ok(is_untouched || Self::of(history)?.history_crc32c == self.history_crc32c)
+    }
+}
+
+fn is_made_from(digest: &Path, history: &Path) -> bool {
+    let Ok(Some(SourceField { source })) = stored::json(digest) else {
+        return false;
+    };
+    source.is(history, digest).unwrap_or(false)
+}
+
+impl Digest {
+    /// Stores it in `dir`, as the digest of the history that is there now.
+    ///
+    /// # Errors
+    /// If it cannot be written.
+    pub fn store(&self, dir: &Path) -> Result<(), RenderError> {
+        let history = history_file(dir).ok();
+        let written = Written {
+            digest: self,
+            source: history.and_then(|history| Source::of(&history).ok()),
+        };
+        let text = serde_json::to_string(&written).expect("a digest is JSON");
+        crate::write(&dir.join(FILE), &(text + "\n"))
+    }
+
+    /// The digest of a run's folder. Its history is checked again unless the stored digest was made
+    /// from it. Returns `None` if the run has not ended, or has neither a digest nor a history.
+    #[must_use]
+    pub fn current(dir: &Path) -> Option<Self> {
+        let path = dir.join(FILE);
+        let cached = stored::json::<Self>(&path).unwrap_or_default();
+        let cached = cached.filter(|cached| cached.schema == SCHEMA && cached.checked);
+        let Ok(history) = history_file(dir) else {
+            return cached;
+        };
+        match cached {
+            Some(cached) if is_made_from(&path, &history) => return Some(cached),
+            None if !dir.join(stored::VERDICT_FILE).exists() => return None,
+            _ => {}
+        }
+        let digest = folder::read(dir).unwrap_or_default().digest();
+        // A folder that cannot be written is merely checked again next time.
+        if crate::overwrite::refuse(&path, &[dir]).is_ok() {
+            let _ = digest.store(dir);
+        }
+        Some(digest)
+    }
+}
