@@ -3,7 +3,6 @@
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::Context as _;
 use harness_base::flag::Scope;
 use harness_options::{RunOptions, repeat};
 use harness_run::ClusterUse;
@@ -56,12 +55,10 @@ impl Circumstances {
     /// `None` if the run had a cluster of its own, or is from a release that did not store them.
     pub fn read(run: &Path) -> anyhow::Result<Option<Self>> {
         let path = run.join(Self::FILE);
-        if !path.exists() {
+        let Some(stored) = checker_report::stored::json::<Self>(&path)? else {
             return Ok(None);
-        }
+        };
         let unusable = || format!("{} is unusable; remove it to do without it", path.display());
-        let bytes = std::fs::read(&path).with_context(unusable)?;
-        let stored: Self = serde_json::from_slice(&bytes).with_context(unusable)?;
         if stored.position >= stored.workloads.len() {
             let why = anyhow::anyhow!("there is no workload at `position` {}", stored.position);
             return Err(why.context(unusable()));

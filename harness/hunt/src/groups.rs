@@ -302,7 +302,10 @@ pub fn of_stored<'a>(runs: &[&'a Run]) -> Vec<StoredGroup<'a>> {
         let known = symptoms.group_among(&Vec::from_iter(earlier));
         group_by_position.insert(position, known.unwrap_or(groups.len()));
         if known.is_none() {
-            let shrunk = runs[position].folder.as_deref().and_then(ShrinkFile::read);
+            let shrunk = runs[position]
+                .folder
+                .as_deref()
+                .and_then(|run| ShrinkFile::read(run).ok()?);
             let firsts = Vec::from_iter(groups.iter().map(|group| &group.first));
             let first = symptoms.clone().led_by_its_news(&firsts);
             groups.push(StoredGroup {

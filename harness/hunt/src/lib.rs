@@ -56,6 +56,10 @@ fn usage(why: impl std::fmt::Display) -> Refusal {
     (Exit::Usage, format!("{why:#}"))
 }
 
+fn bad_input(why: impl std::fmt::Display) -> Refusal {
+    (Exit::BadInput, format!("{why:#}"))
+}
+
 fn infrastructure(error: anyhow::Error) -> Refusal {
     (Exit::Infrastructure, format!("{error:#}"))
 }

@@ -53,6 +53,10 @@ impl BrokerSettings {
         }
     }
 
+    pub(super) fn path(&self) -> Option<&Path> {
+        self.path.as_deref()
+    }
+
     /// Masks the exposed values in a history's settings.
     pub(super) fn mask(&self, settings: &mut Json) {
         for field in FIELDS {

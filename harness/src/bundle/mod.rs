@@ -10,8 +10,9 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use checker::command_line::Explain;
 use checker_history::conformance::by_symptom;
-use checker_report::broker_log;
 use checker_report::conformance::{script, script_path, transcript};
+use checker_report::stored::{self, EarlierCheck};
+use checker_report::{broker_log, overwrite};
 use checker_verdict::Verdict;
 use clap::{Args, Parser};
 use flate2::Compression;
@@ -52,22 +53,29 @@ type Files = Vec<(String, Vec<u8>)>;
 
 pub(crate) fn main(args: &BundleArgs) -> Result<(), (Exit, String)> {
     let (dir, shown) = (&args.dir, args.dir.display());
-    let shrunk = ShrinkFile::read(dir).filter(|_| dir.join(SHRUNK).is_dir());
+    let shrunk = ShrinkFile::read(dir).map_err(|error| (Exit::BadInput, error.to_string()))?;
+    let shrunk = shrunk.filter(|_| dir.join(SHRUNK).is_dir());
     let smallest = shrunk.as_ref().map_or(dir.clone(), |_| dir.join(SHRUNK));
     let mut verdict = failed_verdict(&smallest)?;
-    checker_report::add_quotes(&mut verdict, &smallest);
     // A quote may end in the middle of a secret, which is then no longer recognised.
     for incident in &mut verdict.incidents {
         incident.log_lines.clear();
     }
     let output = args.output.clone();
     let output = output.unwrap_or_else(|| dir.join(format!("{NAME}.tar.gz")));
-    let files = collect(
-        &smallest,
-        &verdict,
-        shrunk.as_ref(),
-        args.broker_config_file.as_deref(),
+    let run = stored::json(&smallest.join("run.json"));
+    let run: Json = run
+        .map_err(|error| (Exit::BadInput, error.to_string()))?
+        .unwrap_or_default();
+    let of_brokers = BrokerSettings::of(&run, args.broker_config_file.as_deref());
+    let inputs = Vec::from_iter(
+        [dir, &smallest]
+            .map(PathBuf::as_path)
+            .into_iter()
+            .chain(of_brokers.path()),
     );
+    overwrite::refuse(&output, &inputs).map_err(|why| (Exit::Usage, why.to_string()))?;
+    let files = collect(&smallest, &verdict, shrunk.as_ref(), run, &of_brokers);
     let files = files.map_err(|error| (Exit::BadInput, format!("{shown}: {error:#}")))?;
     let unwritable = |error| {
         let why = format!(
@@ -114,25 +122,14 @@ pub(crate) fn main(args: &BundleArgs) -> Result<(), (Exit, String)> {
 }
 
 fn failed_verdict(dir: &Path) -> Result<Verdict, (Exit, String)> {
-    let path = dir.join("verdict.json");
-    let unusable = |why: String| {
-        let why = format!(
-            "{}: {why}; give the folder of a run (results/latest)",
-            path.display()
-        );
+    let unusable = |error| {
+        let why = format!("{error}; give the folder of a run (results/latest)");
         (Exit::BadInput, why)
     };
-    let text = std::fs::read(&path).map_err(|error| unusable(error.to_string()))?;
-    let stored: Verdict = serde_json::from_slice(&text).map_err(|it| unusable(it.to_string()))?;
-    // The stored verdict may be older than incidents.
-    let options = checker_base::Options::default().with_profile(stored.profile);
-    let verdict = checker_verdict::check_path(dir, &options);
-    let verdict = verdict.map_err(|error| (Exit::BadInput, error.to_string()))?;
-    if verdict.totals != stored.totals {
-        to_stderr!(
-            "warning: the history does not have the findings of verdict.json, and may be truncated; \
-             the bundle follows the history"
-        );
+    let verdict = stored::verdict(dir).map_err(unusable)?;
+    let earlier = EarlierCheck::read(dir).map_err(unusable)?;
+    if let Some(difference) = earlier.and_then(|earlier| earlier.difference(&verdict)) {
+        to_stderr!("warning: {difference}");
     }
     match verdict.incidents.is_empty() {
         true => Err((
@@ -147,12 +144,9 @@ fn collect(
     dir: &Path,
     verdict: &Verdict,
     shrunk: Option<&ShrinkFile>,
-    broker_config_file: Option<&Path>,
+    mut run: Json,
+    of_brokers: &BrokerSettings,
 ) -> anyhow::Result<Files> {
-    let read = |name: &str| std::fs::read(dir.join(name)).ok();
-    let run = read("run.json").and_then(|bytes| serde_json::from_slice(&bytes).ok());
-    let mut run: Json = run.unwrap_or_default();
-    let of_brokers = BrokerSettings::of(&run, broker_config_file);
     if let Some(settings) = run.get_mut("config") {
         of_brokers.mask(settings);
     }
@@ -161,14 +155,20 @@ fn collect(
     commands.into_iter().flatten().for_each(remember_secrets);
 
     let mut files = Files::new();
-    files.extend(read("schedule.toml").map(|bytes| ("schedule.toml".to_owned(), bytes)));
+    if let Ok(mut schedule) = harness_base::source::read(&dir.join("schedule.toml")) {
+        // Whoever runs it must get the files of their own checkout.
+        if let Some(checkout) = run["directory"].as_str().filter(|path| path.len() > 1) {
+            schedule = schedule.replace(&format!("{checkout}/"), "./");
+        }
+        files.push(("schedule.toml".to_owned(), schedule.into_bytes()));
+    }
     let place_of_logs = files.len();
     let settings = json!({"settings": run["config"], "environment": run["environment"]});
     let settings = format!("{:#}\n", excerpts::without_secrets(settings));
     files.push(("settings.json".to_owned(), settings.into_bytes()));
     let failures = Vec::from_iter(verdict.cases.iter().filter(|case| case.is_failure()));
     if failures.is_empty() {
-        files.extend(explained(dir, verdict, &of_brokers)?);
+        files.extend(explained(dir, verdict, of_brokers)?);
         files.extend(excerpts::of_requests(dir, &verdict.incidents[0])?);
     }
     for (_, bytes) in files.iter_mut().filter(|(name, _)| !name.ends_with(".png")) {

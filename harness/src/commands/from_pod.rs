@@ -38,17 +38,19 @@ fn forwardable(command: &Command) -> Option<Forwarded<'_>> {
         Command::Hunt { flags, pods, .. } if pods.pods.is_none() => {
             ("hunt", RunOptions::new(flags.0.clone()), None)
         }
-        Command::Replay { args, .. } => {
-            ("replay", runs::replay::again(args).ok()?, Some(&args.dir))
-        }
+        Command::Replay { args, .. } => (
+            "replay",
+            runs::replay::again(args).ok()?.options,
+            Some(&args.dir),
+        ),
         Command::Shrink(args) => (
             "shrink",
-            hunt::stored_options(&args.dir).ok()?,
+            hunt::stored_options(&args.dir).ok()?.options,
             Some(&args.dir),
         ),
         Command::Cause(args) => (
             "cause",
-            hunt::stored_options(&args.dir).ok()?,
+            hunt::stored_options(&args.dir).ok()?.options,
             Some(&args.dir),
         ),
         Command::Doctor { cluster, .. } => ("doctor", RunOptions::new(cluster.0.clone()), None),

@@ -15,7 +15,8 @@ use harness_results::stored::RunFile;
 use super::args::Repetition;
 use super::progress;
 use crate::dry_run::{Description, Footprint};
-use crate::runs::replay::MovedFiles;
+use crate::runs::checkout::OF_PROGRAMS;
+use crate::runs::replay::{MovedFiles, again};
 use crate::runs::{self, ReplayArgs, Sparing};
 
 pub(crate) fn replay(
@@ -24,22 +25,24 @@ pub(crate) fn replay(
     moved: &MovedFiles,
     sparing: &Sparing,
 ) -> Result<Exit, Refusal> {
-    let mut options = sparing.options_of_replay(args, moved)?;
+    let again = again(args).map_err(|error| (Exit::Usage, format!("{error:#}")))?;
+    let is_edited = !again.edits.is_empty();
+    let mut options = sparing.options_of_replay(again, moved)?;
     let asks_for_finding = repetition.time.is_some() || repetition.anomaly.is_some();
     let stored = match SmallestRun::itself(&args.dir, repetition.anomaly.as_deref()) {
         Ok(stored) => stored,
-        Err(refusal) if asks_for_finding => return Err(refusal),
+        Err(refusal) if asks_for_finding || refusal.0 == Exit::BadInput => return Err(refusal),
         // A run without a finding is merely repeated.
         Err(_) => return runs::try_carry_out(options, None),
     };
     mention_shrunk_run(args);
 
     let is_unchanged = args.runtime.is_none() && !repetition.plain && !sparing.is_given();
-    let reproduction = stored.reproduction(&options, is_unchanged);
+    let reproduction = stored.reproduction(&options, is_unchanged && !is_edited)?;
     let restores = !repetition.plain && options.runtime() != RuntimeName::Sim && was_real(args);
     // A rate was measured with the faults as they are scheduled.
     let mut restored = match restores && !reproduction.has_earlier_rate() {
-        true => follow_execution(&mut options, &args.dir),
+        true => follow_execution(&mut options, &args.dir)?,
         false => Vec::new(),
     };
     let restores_circumstances = restores && stored.has_circumstances();
@@ -49,7 +52,19 @@ pub(crate) fn replay(
     }
 
     harness_options::learn_client_features(&mut options)?;
-    let replay = Replay::new(stored, &options, restores, &|other| sparing.apply(other))?;
+    let adapt = |other: &mut RunOptions| {
+        sparing.apply(other);
+        // All workloads of a plan run the same programs, which are those of this checkout.
+        for setting in options
+            .iter()
+            .filter(|setting| OF_PROGRAMS.contains(&setting.flag.name))
+        {
+            if other.is_given(setting.flag) {
+                other.insert(setting.clone());
+            }
+        }
+    };
+    let replay = Replay::new(stored, &options, restores, &adapt)?;
     restored.extend(replay.restored());
     mention_restored(&restored);
     if args.dry_run.is_some() {

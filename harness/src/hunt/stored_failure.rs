@@ -7,15 +7,17 @@ use harness_base::exit::Exit;
 use harness_base::folder::Folder;
 use harness_hunt::cause::{Condition, Effect};
 use harness_hunt::investigation::{
-    self, CauseFile, Failure, SHRUNK, ShrinkFile, SmallestRun, shrunk_verdict,
+    self, CauseFile, Failure, SHRINK_FILE, SHRUNK, ShrinkFile, SmallestRun, shrunk_verdict,
 };
 use harness_hunt::{Observer, Plan, Refusal};
-use harness_options::{Form, RunOptions};
+use harness_options::Form;
+use harness_results::stored::RunFile;
 use nemesis_core::{Action, Fault};
 
 use super::args::OnRunArgs;
 use super::{dry_run, progress};
 use crate::dry_run::Footprint;
+use crate::runs::replay::Again;
 use crate::runs::{ReplayArgs, ReplayTargets, ReplayTimes, replay};
 
 /// The most elections and ISR changes that are printed.
@@ -41,7 +43,9 @@ pub(crate) fn shrink(args: &OnRunArgs) -> Result<Exit, Refusal> {
             to_stdout!("{line}");
         }
     }
-    let has_failed_again = file.rate.failed > 0 || args.dir.join(SHRUNK).exists();
+    // A smaller run that has failed would have replaced an edited one.
+    let shrunk = stored_options(&args.dir.join(SHRUNK));
+    let has_failed_again = file.rate.failed > 0 || shrunk.is_ok_and(|run| run.edits.is_empty());
     Ok(exit_of(has_failed_again))
 }
 
@@ -55,7 +59,11 @@ pub(crate) fn cause(args: &OnRunArgs) -> Result<Exit, Refusal> {
     if let Some(form) = args.dry_run.form {
         return describe(args, "shrink the failure and look for its cause", form);
     }
-    if ShrinkFile::read_for(&args.dir, args.anomaly.as_deref()).is_none() {
+    let shrunk = ShrinkFile::read_for(&args.dir, args.anomaly.as_deref());
+    if shrunk
+        .map_err(|error| (Exit::BadInput, error.to_string()))?
+        .is_none()
+    {
         to_stderr!("shrinking the run first");
         let shrunk = shrink_stored_run(args, &progress::of_investigation())?;
         to_stderr!("{}", shrunk.headline());
@@ -101,7 +109,7 @@ fn refresh_index_above(run: &Path) {
 }
 
 /// The flags that repeat a stored run.
-pub(crate) fn stored_options(run: &Path) -> Result<RunOptions, Refusal> {
+pub(crate) fn stored_options(run: &Path) -> Result<Again, Refusal> {
     let options = replay::again(&ReplayArgs {
         dir: run.to_owned(),
         runtime: None,
@@ -127,11 +135,37 @@ pub(crate) fn smallest_failure(args: &OnRunArgs) -> Result<Failure, Refusal> {
             case.name
         );
     }
-    let mut options = stored_options(&run.folder)?;
+    if run.folder != args.dir {
+        refuse_later_edit(&args.dir)?;
+    }
+    let again = stored_options(&run.folder)?;
+    let is_edited = !again.edits.is_empty();
+    let mut options = again.announced();
     let moved = args.moved.apply(&mut options);
     moved.map_err(|why| (Exit::Usage, why))?;
     args.sparing.apply(&mut options);
-    Failure::new(run, &options, args.dry_run.form.is_some())
+    let mut failure = Failure::new(run, &options, args.dry_run.form.is_some())?;
+    failure.is_edited = is_edited;
+    Ok(failure)
+}
+
+/// The shrunk run lacks what was changed in the original's schedule after it was stored.
+fn refuse_later_edit(original: &Path) -> Result<(), Refusal> {
+    let schedule = original.join("schedule.toml");
+    let shrunk = original.join(SHRUNK);
+    let modified = |path: &Path| path.metadata().and_then(|file| file.modified()).ok();
+    if modified(&schedule) <= modified(&shrunk.join(RunFile::NAME))
+        || stored_options(original)?.edits.is_empty()
+    {
+        return Ok(());
+    }
+    let why = format!(
+        "{} was edited after the run was shrunk; edit {shrunk}/schedule.toml instead, or remove \
+         {shrunk} and {SHRINK_FILE} to begin again",
+        schedule.display(),
+        shrunk = shrunk.display()
+    );
+    Err((Exit::Usage, why))
 }
 
 /// Prints what `--dry-run` says. `purpose` is what the command repeats the run for.

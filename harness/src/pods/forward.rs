@@ -204,8 +204,24 @@ fn pack_with_flags(run: &Folder, values: &BTreeMap<String, String>) -> anyhow::R
             }
         }
         Folder::open(folder)?.write_json(RunFile::NAME, &file)?;
+        if !values.is_empty() {
+            replace_in_schedule(&folder.join("schedule.toml"), values)?;
+        }
     }
     Ok(archive::pack(temporary.path(), STORED_RUN, u64::MAX)?)
+}
+
+/// Otherwise the paths in its table `[run]` would count as edits, and be used in the pod.
+fn replace_in_schedule(path: &Path, values: &BTreeMap<String, String>) -> std::io::Result<()> {
+    let mut text = String::new();
+    for line in harness_base::source::read(path)?.lines() {
+        let key = line.split('=').next().unwrap_or_default().trim();
+        text += &match values.get(&format!("--{key}")) {
+            Some(value) => format!("{key} = {}\n", json!(value)),
+            None => format!("{line}\n"),
+        };
+    }
+    std::fs::write(path, text)
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]

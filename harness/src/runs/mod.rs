@@ -2,12 +2,15 @@
 //! [`harness_run::run`].
 //!
 //! * `command`: from flags to an exit code; `sparing`: doing less than a stored run
+//! * `replay`: a stored run as flags, with the user's `edits` and the files of this `checkout`
 //! * `seeds`: the runner for many seeds; `series`, `record`: `--seeds`
 //! * `console`, `progress`, `tui`: events on the terminal; `wording`: their lines
 //! * `publish`: from results to the index and the exit code
 
+pub(crate) mod checkout;
 mod command;
 pub(crate) mod console;
+mod edits;
 mod housekeeping;
 pub(crate) mod power_loss;
 mod power_loss_args;

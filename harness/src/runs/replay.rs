@@ -1,15 +1,20 @@
 //! `harness replay`: repeats a stored run.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::{Context as _, bail};
+use checker_report::stored;
 use clap::ValueEnum as _;
+use harness_cluster::runtime::namespaces;
 use harness_results::stored::RunFile;
 use nemesis_core::executor::ExecutedFault;
 use nemesis_core::{Chain, Fault, Target, Trigger};
+use serde::Deserialize as _;
 use serde_json::Value as Json;
 
+use super::checkout::Checkouts;
 use super::command::carry_out;
+use super::edits::{Edits, flag_of};
 use super::replay_args::{ReplayArgs, ReplayTargets, ReplayTimes};
 use harness_base::exit::Exit;
 use harness_options::schedules::ScheduleFile;
@@ -40,7 +45,7 @@ impl MovedFiles {
 #[must_use]
 pub fn replay(args: &ReplayArgs) -> Exit {
     match again(args) {
-        Ok(run) => carry_out(&run),
+        Ok(again) => carry_out(&again.announced()),
         Err(error) => {
             to_stderr!("error: {error:#}");
             Exit::Usage
@@ -48,19 +53,53 @@ pub fn replay(args: &ReplayArgs) -> Exit {
     }
 }
 
+/// A stored run that is to be repeated.
+pub(crate) struct Again {
+    pub options: RunOptions,
+    /// What the user has changed in its `schedule.toml`, in words.
+    pub edits: Vec<String>,
+    /// The files that it uses although it was stored in another directory.
+    shared_files: Vec<PathBuf>,
+}
+
+impl Again {
+    /// Tells the user what it consists of, and returns its flags and faults.
+    pub fn announced(self) -> RunOptions {
+        // Entering namespaces starts the program again.
+        if namespaces::inside() {
+            return self.options;
+        }
+        if !self.edits.is_empty() {
+            to_stderr!("schedule.toml was edited: it {}", self.edits.join(", "));
+        }
+        for file in &self.shared_files {
+            to_stderr!("using {}, as the stored run did", file.display());
+        }
+        self.options
+    }
+}
+
 /// Builds the flags and faults that repeat the stored run.
-pub(crate) fn again(args: &ReplayArgs) -> anyhow::Result<RunOptions> {
+pub(crate) fn again(args: &ReplayArgs) -> anyhow::Result<Again> {
     let stored = RunFile::read(&args.dir)
         .context("`harness replay` needs a run's folder, with its run.json intact")?;
-    let mut run = settings(args, &stored)?;
     let path = args.dir.join("schedule.toml");
     let file = ScheduleFile::read(&path)?;
     // A run that ended before its faults has no `schedule.json`.
-    let path = args.dir.join("schedule.json");
-    let schedule = path.exists().then(|| read_json(&path)).transpose()?;
-    let schedule = schedule.unwrap_or_default();
-    let executed = schedule.get("executed").cloned().unwrap_or_default();
-    let executed: Vec<ExecutedFault> = serde_json::from_value(executed).unwrap_or_default();
+    let record = args.dir.join("schedule.json");
+    let schedule: Json = stored::json(&record)?.unwrap_or_default();
+    let executed = Option::<Vec<ExecutedFault>>::deserialize(&schedule["executed"]);
+    let executed = executed.with_context(|| format!("{} is damaged", record.display()))?;
+    let executed = executed.unwrap_or_default();
+    let edits = Edits::read(&path, &stored, &schedule)?;
+    let mut checkouts = Checkouts::of(stored.directory.as_deref());
+    let mut run = settings(args, &stored, &edits, checkouts.as_mut())?;
+    let mut edits = edits.described();
+    let generated = Vec::<Fault>::deserialize(&schedule["generated"]["faults"]);
+    let chains = Vec::<Chain>::deserialize(&schedule["chains"]).unwrap_or_default();
+    if generated.is_ok_and(|faults| faults != file.faults() || chains != file.chains()) {
+        edits.push("has other faults".to_owned());
+    }
     let (mut faults, mut chains) = (file.faults(), file.chains().to_vec());
     let began = !schedule["executed"].is_null();
     let is_exact = args.targets == ReplayTargets::Recorded || args.times == ReplayTimes::Executed;
@@ -90,16 +129,19 @@ pub(crate) fn again(args: &ReplayArgs) -> anyhow::Result<RunOptions> {
         run.derive(&flags::OVERLAP, false);
         run.set_faults(faults);
     }
-    Ok(run)
+    Ok(Again {
+        options: run,
+        edits,
+        shared_files: checkouts.map_or_else(Vec::new, |checkouts| checkouts.shared),
+    })
 }
 
-fn read_json(path: &Path) -> anyhow::Result<Json> {
-    let shown = path.display();
-    let text = std::fs::read_to_string(path).with_context(|| format!("{shown} cannot be read"))?;
-    serde_json::from_str(&text).with_context(|| format!("{shown} is not valid JSON"))
-}
-
-fn settings(args: &ReplayArgs, stored: &RunFile) -> anyhow::Result<RunOptions> {
+fn settings(
+    args: &ReplayArgs,
+    stored: &RunFile,
+    edits: &Edits,
+    checkouts: Option<&mut Checkouts>,
+) -> anyhow::Result<RunOptions> {
     let dir = args.dir.display();
     let Some(words) = &stored.flags else {
         let command = stored.command.as_deref();
@@ -118,11 +160,16 @@ fn settings(args: &ReplayArgs, stored: &RunFile) -> anyhow::Result<RunOptions> {
         RuntimeName::Namespaces if has_image => RuntimeName::Auto,
         other => other,
     };
-    let runtime = args.runtime.unwrap_or(there);
+    let edited = edits
+        .value("runtime")
+        .and_then(|name| RuntimeName::from_str(name, true).ok());
+    let edited = edits
+        .has("runtime")
+        .then(|| edited.unwrap_or(RuntimeName::Auto));
+    let runtime = args.runtime.or(edited).unwrap_or(there);
     let ignored = there == RuntimeName::Sim && config["profile"].is_null();
     let otherwise = |word: &&str| {
-        let flag = word.trim_start_matches("--").split('=').next();
-        let flag = flag.unwrap_or_default();
+        let flag = flag_of(word);
         let other_clients =
             runtime == RuntimeName::Sim || runtime != there && there == RuntimeName::External;
         let elsewhere = match flag {
@@ -135,14 +182,16 @@ fn settings(args: &ReplayArgs, stored: &RunFile) -> anyhow::Result<RunOptions> {
             "broker-config" => ignored,
             _ => ignored && ["--batch=5000", "--trickles=6", "--size=100..10240"].contains(word),
         };
-        !["runtime", "partitions", "members", "schedule"].contains(&flag) && !elsewhere
+        let is_replaced = ["runtime", "partitions", "members", "schedule"].contains(&flag);
+        !is_replaced && !elsewhere && !edits.has(flag)
     };
     let words = words.iter().map(String::as_str).filter(otherwise);
-    let directory = Path::new(stored.directory.as_deref().unwrap_or_default());
-    let mut words: Vec<String> = words.map(|word| resolve_path(word, directory)).collect();
-    if let Some(file) = &args.client_config_file {
-        words.push(format!("--client-config-file={}", file.display()));
-    }
+    let mut words: Vec<String> = match checkouts {
+        Some(checkouts) => words
+            .map(|word| checkouts.word(word))
+            .collect::<Result<_, _>>()?,
+        None => words.map(str::to_owned).collect(),
+    };
     // The default differs between runtimes. An existing topic's number is not the schedule's.
     let partitions = config["partitions"].as_u64();
     if let Some(partitions) = partitions.filter(|_| config["topic"].is_null()) {
@@ -153,14 +202,21 @@ fn settings(args: &ReplayArgs, stored: &RunFile) -> anyhow::Result<RunOptions> {
         "--members={}",
         config["members"].as_u64().unwrap_or(0)
     ));
-    if runtime != RuntimeName::External {
+    edits.apply(&mut words);
+    words.retain(|word| flag_of(word) != "runtime");
+    if let Some(file) = &args.client_config_file {
+        words.retain(|word| flag_of(word) != "client-config-file");
+        words.push(format!("--client-config-file={}", file.display()));
+    }
+    if runtime != RuntimeName::External || edits.value("runtime").is_some() {
         words.push(format!("--runtime={}", runtime.name()));
     }
     let run = RunOptions::parsed(words);
     let run = run.map_err(|said| anyhow::anyhow!("{dir}: its stored flags are invalid: {said}"))?;
     let mut run = run.sized();
-    run.drop_inapplicable(|_| None)
+    run.drop_inapplicable(|flag| edits.origin(flag))
         .map_err(anyhow::Error::msg)?;
+    edits.check_applied(&run)?;
     let seed = args.seed.or(run.get(&flags::SEED));
     run.derive(&flags::SEED, seed);
     run.derive(&flags::FAIL_ON, args.fail_on.clone());
@@ -168,35 +224,6 @@ fn settings(args: &ReplayArgs, stored: &RunFile) -> anyhow::Result<RunOptions> {
     run.derive(&flags::JSON, args.json);
     run.derive(&flags::DRY_RUN, args.dry_run);
     Ok(run)
-}
-
-/// Resolves a flag's path against the run's original working `directory`, if the file is there.
-fn resolve_path(word: &str, directory: &Path) -> String {
-    let of_files = [
-        "--broker-config-file",
-        "--client-config-file",
-        "--application",
-        "--target",
-        "--driver",
-        "--compose",
-        "--broker-binary",
-    ];
-    let elsewhere = std::env::current_dir().is_ok_and(|here| here != directory);
-    match word.split_once('=') {
-        Some((flag, file))
-            if of_files.contains(&flag) && elsewhere && directory.join(file).is_file() =>
-        {
-            format!("{flag}={}", directory.join(file).display())
-        }
-        // A build server's checkout is gone, and the user is in another one.
-        Some((flag, file)) if of_files.contains(&flag) && !Path::new(file).exists() => {
-            match Path::new(file).strip_prefix(directory) {
-                Ok(here) if here.is_file() => format!("{flag}={}", here.display()),
-                _ => word.to_owned(),
-            }
-        }
-        _ => word.to_owned(),
-    }
 }
 
 /// Fails if the record is not of this schedule.

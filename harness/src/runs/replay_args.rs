@@ -28,8 +28,8 @@ pub enum ReplayTimes {
 /// Which run, and what is to be different.
 #[derive(Clone, Debug, Args)]
 pub struct ReplayArgs {
-    /// A run's folder (`results/latest`). The faults in its schedule.toml may have been edited.
-    /// Edited settings apply only if that file is passed to `harness run --schedule`.
+    /// A run's folder (`results/latest`). The faults and settings in its schedule.toml may have
+    /// been edited.
     #[arg(value_name = "DIR")]
     pub dir: PathBuf,
     /// Where the cluster runs [default: where it ran].

@@ -6,8 +6,7 @@ use harness_base::flag::Settings;
 use harness_cluster::runtime::namespaces;
 use harness_run::ComparisonMethod;
 
-use super::replay::{MovedFiles, again};
-use super::replay_args::ReplayArgs;
+use super::replay::{Again, MovedFiles};
 use harness_options::{RunOptions, flags};
 
 #[derive(Clone, Debug, Default)]
@@ -64,10 +63,10 @@ impl Sparing {
     /// The flags and faults of `harness replay`.
     pub fn options_of_replay(
         &self,
-        args: &ReplayArgs,
+        again: Again,
         moved: &MovedFiles,
     ) -> Result<RunOptions, (Exit, String)> {
-        let mut run = again(args).map_err(|error| (Exit::Usage, format!("{error:#}")))?;
+        let mut run = again.announced();
         let stored = run.words();
         moved.apply(&mut run).map_err(|why| (Exit::Usage, why))?;
         self.apply(&mut run);

@@ -337,6 +337,7 @@ impl Hunt {
                 continue;
             };
             let failure = Failure {
+                is_edited: false,
                 subject: self.setup.subject.clone(),
                 trial,
                 anomaly: group.worst_anomaly().to_owned(),

@@ -130,7 +130,8 @@ fn real_runs_per_plan(time: Duration, round: Duration) -> u64 {
 fn simulated_runs_per_plan(failure: &Failure, time: Duration, round: Duration) -> u64 {
     let rounds = (time * cores() as u32 / 4).div_duration_f64(round) as u64;
     // A plan that fails rarely needs more runs, or not even "never" differs from it significantly.
-    let rate = ShrinkFile::read(&failure.run_folder).map(|shrunk| shrunk.rate);
+    let shrunk = ShrinkFile::read(&failure.run_folder).unwrap_or_default();
+    let rate = shrunk.map(|shrunk| shrunk.rate);
     let needed = rate.map_or(0, |rate| EXPECTED_FAILURES * rate.runs / rate.failed.max(1));
     rounds.clamp(LEAST_SIMULATED_RUNS, needed.clamp(60, 240))
 }

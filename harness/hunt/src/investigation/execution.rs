@@ -4,13 +4,14 @@ use std::path::Path;
 use std::time::Duration;
 
 use checker_base::text::plural;
+use checker_report::stored::{self, StoredError};
 use harness_options::{RunOptions, flags};
 use nemesis_core::executor::ExecutedFault;
 use nemesis_core::{Chain, Fault};
 use serde::Deserialize;
 
-use crate::Plan;
 use crate::ledger::narrow_points;
+use crate::{Plan, Refusal, bad_input};
 
 /// A fault that began less late than this counts as punctual.
 const TOLERANCE_MS: u64 = 500;
@@ -32,9 +33,8 @@ struct Generated {
 
 impl Execution {
     /// It is empty if the run has not stored it.
-    pub fn read(run: &Path) -> Self {
-        let bytes = std::fs::read(run.join("schedule.json")).unwrap_or_default();
-        serde_json::from_slice(&bytes).unwrap_or_default()
+    pub fn read(run: &Path) -> Result<Self, StoredError> {
+        Ok(stored::json(&run.join("schedule.json"))?.unwrap_or_default())
     }
 
     /// Whether a replay has the faults that the run was given, and no edited ones.
@@ -45,10 +45,10 @@ impl Execution {
 
 /// Gives a replay on a real cluster the faults as the run in `folder` executed them, unless its
 /// schedule was edited. Returns the differences from the schedule, in words.
-pub fn follow_execution(replay: &mut RunOptions, folder: &Path) -> Vec<String> {
-    let execution = Execution::read(folder);
+pub fn follow_execution(replay: &mut RunOptions, folder: &Path) -> Result<Vec<String>, Refusal> {
+    let execution = Execution::read(folder).map_err(bad_input)?;
     if !execution.is_of(replay) {
-        return Vec::new();
+        return Ok(Vec::new());
     }
     let mut plan = Plan {
         time_ms: replay.get(&flags::TIME).as_millis() as u64,
@@ -63,7 +63,7 @@ pub fn follow_execution(replay: &mut RunOptions, folder: &Path) -> Vec<String> {
         replay.set_faults(plan.faults);
         replay.chains = plan.chains;
     }
-    differences
+    Ok(differences)
 }
 
 /// Roles and triggers stay, because on another cluster other brokers have the roles, and the

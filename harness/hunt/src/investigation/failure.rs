@@ -4,15 +4,15 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context as _;
+use checker_base::CheckError;
+use checker_report::stored::{self, StoredError};
 use checker_verdict::Verdict;
 use harness_base::flag::{Definition, Scope, Settings};
-use harness_base::folder::Folder;
 use harness_cluster::runtime::doctor;
 use harness_options::{
     Ambush, RunOptions, RuntimeName, Workload, chains_of, flags, repeat, schedule_of,
 };
 use harness_results::stored::RunFile;
-use harness_run::Outcome;
 use nemesis_core::FaultKind;
 
 use super::execution::Execution;
@@ -22,7 +22,7 @@ use crate::circumstances::Circumstances;
 use crate::executor::Executor;
 use crate::ledger::narrow_points;
 use crate::subject::main_phase_ms;
-use crate::{Observer, Plan, Refusal, Subject, Trial, infrastructure, usage};
+use crate::{Observer, Plan, Refusal, Subject, Trial, bad_input, infrastructure, usage};
 
 /// The smallest run that is known to show an anomaly: an earlier result of shrinking, or the
 /// original run itself.
@@ -38,7 +38,9 @@ impl SmallestRun {
     /// Without a `wanted` anomaly, it takes the one that was shrunk before, the one that a hunt has
     /// reported, or the most severe one.
     pub fn of(original: &Path, wanted: Option<&str>) -> Result<Self, Refusal> {
-        let was_shrunk = ShrinkFile::read_for(original, wanted).is_some();
+        let was_shrunk = ShrinkFile::read_for(original, wanted)
+            .map_err(bad_input)?
+            .is_some();
         match was_shrunk && original.join(SHRUNK).is_dir() {
             true => Self::in_folder(original.join(SHRUNK), original, wanted),
             false => Self::itself(original, wanted),
@@ -51,13 +53,16 @@ impl SmallestRun {
     }
 
     fn in_folder(folder: PathBuf, original: &Path, wanted: Option<&str>) -> Result<Self, Refusal> {
-        let earlier = ShrinkFile::read_for(original, wanted);
+        let earlier = ShrinkFile::read_for(original, wanted).map_err(bad_input)?;
+        let reported = Finding::read(original).map_err(bad_input)?;
         let shown = folder.display();
-        let outcome = Folder::open(&folder).ok().as_ref().and_then(Outcome::load);
-        let Some(Outcome { verdict, .. }) = outcome else {
-            return Err(usage(format!(
-                "{shown} has no readable verdict.json; give the folder of a run that failed"
-            )));
+        let verdict = match stored::verdict(&folder) {
+            Err(StoredError::History(error @ CheckError::NoHistory { .. })) => {
+                return Err(usage(format!(
+                    "{error}; give the folder of a run that failed"
+                )));
+            }
+            verdict => verdict.map_err(bad_input)?,
         };
 
         let found = anomalies(&verdict);
@@ -72,14 +77,18 @@ impl SmallestRun {
             fingerprint: earlier.fingerprint,
         });
         let is_wanted = |finding: &Finding| wanted.is_none_or(|name| name == finding.anomaly);
-        let named = shrunk_before.or_else(|| Finding::read(original).filter(is_wanted));
+        let named = shrunk_before.or(reported.filter(is_wanted));
         let named_anomaly = named.as_ref().map(|finding| finding.anomaly.as_str());
         let anomaly = named_anomaly.or(wanted).unwrap_or(most_severe).to_owned();
         if !found.contains(&anomaly) {
-            return Err(usage(format!(
-                "--anomaly: {shown} shows only {}",
-                found.join(", ")
-            )));
+            let found = found.join(", ");
+            return Err(match wanted {
+                Some(_) => usage(format!("--anomaly: {shown} shows only {found}")),
+                None => bad_input(format!(
+                    "{shown} was stored for {anomaly}, but its history shows only {found}; choose \
+                     one with --anomaly"
+                )),
+            });
         }
         let identified = named.filter(|finding| finding.fingerprint.is_some());
         let finding = identified.unwrap_or_else(|| Finding::of(&verdict, &anomaly));
@@ -101,13 +110,15 @@ pub struct Failure {
     pub(crate) run_folder: PathBuf,
     /// How long it took on the machine's clock, if that is known.
     pub(crate) took: Duration,
+    /// Whether its schedule was edited, so that earlier measurements do not apply.
+    pub is_edited: bool,
 }
 
 impl Failure {
     /// `args` are the flags that replay the run. The cluster is not changed, and a dry run does not
     /// even lock it.
     pub fn new(run: SmallestRun, args: &RunOptions, is_dry_run: bool) -> Result<Self, Refusal> {
-        let executed = Execution::read(&run.folder).executed;
+        let executed = Execution::read(&run.folder).map_err(bad_input)?.executed;
         let circumstances = Circumstances::read(&run.folder).map_err(usage)?;
         let out = results_folder(&run.original);
         let mut failure = Self::open(run, args, &out, is_dry_run)?;
@@ -140,6 +151,7 @@ impl Failure {
             anomaly: run.finding.anomaly,
             run_folder: run.original,
             took: Duration::try_from_secs_f64(file.seconds).unwrap_or_default(),
+            is_edited: false,
         })
     }
 

@@ -5,6 +5,7 @@ use std::path::Path;
 use crate::statistics::Rate;
 use anyhow::Context as _;
 use checker_base::text::plural;
+use checker_report::stored::{self, StoredError};
 use checker_verdict::Fingerprint;
 use harness_base::folder::Folder;
 use nemesis_core::FaultKind;
@@ -49,13 +50,14 @@ pub struct ShrinkFile {
 }
 
 impl ShrinkFile {
-    pub fn read(dir: &Path) -> Option<Self> {
-        serde_json::from_slice(&std::fs::read(dir.join(SHRINK_FILE)).ok()?).ok()
+    pub fn read(dir: &Path) -> Result<Option<Self>, StoredError> {
+        stored::json(&dir.join(SHRINK_FILE))
     }
 
     /// The same, unless it is about another anomaly than the wanted one.
-    pub fn read_for(dir: &Path, wanted: Option<&str>) -> Option<Self> {
-        Self::read(dir).filter(|file| wanted.is_none_or(|anomaly| anomaly == file.anomaly))
+    pub fn read_for(dir: &Path, wanted: Option<&str>) -> Result<Option<Self>, StoredError> {
+        let is_wanted = |file: &Self| wanted.is_none_or(|anomaly| anomaly == file.anomaly);
+        Ok(Self::read(dir)?.filter(is_wanted))
     }
 
     pub fn sentence(&self) -> String {
@@ -123,5 +125,5 @@ pub fn publish(dir: &Path, name: &str, result: &impl Serialize) -> anyhow::Resul
 
 /// The verdict of the run to which the run in `dir` was shrunk.
 pub fn shrunk_verdict(dir: &Path) -> Option<checker_verdict::Verdict> {
-    serde_json::from_slice(&std::fs::read(dir.join(SHRUNK).join("verdict.json")).ok()?).ok()
+    stored::verdict(&dir.join(SHRUNK)).ok()
 }

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use checker_report::glossary;
+use checker_report::stored::{self, StoredError};
 use checker_verdict::{Conclusion, Fingerprint, Incident, Verdict};
 use harness_base::folder::Folder;
 use serde::{Deserialize, Serialize};
@@ -65,8 +66,8 @@ impl Finding {
     }
 
     /// `None` unless a hunt has stored the run.
-    pub(super) fn read(run: &Path) -> Option<Self> {
-        serde_json::from_slice(&std::fs::read(run.join(FINDING_FILE)).ok()?).ok()
+    pub(super) fn read(run: &Path) -> Result<Option<Self>, StoredError> {
+        stored::json(&run.join(FINDING_FILE))
     }
 
     /// The first incident that this anomaly leads, or else the first that has it as an effect.

@@ -24,7 +24,7 @@ pub use broker_logs::Line;
 pub use causes::{CauseFile, find_cause};
 pub use execution::follow_execution;
 pub use failure::{Failure, SmallestRun};
-pub use files::{SHRUNK, ShrinkFile, shrunk_verdict};
+pub use files::{SHRINK_FILE, SHRUNK, ShrinkFile, shrunk_verdict};
 pub(crate) use finding::Finding;
 use finding::Recurrence;
 pub use replays::{Closest, Replay};

@@ -17,7 +17,9 @@ use super::finding::{Finding, Recurrence};
 use super::reproduction::Reproduction;
 use super::{first_fresh_seed, is_time_for_another_run};
 use crate::circumstances::{Circumstances, Workload};
-use crate::{Event, Observer, Plan, Ran, Refusal, Subject, Trial, infrastructure, usage};
+use crate::{
+    Event, Observer, Plan, Ran, Refusal, Subject, Trial, bad_input, infrastructure, usage,
+};
 
 impl SmallestRun {
     /// Whether it has run on a reused cluster, perhaps beside other workloads.
@@ -28,15 +30,18 @@ impl SmallestRun {
 
     /// Begins to count the replays that have these flags. A rate that `shrink` has measured applies
     /// only to the same faults, and only if all else `is_unchanged` too.
-    #[must_use]
-    pub fn reproduction(&self, replay: &RunOptions, is_unchanged: bool) -> Reproduction {
-        let is_same_plan = is_unchanged
-            && !self.folder.join(SHRUNK).exists()
-            && Execution::read(&self.folder).is_of(replay);
+    pub fn reproduction(
+        &self,
+        replay: &RunOptions,
+        is_unchanged: bool,
+    ) -> Result<Reproduction, Refusal> {
+        let execution = Execution::read(&self.folder).map_err(bad_input)?;
+        let is_same_plan =
+            is_unchanged && !self.folder.join(SHRUNK).exists() && execution.is_of(replay);
         let shrunk = ShrinkFile::read_for(&self.folder, Some(&self.finding.anomaly));
-        let rate = shrunk.map(|shrunk| shrunk.rate);
+        let rate = shrunk.map_err(bad_input)?.map(|shrunk| shrunk.rate);
         let rate = rate.filter(|rate| is_same_plan && rate.failed > 0);
-        Reproduction::new(self.finding.clone(), rate)
+        Ok(Reproduction::new(self.finding.clone(), rate))
     }
 }
 

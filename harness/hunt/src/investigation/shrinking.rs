@@ -159,7 +159,7 @@ struct Results<'a> {
 impl<'a> Results<'a> {
     fn open(failure: &'a Failure) -> anyhow::Result<Self> {
         let folder = Folder::open(&failure.run_folder)?;
-        let earlier = ShrinkFile::read_for(&failure.run_folder, Some(&failure.anomaly));
+        let earlier = ShrinkFile::read_for(&failure.run_folder, Some(&failure.anomaly))?;
         let is_of_another_anomaly = earlier.is_none() && folder.file(SHRUNK).exists();
         if is_of_another_anomaly {
             std::fs::remove_dir_all(folder.file(SHRUNK))?;
@@ -171,10 +171,10 @@ impl<'a> Results<'a> {
         let smallest = smallest.map_err(|(_, why)| anyhow::Error::msg(why))?;
         let incident = smallest.finding.incident_in(&smallest.verdict);
         let suspects = incident.into_iter().flat_map(|incident| &incident.faults);
-        let continued = earlier.filter(|_| folder.file(SHRUNK).exists());
+        let continued = earlier.filter(|_| folder.file(SHRUNK).exists() && !failure.is_edited);
         let story = Story {
             suspects: suspects.filter_map(|id| id.parse().ok()).collect(),
-            executed: Execution::read(&smallest.folder).executed,
+            executed: Execution::read(&smallest.folder)?.executed,
             earlier_rate: continued.as_ref().map(|earlier| earlier.rate),
             may_add_load: failure.may_add_load(),
         };
