@@ -74,7 +74,10 @@ pub fn flags(args: &RunOptions, seed: u64) -> Vec<String> {
 /// Formats a schedule and its run's settings as a file for `--schedule`.
 pub fn to_toml(args: &RunOptions, schedule: &Schedule) -> String {
     use toml::Value;
-    let integer = |number: u64| Value::Integer(number.cast_signed());
+    // TOML's integers are signed.
+    let integer = |number: u64| {
+        i64::try_from(number).map_or_else(|_| Value::String(number.to_string()), Value::Integer)
+    };
     // The faults depend on these settings, so write them even if they are defaults.
     let mut settings = vec![
         ("seed".to_owned(), integer(schedule.seed)),

@@ -129,7 +129,7 @@ fn failed_verdict(dir: &Path) -> Result<Verdict, (Exit, String)> {
     let verdict = stored::verdict(dir).map_err(unusable)?;
     let earlier = EarlierCheck::read(dir).map_err(unusable)?;
     if let Some(difference) = earlier.and_then(|earlier| earlier.difference(&verdict)) {
-        to_stderr!("warning: {difference}");
+        warning!(StoredVerdictDiffers, "{difference}");
     }
     match verdict.incidents.is_empty() {
         true => Err((

@@ -29,7 +29,7 @@ pub fn check(path: &Path, profile: Option<&str>, json: bool) -> Exit {
             // An earlier version may have used other rules or unrecorded facts.
             let earlier = earlier.filter(|_| profile.is_none());
             if let Some(difference) = earlier.and_then(|earlier| earlier.difference(&verdict)) {
-                to_stderr!("warning: {difference}");
+                warning!(StoredVerdictDiffers, "{difference}");
             }
             exit_of(verdict.verdict)
         }

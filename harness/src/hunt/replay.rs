@@ -134,7 +134,7 @@ fn describe(replay: &Replay, options: RunOptions, time: Option<Duration>) -> Res
 /// Entering namespaces starts the program again, which would repeat a note.
 fn note(text: &str) {
     if !namespaces::inside() {
-        to_stderr!("note: {text}");
+        note!(ReplayDiffers, "{text}");
     }
 }
 

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use anyhow::{Context as _, bail};
+use checker_history::note::ASKED;
 use checker_report::stored;
 use clap::ValueEnum as _;
 use harness_cluster::runtime::namespaces;
@@ -70,10 +71,18 @@ impl Again {
             return self.options;
         }
         if !self.edits.is_empty() {
-            to_stderr!("schedule.toml was edited: it {}", self.edits.join(", "));
+            note!(
+                ReplayDiffers,
+                "schedule.toml was edited: it {}",
+                self.edits.join(", ")
+            );
         }
         for file in &self.shared_files {
-            to_stderr!("using {}, as the stored run did", file.display());
+            note!(
+                StoredFileUsed,
+                "using {}, as the stored run did",
+                file.display()
+            );
         }
         self.options
     }
@@ -217,6 +226,11 @@ fn settings(
     run.drop_inapplicable(|flag| edits.origin(flag))
         .map_err(anyhow::Error::msg)?;
     edits.check_applied(&run)?;
+    if was_drawn_by_older_release(stored) {
+        let names = run.iter().map(|setting| setting.flag.name);
+        let drawn = Vec::from_iter(names.filter(|name| !edits.has(name)));
+        run.make_optional(drawn.into_iter().chain([flags::NEMESIS.name]));
+    }
     let seed = args.seed.or(run.get(&flags::SEED));
     run.derive(&flags::SEED, seed);
     run.derive(&flags::FAIL_ON, args.fail_on.clone());
@@ -224,6 +238,12 @@ fn settings(
     run.derive(&flags::JSON, args.json);
     run.derive(&flags::DRY_RUN, args.dry_run);
     Ok(run)
+}
+
+/// Such a run does not say which of its flags a hunt has drawn, and which a user has asked for.
+fn was_drawn_by_older_release(stored: &RunFile) -> bool {
+    let command = stored.arguments.get(1).map(String::as_str);
+    stored.config[ASKED].is_null() && matches!(command, Some("hunt" | "shrink" | "cause"))
 }
 
 /// Fails if the record is not of this schedule.

@@ -97,6 +97,11 @@ kinds! {
         LeftBehind,
         /// A replay differs from the stored run in a way that the user has chosen.
         ReplayDiffers,
+        /// A replay in another folder uses the stored run's own file, which has only settings, or
+        /// is in the current checkout, or is outside both checkouts.
+        StoredFileUsed,
+        /// A stored verdict is not that of its history. The command follows the history.
+        StoredVerdictDiffers,
         /// A Job or an image has a problem. The exit code follows from the results that arrive.
         PodTrouble,
         /// Another command, build or time limit would serve better.
