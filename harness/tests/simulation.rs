@@ -33,6 +33,8 @@ mod faults;
 mod flags;
 #[path = "simulation/incidents.rs"]
 mod incidents;
+#[path = "simulation/inputs.rs"]
+mod inputs;
 #[path = "simulation/limits.rs"]
 mod limits;
 #[path = "simulation/reassignments.rs"]
@@ -166,6 +168,8 @@ fn a_run_that_was_stored_without_members_is_replayed_without() {
     // Imitate a run stored by a harness without that flag.
     let older = summary.replace("--members=0", "--consumers=2");
     std::fs::write(format!("{first}/run.json"), older).expect("writable");
+    let older = read(&first, "schedule.toml").replace("members = 0", "consumers = 2");
+    std::fs::write(format!("{first}/schedule.toml"), older).expect("writable");
     assert!(history == read(&stored(&format!("replay {first}")), "history.jsonl"));
 }
 

@@ -370,14 +370,36 @@ fn a_sink_may_take_longer_than_the_recovery_limit_to_start() {
 
 #[needs(kcat)]
 #[test]
-fn a_sink_that_cannot_be_listed_after_its_shutdown_has_no_finding() {
+fn a_sink_that_cannot_be_listed_after_its_shutdown_is_not_valid() {
     for (at_shutdown, code, says) in [
-        ("rm store", 0, "store was not checked after its shutdown"),
+        ("rm store", 2, "store cannot be judged after its shutdown"),
         (": >store", 2, "printed nothing after its shutdown"),
     ] {
         let dir = tempdir().unwrap();
         let file = "input.topic = 'orders'\noutput.list = 'cat store'";
         let script = format!("{READ} >store & trap 'wait; {at_shutdown}' TERM; wait");
+        assert_exit(&exec(LOCAL, dir.path(), file, &script), code, says);
+    }
+}
+
+#[needs(kcat)]
+#[test]
+fn a_sink_whose_values_go_back_in_its_shutdown_is_not_valid() {
+    let file = r#"
+        input = { topic = "orders", key = "c{{ id % 10 }}" }
+        output.latest = true
+        output.list = """tac store | awk '!seen[$1]++ { print $2 }'"""
+    "#;
+    for (at_shutdown, code, says) in [
+        ("true", 0, "that of its latest input"),
+        (
+            "sed -i 10q store",
+            2,
+            "right before it and wrong afterwards",
+        ),
+    ] {
+        let dir = tempdir().unwrap();
+        let script = format!("{READ} -K ' ' >store & trap 'wait; {at_shutdown}' TERM; wait");
         assert_exit(&exec(LOCAL, dir.path(), file, &script), code, says);
     }
 }

@@ -7,8 +7,8 @@ use serde_json::{Value as Json, json};
 use crate::ci::{read, step};
 use crate::search::SMALL;
 
-const BUG: &str = "--seeded-bug=hw-sync-5s";
-const RUN: &str = "--runtime sim --nemesis none --seed 1 --time 1 --messages 1 --rate 80 \
+pub const BUG: &str = "--seeded-bug=hw-sync-5s";
+pub const RUN: &str = "--runtime sim --nemesis none --seed 1 --time 1 --messages 1 --rate 80 \
                    --brokers 1 --partitions 1 --producers 1 --consumers 1 --members 0";
 
 fn ok(dir: &Path, line: &str, code: i32) -> Json {
@@ -19,11 +19,9 @@ fn ok(dir: &Path, line: &str, code: i32) -> Json {
 
 /// Takes the seeded bug out of a stored run's flags, as if the broker had been fixed.
 fn fix_broker(dir: &Path, run: &str) {
-    let path = format!("{run}/run.json");
-    let mut file: Json = serde_json::from_str(&read(dir, &path)).expect("JSON");
-    let flags = file["flags"].as_array_mut().expect("flags");
-    flags.retain(|flag| flag != BUG);
-    std::fs::write(dir.join(path), file.to_string()).expect("a writable file");
+    let path = format!("{run}/schedule.toml");
+    let schedule = read(dir, &path).replace("seeded-bug", "# seeded-bug");
+    std::fs::write(dir.join(path), schedule).expect("a writable file");
 }
 
 #[test]

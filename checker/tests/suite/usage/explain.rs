@@ -6,13 +6,13 @@ use std::process::{Command, Output};
 
 use serde_json::{Value as Json, json};
 
-const LOST: &str = r#"{"index":0,"time":1,"process":0,"type":"invoke","f":"send","value":[["send","x",1],["send","x",2]]}
+pub(super) const LOST: &str = r#"{"index":0,"time":1,"process":0,"type":"invoke","f":"send","value":[["send","x",1],["send","x",2]]}
 {"index":1,"time":2,"process":0,"type":"ok","f":"send","value":[["send","x",[0,1]],["send","x",[1,2]]]}
 {"index":2,"time":3,"process":1,"type":"invoke","f":"poll","value":[["poll"]]}
 {"index":3,"time":4,"process":1,"type":"ok","f":"poll","value":[["poll",{"x":[[1,2]]}]]}
 "#;
 
-fn checker(folder: &Path, arguments: &[&str]) -> (i32, String, String) {
+pub(super) fn checker(folder: &Path, arguments: &[&str]) -> (i32, String, String) {
     let Output {
         status,
         stdout,

@@ -4,6 +4,7 @@ mod causes;
 mod command_line;
 mod event_order;
 mod explain;
+mod inputs;
 mod options;
 mod report;
 mod severity;

@@ -10,7 +10,7 @@ mod timeline;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use checker_report::{RenderError, RenderedFiles, render};
+use checker_report::{RenderError, RenderedFiles, render, render_checked, stored};
 use serde_json::{Value as Json, json};
 use synthetic::Plot;
 
@@ -21,7 +21,12 @@ struct Rendered {
 }
 
 fn look(dir: tempfile::TempDir) -> Rendered {
-    let files = render(dir.path()).expect("a made-up run can be rendered");
+    // A made-up verdict shows more than a check of the made-up history would.
+    let files = match stored::json(&dir.path().join("verdict.json")) {
+        Ok(Some(verdict)) => render_checked(dir.path(), verdict),
+        _ => render(dir.path()),
+    };
+    let files = files.expect("a made-up run can be rendered");
     let page = fs::read_to_string(&files.html).expect("the page was written");
     Rendered { dir, files, page }
 }
