@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Parser};
 
-use super::disk::DiskSpec;
+use super::disk::{DiskSpec, WithDiskArgs};
 use super::{AgentCommand, AgentRequest, Impair};
 
 /// What the agent's program is started to do.
@@ -23,6 +23,8 @@ pub(crate) enum Invocation {
     Enter(EnterArgs),
     /// Serves a disk that loses writes, tears them, fills up, fails and slows down on request.
     Disk(DiskSpec),
+    /// Becomes a command whose calls of `sync` and `syncfs` go to such a disk.
+    WithDisk(WithDiskArgs),
     /// Sends back what it receives, in place of a broker in tests.
     Echo(EchoArgs),
     /// Forwards connections to other addresses.

@@ -89,6 +89,7 @@ fn run(invocation: Invocation) -> io::Result<AgentReply> {
             }
         }
         Invocation::Disk(args) => disk::run(&args),
+        Invocation::WithDisk(args) => args.run().map(|never| match never {}),
         Invocation::Echo(args) => {
             echo::run(args.address, &args.port, &args.peer, args.data.as_deref())
         }

@@ -14,10 +14,12 @@ use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use harness_base::process::Spawner;
 use harness_base::starvation::{self, Watched};
+use harness_base::threads::on_thread;
 use nemesis_core::agent::disk::{
     DiskReply, DiskRequest, DiskSpec, DiskUsage, PointReport, PointRequest, SOURCE, UsageRequest,
-    WRITE_THROUGH, fusermount, unmount,
+    WRITE_THROUGH, fusermount, intercept_syncs, unmount,
 };
 use nemesis_core::agent::{AgentCommand, Silence};
 use nemesis_core::{Cluster, ClusterError, DiskOrder, DiskReport, NodeId, Platform};
@@ -105,7 +107,7 @@ impl Pipes {
 /// One mounted FUSE disk.
 pub struct Disk {
     node: NodeId,
-    at: PathBuf,
+    spec: DiskSpec,
     _watched: Option<Watched>,
     process: Mutex<Child>,
     pipes: Mutex<Pipes>,
@@ -154,7 +156,7 @@ impl Disk {
         };
         let disk = Self {
             node,
-            at: spec.at,
+            spec,
             _watched: process.id().map(starvation::watch),
             process: Mutex::new(process),
             pipes: Mutex::new(pipes),
@@ -165,7 +167,20 @@ impl Disk {
     }
 
     pub fn at(&self) -> &Path {
-        &self.at
+        &self.spec.at
+    }
+
+    /// Where it accepts the calls of `sync` and `syncfs`.
+    pub fn sync_socket(&self) -> PathBuf {
+        self.spec.sync_socket()
+    }
+
+    /// Returns a spawner whose processes call `sync` and `syncfs` on this disk alone.
+    pub async fn spawner(&self) -> io::Result<Spawner> {
+        let socket = self.sync_socket();
+        // The spawner's thread inherits the filter of this one.
+        let start = move || intercept_syncs(&socket).map(|()| Spawner::start());
+        on_thread("syncs", start).await
     }
 
     async fn exchange<T: DeserializeOwned>(&self, request: &impl Serialize) -> Result<T, String> {
@@ -237,10 +252,10 @@ impl Disk {
 
     /// Unmounts the disk. Its broker must have exited.
     pub async fn down(&self) -> io::Result<()> {
-        if mounts_below(&self.at)?.is_empty() {
+        if mounts_below(self.at())?.is_empty() {
             return Ok(());
         }
-        unmount(&self.at)?;
+        unmount(self.at())?;
         self.process.lock().await.kill().await
     }
 }

@@ -80,6 +80,8 @@ pub struct ProcessCluster<N> {
     /// The latest process of each node, even if it has exited.
     brokers: Mutex<BTreeMap<NodeId, Process>>,
     spawner: Spawner,
+    /// In its place, for the nodes of a target file that have disks.
+    on_disks: BTreeMap<NodeId, Spawner>,
     kafka_proxies: ClientProxies,
     disks: Disks,
     network: N,
@@ -100,6 +102,7 @@ impl<N: Network> ProcessCluster<N> {
             program,
             brokers: Mutex::default(),
             spawner: Spawner::start(),
+            on_disks: BTreeMap::new(),
             kafka_proxies: ClientProxies::default(),
             disks: Disks::default(),
             network,
@@ -118,6 +121,12 @@ impl<N: Network> ProcessCluster<N> {
         if N::SUPPORTS_DISK_FAULTS {
             let (spec, all) = (&self.layout.spec, self.layout.ids().collect());
             self.disks.mount(spec, all, agent).await?;
+        }
+        // The reference broker calls neither `sync` nor `syncfs`.
+        for (&id, disk) in self.disks.0.iter().filter(|_| self.program.is_none()) {
+            let starting = RuntimeError::at(format!("starting {id:#}"));
+            self.on_disks
+                .insert(id, disk.spawner().await.map_err(starting)?);
         }
         startup::start_all(self, &self.layout).await
     }
@@ -138,11 +147,8 @@ impl<N: Network> ProcessCluster<N> {
         let log = fs::File::options().create(true).append(true).open(log);
         let log = log.map_err(failed)?;
         command.stdout(log.try_clone().map_err(failed)?).stderr(log);
-        let process = self
-            .spawner
-            .spawn(command, namespace)
-            .await
-            .map_err(failed)?;
+        let spawner = self.on_disks.get(&id).unwrap_or(&self.spawner);
+        let process = spawner.spawn(command, namespace).await.map_err(failed)?;
         if self.program.is_none() {
             // As in a container, nothing outlives the first process, even if that exits by itself.
             let first = process.clone();

@@ -18,6 +18,7 @@ mod point;
 mod protocol;
 #[doc(hidden)]
 pub mod simulated;
+mod syncs;
 mod threads;
 mod tree;
 mod volume;
@@ -29,7 +30,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use fuser::{Config, INodeNo, MountOption, Session, SessionACL};
+use fuser::{Config, INodeNo, MountOption, Notifier, Session, SessionACL};
 use nix::mount::{MntFlags, umount2};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use serde::{Deserialize, Serialize};
@@ -38,6 +39,9 @@ use self::lock::locked;
 use self::mount::{Caching, Mounted};
 pub use self::point::{Operation, PointReport, PointRequest, covers_point};
 pub use self::protocol::{DiskOrder, DiskReport, DiskUsage, Harshness, NO_RECORDS, UsageRequest};
+pub(crate) use self::syncs::filter::WithDiskArgs;
+#[doc(hidden)]
+pub use self::syncs::filter::{PRELOAD, intercept as intercept_syncs};
 use self::volume::{Volume, WRITE_BACK_EVERY};
 
 /// The mount's source name, by which stale mounts are found.
@@ -91,6 +95,15 @@ pub struct DiskSpec {
     pub seed: u64,
 }
 
+impl DiskSpec {
+    /// Where the disk accepts the calls of `sync` and `syncfs`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn sync_socket(&self) -> PathBuf {
+        self.backing.join("syncs")
+    }
+}
+
 /// Mounts the disk, and serves it until standard input closes.
 pub fn run(spec: &DiskSpec) -> io::Result<()> {
     many_files()?;
@@ -107,6 +120,7 @@ pub fn run(spec: &DiskSpec) -> io::Result<()> {
     let mounted = Mounted::new(volume.clone(), caching);
     let session = Session::new(mounted, &spec.at, &config)?.spawn()?;
     let notifier = session.notifier();
+    syncs::serve(spec, volume.clone(), notifier.clone())?;
     let kernel = volume.clone();
     thread::spawn(move || {
         loop {
@@ -130,12 +144,7 @@ pub fn run(spec: &DiskSpec) -> io::Result<()> {
             Ok(DiskRequest::Order(order)) => {
                 let done = volume.execute(&order);
                 if changes_reads(order) {
-                    // The kernel first writes the dirty pages of mapped files back to this process,
-                    // so no lock may be held during invalidation.
-                    let numbers = locked(&volume.tree).numbers();
-                    for number in numbers {
-                        let _ = notifier.inval_inode(INodeNo(number), 0, 0);
-                    }
+                    drop_cached_pages(&notifier, &volume);
                 }
                 if matches!(order, DiskOrder::LosePower { .. }) {
                     // The kernel may still have names that are gone, and rounds their time up.
@@ -151,6 +160,15 @@ pub fn run(spec: &DiskSpec) -> io::Result<()> {
     unmount(&spec.at)?;
     // Requests in flight no longer need a response.
     std::process::exit(0)
+}
+
+/// The kernel first writes the dirty pages of mapped files back to this process, so no lock may be
+/// held meanwhile.
+fn drop_cached_pages(notifier: &Notifier, volume: &Volume) {
+    let numbers = locked(&volume.tree).numbers();
+    for number in numbers {
+        let _ = notifier.inval_inode(INodeNo(number), 0, 0);
+    }
 }
 
 /// Whether the pages that the kernel has cached would hide the command.

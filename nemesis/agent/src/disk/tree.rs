@@ -326,7 +326,7 @@ impl Tree {
         self.ordered
     }
 
-    fn all_synced(&mut self) {
+    pub fn all_synced(&mut self) {
         self.nodes.values_mut().for_each(Node::names_synced);
     }
 

@@ -16,7 +16,9 @@ use super::breakpoints::Breakpoints;
 use super::content::{Content, Lost, Mark};
 use super::corruption::{cut_tail, flip_bit, record_files};
 use super::lock::locked;
+use super::point::Access;
 use super::protocol::{DiskOrder, DiskReport, DiskUsage, Harshness, UsageRequest};
+use super::threads::Wait;
 use super::tree::{Node, Tree};
 
 /// The age at which a change is written back, and the interval between checks: Linux's defaults for
@@ -162,23 +164,61 @@ impl Volume {
         Ok(())
     }
 
+    /// Blocks while a fault holds an access at its point.
+    pub(super) fn pass(&self, wait: &Wait, access: &Access) -> Result<(), Errno> {
+        wait.block(access.thread)?;
+        let stop = locked(&self.breakpoints).resume(access.operation);
+        stop.map_or(Ok(()), |stop| stop.block(access.thread))
+    }
+
     /// Handles an fsync of a file.
     pub fn sync(&self, content: &Mutex<Content>) -> Result<(), Errno> {
         let mark = locked(content).mark();
-        self.flush(content, |content| content.synced(mark))
+        self.flush_file(content, |content| content.synced(mark))
     }
 
     /// Completes a write with `O_DSYNC` or `O_SYNC`. For faults it counts as an fsync.
     pub fn sync_write(&self, content: &Mutex<Content>, mark: Mark) -> Result<(), Errno> {
-        self.flush(content, |content| content.write_synced(mark))
+        self.flush_file(content, |content| content.write_synced(mark))
     }
 
-    /// Blocks for the injected delay and the real fsync.
-    fn flush(
+    /// Handles `sync` and `syncfs`. For faults it counts as one fsync.
+    pub fn sync_all(&self) -> Result<(), Errno> {
+        let mut marks = Vec::new();
+        let tree = locked(&self.tree);
+        for number in tree.numbers() {
+            if let Ok(content) = tree.content(number) {
+                let mark = locked(&content).mark();
+                marks.push((content, mark));
+            }
+        }
+        drop(tree);
+        self.flush(|| {
+            for (content, mark) in marks {
+                locked(&content).synced(mark);
+            }
+            locked(&self.tree).all_synced();
+            Ok(())
+        })
+    }
+
+    /// Also blocks for a real fsync.
+    fn flush_file(
         &self,
         content: &Mutex<Content>,
         make_durable: impl FnOnce(&mut Content),
     ) -> Result<(), Errno> {
+        self.flush(|| {
+            let file = locked(content).file();
+            file.sync_data()?;
+            make_durable(&mut locked(content));
+            locked(&self.tree).file_synced();
+            Ok(())
+        })
+    }
+
+    /// Blocks for the injected delay.
+    fn flush(&self, make_durable: impl FnOnce() -> io::Result<()>) -> Result<(), Errno> {
         let began = Instant::now();
         let slow = {
             let mut wrong = locked(&self.wrong);
@@ -190,10 +230,7 @@ impl Volume {
         };
         locked(&self.usage).slowed_syncs += u64::from(!slow.is_zero());
         std::thread::sleep(slow);
-        let file = locked(content).file();
-        file.sync_data()?;
-        make_durable(&mut locked(content));
-        locked(&self.tree).file_synced();
+        make_durable()?;
         self.commit_journal();
         let mut report = locked(&self.report);
         report.syncs += 1;

@@ -14,11 +14,13 @@ use bollard::query_parameters::{
     DownloadFromContainerOptionsBuilder, RemoveVolumeOptions,
 };
 use futures_util::StreamExt as _;
+use nemesis_core::agent::disk::PRELOAD;
 use nemesis_core::{ClusterError, NodeId};
 use tokio::time::{Instant, sleep};
 
 use super::engine::{self, ignore_already_in_state};
 use super::image::PROGRAM;
+use super::interceptor::{Interceptor, Overrides, preload_in};
 use super::{Containers, POLL, ROOT, clocks, heal, logs, private};
 use crate::runtime::layout::Dirs;
 use crate::runtime::plan::{Node, Program};
@@ -99,6 +101,32 @@ impl Containers {
                 .await;
             env.extend(faked.map_err(|why| clocks::refused(id, why))?);
         }
+        let process = self.layout.process(id);
+        let given = |words: &Vec<String>| (!words.is_empty()).then(|| words.clone());
+        let mut entrypoint = given(&launch.entrypoint);
+        let mut command = given(&launch.command);
+        // The reference broker calls neither `sync` nor `syncfs`.
+        if process.is_some() && self.has_disk(id) {
+            let image = launch.image.as_deref().unwrap_or_default();
+            let disk = &self.disks.0[&id];
+            let interceptor = Interceptor::new(&self.docker, image, disk, &self.agent).await;
+            let interceptor =
+                interceptor.map_err(|why| refused("creating a container", id, why))?;
+            entrypoint = Some(interceptor.entrypoint(Overrides {
+                entrypoint,
+                command: command.take(),
+                preload: preload_in(&env),
+            }));
+            env.retain(|line| !line.starts_with(&format!("{PRELOAD}=")));
+            env.push(format!("{PRELOAD}="));
+            mounts.extend(interceptor.mounts.map(|(source, target)| Mount {
+                source: Some(source.display().to_string()),
+                target: Some(target.to_owned()),
+                typ: Some(MountType::BIND),
+                read_only: Some(true),
+                ..Mount::default()
+            }));
+        }
         let mut security = vec!["no-new-privileges".to_owned()];
         if mounts.iter().any(|it| it.typ == Some(MountType::BIND)) {
             // SELinux keeps containers out of the user's files, and FUSE takes no label.
@@ -108,12 +136,10 @@ impl Containers {
             typ: Some("json-file".to_owned()),
             config: Some(HashMap::from([("max-size".to_owned(), "20m".to_owned())])),
         };
-        let process = self.layout.process(id);
-        let given = |words: &Vec<String>| (!words.is_empty()).then(|| words.clone());
         let body = ContainerCreateBody {
             image: launch.image.clone(),
-            entrypoint: given(&launch.entrypoint),
-            cmd: given(&launch.command),
+            entrypoint,
+            cmd: command,
             // In any image, root can write to a new volume.
             user: process.map(|it| it.user.as_deref().unwrap_or(ROOT).to_owned()),
             env: given(&env),
@@ -331,7 +357,7 @@ pub async fn check_image(image: &str) -> Result<(), String> {
         .map_err(|error| with_hint(image, &error))
 }
 
-fn with_hint(image: &str, error: &Error) -> String {
+pub(super) fn with_hint(image: &str, error: &Error) -> String {
     if !engine::is_missing(error) {
         return engine::message(error);
     }

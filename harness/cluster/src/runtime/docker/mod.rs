@@ -22,6 +22,7 @@ mod engine;
 pub mod gateway;
 mod heal;
 mod image;
+mod interceptor;
 mod launcher;
 mod logs;
 mod network;

@@ -46,16 +46,9 @@ impl Mounted {
             return work(&self.volume, Ok(()));
         };
         let volume = self.volume.clone();
-        let caller = access.thread;
-        let operation = access.operation;
+        let access = access.clone();
         // The few threads that serve requests must stay free for the others.
-        thread::spawn(move || {
-            let allowed = wait.block(caller).and_then(|()| {
-                let stop = locked(&volume.breakpoints).resume(operation);
-                stop.map_or(Ok(()), |stop| stop.block(caller))
-            });
-            work(&volume, allowed);
-        });
+        thread::spawn(move || work(&volume, volume.pass(&wait, &access)));
     }
 
     /// Makes a new entry in a directory. `add` returns its inode.

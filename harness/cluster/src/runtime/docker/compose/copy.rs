@@ -3,7 +3,7 @@
 //!
 //! Everything in the copy has the run's labels, so it is removed like any cluster of ours.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::PathBuf;
@@ -171,12 +171,8 @@ impl Definition {
         launcher: &Launcher,
         original: Option<&Project>,
         moves_ports: bool,
-        disks: BTreeMap<(String, String), PathBuf>,
+        mut changes: Changes,
     ) -> Result<(), String> {
-        let mut changes = Changes {
-            disks,
-            ..Changes::default()
-        };
         let mut wanted = rewrite::published_ports(&self.config);
         if let Some(original) = original {
             let services = original.containers.iter().map(|it| it.service.clone());

@@ -8,10 +8,12 @@ use std::net::Ipv4Addr;
 use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Path, PathBuf};
 
+use nemesis_core::agent::disk::PRELOAD;
 use serde_json::{Map, Value as Json, json};
 
 use super::isolation;
 use super::storage::is_for_data;
+use crate::runtime::docker::interceptor::{Interceptor, Overrides};
 
 const ENGINE_SOCKETS: [&str; 2] = ["/run/docker.sock", "/var/run/docker.sock"];
 /// The settings of a service in which addresses may be written.
@@ -47,6 +49,8 @@ pub struct Changes {
     pub advertised: BTreeMap<String, u16>,
     /// Host directories to mount, by service and path in its container.
     pub disks: BTreeMap<(String, String), PathBuf>,
+    /// What starts each service that has a disk.
+    pub interceptors: BTreeMap<String, Interceptor>,
     /// The subnets that the engine has in use, or that this machine has a route to.
     pub taken: Vec<Subnet>,
     /// The volume that replaces each bind-mounted directory. Other bind mounts become read-only.
@@ -199,6 +203,9 @@ pub fn copy(mut config: Json, changes: &Changes) -> Result<Json, String> {
         keep_host_name(service, &format!("{original}-{name}-1"));
         publish(service, changes.advertised.get(name).copied(), changes);
         mount(name, service, &on_disks, changes);
+        if let Some(interceptor) = changes.interceptors.get(name) {
+            intercept(service, interceptor);
+        }
     }
     let mut volumes = Map::new();
     for (name, _) in entries(&mut config["volumes"]) {
@@ -384,6 +391,25 @@ fn mount(name: &str, service: &mut Json, on_disks: &BTreeMap<String, &Path>, cha
         mounts.push(new);
     }
     service["volumes"] = mounts.into();
+}
+
+/// Passes a service's calls of `sync` and `syncfs` to its disk.
+fn intercept(service: &mut Json, interceptor: &Interceptor) {
+    let words = |list: &Json| Some(list.as_array()?.iter().map(unescaped).collect());
+    let preload = &service["environment"][PRELOAD];
+    let entrypoint = interceptor.entrypoint(Overrides {
+        entrypoint: words(&service["entrypoint"]),
+        command: words(&service["command"]),
+        preload: preload.is_string().then(|| unescaped(preload)),
+    });
+    service["entrypoint"] = entrypoint.iter().map(|word| escaped(word)).collect();
+    remove(service, "command");
+    service["environment"][PRELOAD] = json!("");
+    let added = interceptor.mounts.iter().map(|(source, target)| {
+        let source = escaped(&source.display().to_string());
+        json!({"type": "bind", "source": source, "target": target, "read_only": true})
+    });
+    service["volumes"] = items(&service["volumes"]).cloned().chain(added).collect();
 }
 
 /// Parses `10.5.0.0/16`.

@@ -1,6 +1,5 @@
 //! What a run adds to a project, and removes again: agents and, for disk faults, a copy on disks.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,9 +16,11 @@ use super::containers::Container;
 use super::copy::{self, Definition};
 use super::discovery;
 use super::project::Project;
+use super::rewrite::Changes;
 use super::storage::{self, DataDirs};
 use crate::artifacts::Executable;
 use crate::runtime::disks::Disk;
+use crate::runtime::docker::interceptor::Interceptor;
 use crate::runtime::docker::launcher::{AgentImage, Launcher};
 use crate::runtime::docker::{engine, heal};
 use crate::runtime::driver::DriverRun;
@@ -72,9 +73,11 @@ impl Session {
     ) -> Result<Self, String> {
         let mut disks = Disks::default();
         let started = async {
-            let mounts = mount(&mut disks, original, &template.data_dirs, run, agent).await?;
+            let docker = &launcher.docker;
+            let data_dirs = &template.data_dirs;
+            let changes = mount(docker, &mut disks, original, data_dirs, run, agent).await?;
             let definition = &template.definition;
-            let up = definition.up(&launcher, Some(original), template.is_running, mounts);
+            let up = definition.up(&launcher, Some(original), template.is_running, changes);
             up.await?;
             let limits = &run.limits;
             let containers =
@@ -121,30 +124,33 @@ impl Session {
     }
 }
 
-/// Mounts a disk for each broker, and returns a directory on it for each service and data path.
+/// Mounts a disk for each broker, and returns the changes that put its service on that disk.
 async fn mount(
+    docker: &Docker,
     disks: &mut Disks,
     original: &Project,
     data_dirs: &DataDirs,
     run: &DriverRun,
     agent: &Executable,
-) -> Result<BTreeMap<(String, String), PathBuf>, String> {
+) -> Result<Changes, String> {
     let dir = data::make(&run.dir).map_err(|error| error.to_string())?;
     let seed = u64::from(crc32c::crc32c(run.id.as_bytes()));
-    let mut mounts = BTreeMap::new();
+    let mut changes = Changes::default();
     for (&node, paths) in data_dirs {
         // An unknown broker may rely on the ordering of ext4 and XFS, as Apache Kafka does.
         let disk = Disk::mount(agent, &dir, node, (true, seed)).await?;
-        let at = disks.0.entry(node).or_insert(disk).at();
+        let disk = disks.0.entry(node).or_insert(disk);
         let index = original.index(node).ok_or("a disk has no broker")?;
+        let Container { service, image, .. } = &original.containers[index];
+        let interceptor = Interceptor::new(docker, image, disk, agent).await?;
+        changes.interceptors.insert(service.clone(), interceptor);
         for (number, path) in paths.iter().enumerate() {
-            let dir = at.join(number.to_string());
+            let dir = disk.at().join(number.to_string());
             storage::make_durable(&dir).map_err(|error| format!("{}: {error}", dir.display()))?;
-            let service = original.containers[index].service.clone();
-            mounts.insert((service, path.clone()), dir);
+            changes.disks.insert((service.clone(), path.clone()), dir);
         }
     }
-    Ok(mounts)
+    Ok(changes)
 }
 
 /// A power loss would lose nothing if the broker kept its data elsewhere.
@@ -213,7 +219,7 @@ pub async fn trial<T>(
     };
     let examined = async {
         definition
-            .up(&launcher, None, false, BTreeMap::new())
+            .up(&launcher, None, false, Changes::default())
             .await?;
         examine(copy::started(&launcher, 1, connector, limits).await?).await
     };
