@@ -12,6 +12,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use async_trait::async_trait;
 use checker_history::observation::TESTBED_FAILURE;
+use futures_util::future::OptionFuture;
 use harness_base::containers::Deployment;
 use harness_base::folder::Folder;
 use harness_base::history::{self, FINAL_PHASE, Recorder};
@@ -22,7 +23,7 @@ use harness_base::seed::{self, Use};
 use harness_base::threads::lock;
 use harness_cluster::artifacts::Artifacts;
 use harness_cluster::runtime::docker::application::{self, Deployed};
-use harness_cluster::runtime::driver::DriverRun;
+use harness_cluster::runtime::driver::{Driven, DriverRun};
 use harness_cluster::runtime::{ClusterSpec, RuntimeError};
 use harness_cluster::target::Target;
 use harness_kafka::secure::claim::Claim;
@@ -567,8 +568,11 @@ impl Backend for RealRun<'_> {
         let (admin, path) = (&self.testbed.admin, self.folder.file("metrics.jsonl"));
         let metrics = sampler::spawn_metrics(admin.clone(), recorder.clone(), &path, stop.clone());
         let recorder = recorder.clone();
+        let driven = self.testbed.driven.clone();
         tokio::spawn(async move {
+            let external = OptionFuture::from(driven.as_deref().map(Driven::watch_for_starvation));
             tokio::select! {
+                Some(never) = external => match never {},
                 _ = stop.wait_for(|is_stopped| *is_stopped) => {}
                 never = history::record_starvation(&recorder) => match never {},
             }

@@ -256,8 +256,7 @@ impl Terminal {
         {
             self.has_warned_of_load = true;
             self.say(&format!(
-                "{warning}, so there are fewer runs, and a real broker may stall through no fault \
-                 of its own; {}",
+                "{warning}, so there are fewer runs; {}",
                 self.remedy_for_overload()
             ));
         }

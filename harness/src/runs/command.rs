@@ -220,15 +220,6 @@ pub(crate) fn conclude(
             to_stdout!("{}", reproduction.lines().join("\n"));
         }
     }
-    if verdict.verdict == Conclusion::Stalled
-        && !config.is_simulated()
-        && let Some(warning) = crate::machine::overloaded()
-    {
-        to_stderr!(
-            "{warning}, so a broker may have stalled through no fault of its own; replay the run \
-             on an idle machine before you report it"
-        );
-    }
     publish::one(stored.folder.path())
 }
 

@@ -33,20 +33,27 @@ pub struct ThreadTimes {
     pub ran: Duration,
     /// The time in which it could have run, but had no CPU.
     pub waited: Duration,
+    /// Whether it has or wants a CPU now. The kernel adds a wait only when it has ended.
+    #[serde(default)]
+    pub is_runnable: bool,
 }
 
 impl ThreadTimes {
     /// Describes them.
     #[must_use]
     pub fn new(ran: Duration, waited: Duration) -> Self {
-        Self { ran, waited }
+        Self {
+            ran,
+            waited,
+            is_runnable: false,
+        }
     }
 
     fn parse(schedstat: &str) -> Option<Self> {
         let mut fields = schedstat.split_whitespace();
         let ran = Duration::from_nanos(fields.next()?.parse().ok()?);
         let waited = Duration::from_nanos(fields.next()?.parse().ok()?);
-        Some(Self { ran, waited })
+        Some(Self::new(ran, waited))
     }
 }
 
@@ -57,20 +64,25 @@ pub type Threads = BTreeMap<i32, ThreadTimes>;
 #[must_use]
 pub fn threads_of(pid: u32) -> Threads {
     let read = |thread: i32| {
-        let schedstat = fs::read_to_string(format!("/proc/{pid}/task/{thread}/schedstat")).ok()?;
-        Some((thread, ThreadTimes::parse(&schedstat)?))
+        let text = |name| fs::read_to_string(format!("/proc/{pid}/task/{thread}/{name}")).ok();
+        let mut times = ThreadTimes::parse(&text("schedstat")?)?;
+        // The state follows the name, which may hold spaces and brackets.
+        times.is_runnable = text("stat")?.rsplit_once(") ")?.1.starts_with('R');
+        Some((thread, times))
     };
     let threads = host::numbered_entries(&format!("/proc/{pid}/task"));
     threads.filter_map(read).collect()
 }
 
-/// How long each thread that is in both readings has run and waited between them.
+/// How long each thread that is in both readings has run and waited between them, and whether it
+/// was runnable at both.
 pub fn times_between(before: &Threads, after: &Threads) -> impl Iterator<Item = ThreadTimes> {
     after.iter().filter_map(move |(id, times)| {
         let earlier = before.get(id)?;
         Some(ThreadTimes {
             ran: times.ran.saturating_sub(earlier.ran),
             waited: times.waited.saturating_sub(earlier.waited),
+            is_runnable: times.is_runnable && earlier.is_runnable,
         })
     })
 }

@@ -96,8 +96,8 @@ impl Recorder {
         let limit = expired.limit();
         if expired.was_starved() {
             let why = format!(
-                "the harness or its clients could not run for most of a wait for {limit}, so it \
-                 proves nothing that {}; repeat the run on a machine with less load",
+                "the harness, a client or a broker could not run for most of a wait for {limit}, \
+                 so it proves nothing that {}; repeat the run on a machine with less load",
                 expired.last()
             );
             self.observe(TESTBED_FAILURE, why);

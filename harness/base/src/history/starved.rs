@@ -1,4 +1,4 @@
-//! Records the time in which the harness or its own processes could not run.
+//! Records the time in which the harness, its own processes or a broker could not run.
 
 use std::convert::Infallible;
 
@@ -16,7 +16,8 @@ pub async fn record_starvation(recorder: &Recorder) -> Infallible {
         let lost = total().saturating_sub(recorded);
         if lost >= LEAST_FREEZE {
             let seconds = lost.as_secs_f64();
-            let message = format!("the harness or its clients could not run for {seconds:.1} s");
+            let message =
+                format!("the harness, a client or a broker could not run for {seconds:.1} s");
             recorder.observe_with(STARVED, message, json!({"seconds": seconds}));
             recorded += lost;
         }

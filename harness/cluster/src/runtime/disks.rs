@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use harness_base::process::Spawner;
-use harness_base::starvation::{self, Watched};
+use harness_base::starvation::{self, Subject, Watched};
 use harness_base::threads::on_thread;
 use nemesis_core::agent::disk::{
     DiskReply, DiskRequest, DiskSpec, DiskUsage, PointReport, PointRequest, SOURCE, UsageRequest,
@@ -157,7 +157,7 @@ impl Disk {
         let disk = Self {
             node,
             spec,
-            _watched: process.id().map(starvation::watch),
+            _watched: process.id().map(Subject::Own).map(starvation::watch),
             process: Mutex::new(process),
             pipes: Mutex::new(pipes),
             powered_off: AtomicBool::new(false),

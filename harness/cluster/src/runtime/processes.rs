@@ -36,6 +36,7 @@ use crate::artifacts::Executable;
 use crate::target_file::{CONTAINER_CONFIG, Task};
 use harness_base::process::{Process, Spawner};
 use harness_base::signals::{freeze, send, state_of};
+use harness_base::starvation::{self, Subject};
 use harness_base::supervisor::{descendant_ids, signal_descendants};
 
 /// The network between the brokers of a [`ProcessCluster`].
@@ -348,6 +349,7 @@ impl<N: Network> Cluster for ProcessCluster<N> {
         lock(&self.brokers).insert(id, process.clone());
         let pid = process.pid();
         self.layout.exits.watch(id, log, async move {
+            let _watched = starvation::watch(Subject::Node(pid));
             process.wait().await;
             process.ended().flatten()
         });

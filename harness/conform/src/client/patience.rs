@@ -97,7 +97,7 @@ impl Patience {
         };
         if expired.was_starved() {
             self.limits.note_own_failure(format!(
-                "the harness could not run for most of a wait for {}; repeat the cases on a \
+                "the harness or a broker could not run for most of a wait for {}; repeat the cases on a \
                  machine with less load",
                 expired.limit()
             ));

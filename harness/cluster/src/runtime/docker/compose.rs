@@ -616,6 +616,10 @@ impl Driver for ComposeDriver {
         self.image.is_ok()
     }
 
+    fn has_resident_agents(&self) -> bool {
+        false
+    }
+
     async fn agent(&self, node: NodeId, request: &AgentRequest) -> Result<AgentReply, String> {
         let session = self.session().ok_or(NO_AGENT)?;
         session.agents.execute(node, request).await

@@ -14,6 +14,7 @@ use bollard::query_parameters::{
     DownloadFromContainerOptionsBuilder, RemoveVolumeOptions,
 };
 use futures_util::StreamExt as _;
+use harness_base::starvation::{self, Subject};
 use nemesis_core::agent::disk::PRELOAD;
 use nemesis_core::{ClusterError, NodeId};
 use tokio::time::{Instant, sleep};
@@ -24,7 +25,7 @@ use super::interceptor::{Interceptor, Overrides, preload_in};
 use super::{Containers, POLL, ROOT, clocks, heal, logs, private};
 use crate::runtime::layout::Dirs;
 use crate::runtime::plan::{Node, Program};
-use crate::runtime::{KAFKA_IMAGE, data, disks, refused};
+use crate::runtime::{KAFKA_IMAGE, data, disks, lock, refused};
 use crate::target_file::{CONTAINER_CONFIG, Launch};
 
 /// The data directory of the harness's own programs.
@@ -82,14 +83,16 @@ impl Containers {
     /// Creates a node's container, but does not start it.
     pub(super) async fn create(&self, id: NodeId) -> Result<(), ClusterError> {
         let (name, launch) = (self.broker(id), self.launch(id)?);
-        self.create_as(id, &name, &launch).await?;
+        let container = self.create_as(id, &name, &launch).await?;
+        lock(&self.watched).insert(id, starvation::watch(Subject::Container(container)));
         if let (true, [dir]) = (self.has_disk(id), &self.data_dirs(id)[..]) {
             self.check_disk_is_seen(id, dir).await?;
         }
         Ok(())
     }
 
-    async fn create_as(&self, id: NodeId, name: &str, launch: &Launch) -> Result<(), ClusterError> {
+    /// Returns the container's id.
+    async fn create_as(&self, id: NodeId, name: &str, launch: &Launch) -> Result<String, ClusterError> {
         let mut mounts = self.data_mounts(id).await?;
         let mut env = Vec::from_iter(launch.env.iter().map(|(k, v)| format!("{k}={v}")));
         let is_skewed = self.layout.is_broker(id) && !self.is_detached();
@@ -157,10 +160,11 @@ impl Containers {
         };
         let options = CreateContainerOptionsBuilder::default().name(name).build();
         let created = self.docker.create_container(Some(options), body).await;
-        created.map_err(|error| creation_failed(id, launch, &error))?;
+        let created = created.map_err(|error| creation_failed(id, launch, &error))?;
         let keys = self.layout.spec.private.as_deref();
         let copied = private::copy_in(&self.docker, name, keys, &launch.files).await;
-        copied.map_err(|why| refused("copying files into the container", id, why))
+        copied.map_err(|why| refused("copying files into the container", id, why))?;
+        Ok(created.id)
     }
 
     /// The mounts of a node's data directories: volumes, or a FUSE disk on the host.

@@ -32,7 +32,7 @@ mod sidecars;
 mod signals;
 mod traffic;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
@@ -42,6 +42,7 @@ use async_trait::async_trait;
 use bollard::Docker;
 use bollard::models::ContainerStateStatusEnum;
 use futures_util::future::join_all;
+use harness_base::starvation::Watched;
 use nemesis_core::agent::counters::ProcessCounters;
 use nemesis_core::agent::disk::{DiskUsage, PointReport, PointRequest, UsageRequest};
 use nemesis_core::agent::{AgentCommand, AgentReply, AgentRequest};
@@ -129,6 +130,8 @@ pub struct Containers {
     access: Access,
     /// Brokers paused by SIGSTOP, which the engine still reports as running.
     signalled: Mutex<BTreeSet<NodeId>>,
+    /// The current container of each node.
+    watched: Mutex<BTreeMap<NodeId, Watched>>,
     nodes: Vec<Node>,
     /// Between clients and brokers, in runs with request faults.
     kafka_proxies: ClientProxies,
@@ -178,6 +181,7 @@ async fn start(layout: Layout, artifacts: &Artifacts) -> Result<Arc<dyn Runtime>
             subnet,
             access,
             signalled: Mutex::default(),
+            watched: Mutex::default(),
             nodes: Vec::new(),
             kafka_proxies: ClientProxies::default(),
             disks: Disks::default(),

@@ -4,14 +4,16 @@
 //! block that path, so the node's own agent probes instead.
 
 use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::net::SocketAddrV4;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use harness_base::starvation::{self, Subject};
 use harness_kafka::secure::admission;
 use nemesis_core::agent::{AgentCommand, AgentReply, AgentRequest, Probe, ProbeResult, work};
 use nemesis_core::{Cluster as _, ClusterError, Listener, NodeId, NodeState};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::{Broker, Driven};
 use crate::runtime::plan::API_VERSIONS;
@@ -21,8 +23,28 @@ use crate::runtime::{lock, probing, refused};
 const AGENT_MARGIN: Duration = Duration::from_secs(5);
 /// An agent responds within this time, even if it has to be started again.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(20);
+/// Each reading makes an agent look through the open files of its machine.
+const COUNTERS_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Driven {
+    /// Stops the limits while the agent of a broker sees it wait for a CPU.
+    pub async fn watch_for_starvation(&self) -> Infallible {
+        let watch = async |node: NodeId| {
+            let watched = starvation::watch(Subject::Remote);
+            while let Ok(client) = self.endpoint(node, Listener::Client) {
+                // The broker may be down, or the run may have no agents.
+                if let Ok(Some(counters)) = self.process_counters(node, client.port()).await {
+                    watched.report(counters.threads);
+                }
+                sleep(COUNTERS_INTERVAL).await;
+            }
+        };
+        if self.driver.has_resident_agents() {
+            join_all(self.nodes().into_iter().map(watch)).await;
+        }
+        std::future::pending().await
+    }
+
     /// See [`nemesis_core::Cluster::agent`].
     pub(super) async fn ask_agent(
         &self,

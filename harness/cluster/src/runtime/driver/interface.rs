@@ -254,6 +254,11 @@ pub trait Driver: Send + Sync {
         Err("there is no agent on the nodes of this cluster".to_owned())
     }
 
+    /// Whether [`Self::process_counters`] starts nothing, so that it can be called all the time.
+    fn has_resident_agents(&self) -> bool {
+        self.has_agents()
+    }
+
     /// See [`Cluster::process_counters`]. The processes are those that listen on the port.
     async fn process_counters(
         &self,

@@ -36,7 +36,7 @@ use crate::artifacts::{Artifacts, Executable};
 use harness_base::invocation::{PROGRAM_NAME_VARIABLE, called};
 use harness_base::process::{Process, Spawner};
 use harness_base::signals::state_of;
-use harness_base::starvation::{self, Watched};
+use harness_base::starvation::{self, Subject, Watched};
 
 pub use trial::allowed;
 
@@ -177,7 +177,7 @@ impl Bridge {
             .map_err(failed("creating a veth pair"))?;
         let pod = Pod {
             namespace: Arc::new(namespace),
-            _watched: starvation::watch(sidecar.pid()),
+            _watched: starvation::watch(Subject::Own(sidecar.pid())),
             sidecar,
         };
         let address = format!("--address={}", node.ip);

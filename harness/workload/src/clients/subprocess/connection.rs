@@ -13,7 +13,7 @@ use checker_base::text::{clip, visible};
 use harness_base::limits::{Limit, Limits, Wait};
 use harness_base::process::Process;
 use harness_base::program::{Instance, Program};
-use harness_base::starvation::{self, Watched};
+use harness_base::starvation::{self, Subject, Watched};
 use harness_base::threads::lock;
 
 use super::protocol::{Announcement, Command, Response, VERSION, parse_object};
@@ -128,7 +128,7 @@ impl Connection {
     ) -> io::Result<Self> {
         let own = OwnProcess {
             limits: limits.clone(),
-            _watched: starvation::watch(process.pid()),
+            _watched: starvation::watch(Subject::Own(process.pid())),
         };
         let mut connection = Self::new(process, input, output)?;
         connection.own = Some(own);

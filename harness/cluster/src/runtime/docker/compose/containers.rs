@@ -38,6 +38,7 @@ pub fn addresses_of<'a>(
 /// A running container.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Container {
+    pub id: String,
     pub name: String,
     /// Its service in the Compose file.
     pub service: String,
@@ -82,6 +83,7 @@ impl Container {
         };
         Self {
             service: labels.get(SERVICE).unwrap_or(&name).clone(),
+            id: found.id.unwrap_or_default(),
             name,
             image: found.image_id.unwrap_or_default(),
             ports: ports.collect(),

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bollard::Docker;
 use harness_base::interrupt::{self, Deferral, Leftover};
 use harness_base::limits::Limits;
+use harness_base::starvation::{self, Subject, Watched};
 use harness_security::Connector;
 use nemesis_core::journal::Owner;
 use nemesis_core::{Journal, NodeId};
@@ -46,6 +47,7 @@ pub struct Session {
     pub disks: Disks,
     /// The run that owns the project, if that is a copy.
     pub owner: Option<DriverRun>,
+    _watched: Vec<Watched>,
 }
 
 impl Session {
@@ -56,8 +58,10 @@ impl Session {
             Some((id, name, project.address(index)?))
         };
         let nodes = project.nodes().into_iter().filter_map(node).collect();
+        let ids = project.containers.iter().map(|container| container.id.clone());
         Self {
             agents: Agents::new(launcher, nodes),
+            _watched: ids.map(Subject::Container).map(starvation::watch).collect(),
             project,
             disks: Disks::default(),
             owner: None,
