@@ -37,6 +37,14 @@ pub struct Recovered {
     pub unknown: BTreeSet<i32>,
 }
 
+/// The moment from which a recovery is due, and the wait for its limit.
+#[derive(Clone)]
+pub struct Due<'a> {
+    pub since: Instant,
+    /// It begins earlier if the cluster had acknowledged nothing for a while, without any fault.
+    pub wait: Wait<'a>,
+}
+
 /// What keeps a cluster from being whole.
 #[derive(Default)]
 struct Shortfall {
@@ -78,14 +86,13 @@ pub async fn started(
     testbed: &Testbed,
     clients: &Clients,
     group: bool,
-    mut wait: Wait<'_>,
+    wait: Wait<'_>,
 ) -> Result<(), NotReady> {
     let began = Instant::now();
     if group && let Err(why) = committed::read_back(clients, &|| began.elapsed() >= EAGER).await {
         // This early, only a wrong response is a violation. The next full read fetches them again.
         tracing::debug!("{why}");
     }
-    wait.restart();
     testbed.ready(wait).await
 }
 
@@ -98,6 +105,7 @@ pub async fn wait(
     testbed: &Testbed,
     plan: &mut Plan,
     covers_reassignments: bool,
+    due: Due<'_>,
     shutdown: &ShutdownSignal,
 ) -> Recovered {
     let began = Instant::now();
@@ -106,8 +114,8 @@ pub async fn wait(
         Shutdown::Graceful => began.elapsed() >= BRIEFLY,
         Shutdown::Abort => true,
     };
-    let limit = testbed.limits().recovery();
-    let wait = limit.wait(&is_cut_short);
+    let limit = due.wait.limit();
+    let wait = due.wait.interrupted_by(&is_cut_short);
     let mut shortfall = Shortfall::default();
     let mut only_writes_fail = false;
     let mut whole = false;
@@ -171,9 +179,13 @@ pub async fn wait(
         && !whole
         && unknown.is_empty()
         && clients.throttling.until(Api::Produce, began).is_some();
+    let after = match whole {
+        true => due.since.elapsed(),
+        false => due.since.elapsed().max(wait.elapsed()),
+    };
     let recovered = Recovered {
         whole,
-        after: began.elapsed(),
+        after,
         missing: shortfall.what.clone(),
         unknown,
     };

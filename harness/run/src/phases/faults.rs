@@ -286,8 +286,9 @@ impl Run<'_> {
         }
     }
 
-    /// Heals what is in effect, and records why the nemesis gave up, if it did.
-    pub(super) async fn end_nemesis(&mut self, nemesis: Nemesis) {
+    /// Heals what is in effect, and records why the nemesis gave up, if it did. Returns whether
+    /// it may have started a broker.
+    pub(super) async fn end_nemesis(&mut self, nemesis: Nemesis) -> bool {
         // In a run that ends normally, an ambush finishes its round.
         if !nemesis.is_over() || self.is_interrupted() {
             nemesis.stop();
@@ -307,9 +308,13 @@ impl Run<'_> {
             Ok(Some(execution)) => execution,
             Ok(None) => {
                 self.unavailable = true;
-                return self.testbed_failed("the run whose faults it shares has failed".to_owned());
+                self.testbed_failed("the run whose faults it shares has failed".to_owned());
+                return false;
             }
-            Err(error) => return self.testbed_failed(format!("the nemesis panicked: {error}")),
+            Err(error) => {
+                self.testbed_failed(format!("the nemesis panicked: {error}"));
+                return false;
+            }
         };
         if let Some(error) = &error
             && !self.is_blocked_by_a_move(error).await
@@ -327,8 +332,9 @@ impl Run<'_> {
         self.note_unknown_release(&faults);
         self.emit(Event::FaultsEnded(&faults));
         self.summary.executed = Some(faults);
-        self.restart_exited().await;
+        let has_restarted = self.restart_exited().await;
         self.check_disks_are_used().await;
+        has_restarted || error.is_some()
     }
 
     /// Records a failure of the nemesis as the broker's or the test bed's.

@@ -11,6 +11,7 @@ use harness_kafka::kafka::newest;
 use harness_workload::clients::Library;
 use harness_workload::traffic::Clients;
 use harness_workload::traffic::drain::{Ranges, Waits, drain_sampled};
+use harness_workload::traffic::plan::Plan;
 use harness_workload::workloads::{Context, Stage};
 use nemesis_core::FaultKind;
 use serde_json::json;
@@ -23,7 +24,7 @@ use crate::audit::{self, Topics};
 use crate::config::NO_RESTART;
 use crate::declarations::VISIBILITY_DELAY;
 use crate::event::Event;
-use crate::recovery;
+use crate::recovery::{self, Due, Recovered};
 use crate::shutdown::Shutdown;
 use crate::testbed::NotReady;
 
@@ -35,7 +36,7 @@ const OFFSETS_WITHIN: Duration = Duration::from_secs(10);
 const READABLE_AT_LEAST: Duration = Duration::from_secs(2);
 const METADATA_WITHIN: Duration = Duration::from_secs(2);
 
-impl Run<'_> {
+impl<'a> Run<'a> {
     pub(super) async fn final_reads(&mut self, workload: &Context) -> anyhow::Result<()> {
         if self.is_aborted() || self.nothing_to_read {
             self.inspect(Occasion::BeforeRestart).await;
@@ -67,21 +68,58 @@ impl Run<'_> {
         faults.any(|it| it.action.kind() == FaultKind::Reassign)
     }
 
+    /// Begins the recovery limit.
+    pub(super) fn recovery_is_due(&self) -> Due<'a> {
+        Due {
+            since: Instant::now(),
+            wait: self.wait(self.limits().recovery()),
+        }
+    }
+
     /// Waits until a topic has leaders and full ISRs and accepts writes. Returns whether it does.
     pub(super) async fn recover(&mut self, topic: usize) -> bool {
+        self.recover_when(topic, self.recovery_is_due()).await
+    }
+
+    /// The same, within a limit that has begun already.
+    pub(super) async fn recover_when(&mut self, topic: usize, due: Due<'a>) -> bool {
         // The recovery limit has passed already.
         if self.unavailable {
             return false;
         }
+        let checked = self.check_recovery(topic, due).await;
+        self.note_recovery(topic, checked)
+    }
+
+    /// The run can do other work meanwhile. The result is for [`Self::note_recovery`].
+    pub(super) fn check_recovery(
+        &self,
+        topic: usize,
+        due: Due<'a>,
+    ) -> impl Future<Output = (Recovered, Plan)> + use<'a> {
         let mut clients = self.topics[topic].clone();
         if self.config.is_reference_broker() {
             // A new librdkafka producer waits half a second before it requests its producer id.
             clients.settings.library = Library::Own;
         }
         let with_moves = topic == 0 && self.has_reassignments();
-        let (probes, shutdown) = (&mut self.probes[topic], &self.session.shutdown);
-        let found = recovery::wait(&clients, self.testbed, probes, with_moves, shutdown).await;
-        let is_gone = i32::try_from(found.unknown.len()) == Ok(clients.partitions);
+        let mut probes = self.probes[topic].clone();
+        let testbed = self.testbed;
+        let shutdown = &self.session.shutdown;
+        Box::pin(async move {
+            let found = recovery::wait(&clients, testbed, &mut probes, with_moves, due, shutdown);
+            (found.await, probes)
+        })
+    }
+
+    /// Returns whether the topic has recovered.
+    pub(super) fn note_recovery(
+        &mut self,
+        topic: usize,
+        (found, probes): (Recovered, Plan),
+    ) -> bool {
+        self.probes[topic] = probes;
+        let is_gone = i32::try_from(found.unknown.len()) == Ok(self.topics[topic].partitions);
         self.nothing_to_read |= is_gone && self.topics.len() == 1;
         if !found.whole {
             self.emit(Event::NotRecovered(&found.missing));
@@ -221,8 +259,9 @@ impl Run<'_> {
                 return Ok(());
             }
         }
+        let due = self.recovery_is_due();
         for topic in 0..self.topics.len() {
-            self.recover(topic).await;
+            self.recover_when(topic, due.clone()).await;
         }
         let seconds = began.elapsed().as_secs_f64();
         self.summary.note("restart-seconds", json!(seconds));

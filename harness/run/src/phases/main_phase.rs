@@ -3,7 +3,8 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use harness_base::limits::Unmet;
+use futures_util::future::{OptionFuture, join};
+use harness_base::limits::{Unmet, Wait};
 use harness_base::note::{self, Note};
 use harness_base::threads::on_thread;
 use harness_workload::clients::finished;
@@ -12,12 +13,13 @@ use harness_workload::traffic::{Clients, large_batch};
 use harness_workload::workloads::{Context, Stage, Workers};
 use nemesis_core::Fault;
 use serde_json::json;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::faults::Nemesis;
 use super::{Run, TICK};
 use crate::config::Branch;
 use crate::event::Event;
+use crate::recovery::Due;
 use crate::shutdown::Shutdown;
 
 /// The main phase ends this long after its time, however few messages were acknowledged.
@@ -29,6 +31,9 @@ const FAILED_ROUNDS: u32 = 3;
 /// Once the cluster acknowledges messages, the faults wait no longer than this for the remaining
 /// producers. One whose batches are too large for a busy machine may never succeed.
 const ALL_PRODUCERS_WITHIN: Duration = Duration::from_secs(60);
+/// The check of the recovery waits no longer than this for the stopped clients to end.
+const CLIENTS_END_WITHIN: Duration = Duration::from_secs(1);
+const METADATA_WITHIN: Duration = Duration::from_secs(2);
 
 /// What the producers have achieved while the faults wait for them.
 #[derive(Clone, Copy)]
@@ -52,7 +57,7 @@ fn count(counter: &AtomicU64) -> u64 {
     counter.load(Ordering::Relaxed)
 }
 
-impl Run<'_> {
+impl<'a> Run<'a> {
     pub(super) async fn main_phase(&mut self, workload: &Context) -> anyhow::Result<()> {
         let clients = &workload.clients;
         self.emit(Event::Clients(clients, &self.high_watermarks));
@@ -81,7 +86,7 @@ impl Run<'_> {
         self.reach(Stage::Start, workload).await?;
         let nemesis = self.start_nemesis(clients, start, secondaries);
         let manual = self.start_manual_faults(clients, start);
-        self.await_end_of_main(workload, &nemesis, start).await;
+        let silence = self.await_end_of_main(workload, &nemesis, start).await;
         // The harness's clients must meet every fault, or they cannot tell who is to blame.
         let mut waited = Ok(());
         if let Some(manual) = manual {
@@ -92,14 +97,18 @@ impl Run<'_> {
         if !workload.spec.has_client_library() {
             workload.producers.stop();
         }
-        self.end_nemesis(nemesis).await;
+        let has_started_brokers = self.end_nemesis(nemesis).await;
         workload.await_library_recovery().await;
         workload.producers.stop();
         waited?;
         self.enter("healed")?;
-        self.join(producers, &workload.producers).await;
-        self.reach(Stage::Stop, workload).await?;
-        if self.recover(0).await && self.await_end_of_transactions(0).await {
+        let mut due = self.recovery_is_due();
+        if let Some(silence) = silence.filter(|_| !has_started_brokers) {
+            due.wait = silence;
+        }
+        let has_recovered =
+            Box::pin(self.end_producers_and_recover(workload, producers, due)).await?;
+        if has_recovered && self.await_end_of_transactions(0).await {
             self.reach(Stage::Recovered, workload).await?;
         }
         workload.consumers.stop();
@@ -117,6 +126,37 @@ impl Run<'_> {
         });
         self.summary.note("main", note);
         Ok(())
+    }
+
+    /// Returns whether the cluster has recovered. A broker that does not respond holds its clients
+    /// up, and must gain no time by that.
+    async fn end_producers_and_recover(
+        &mut self,
+        workload: &Context,
+        producers: Workers,
+        due: Due<'a>,
+    ) -> anyhow::Result<bool> {
+        let check = (!self.unavailable).then(|| self.check_recovery(0, due.clone()));
+        let mut ending = Box::pin(async {
+            self.join(producers, &workload.producers).await;
+            self.reach(Stage::Stop, workload).await
+        });
+        let (ended, checked) = match timeout(CLIENTS_END_WITHIN, &mut ending).await {
+            Ok(ended) => (ended, None),
+            Err(_) => join(&mut ending, OptionFuture::from(check)).await,
+        };
+        drop(ending);
+        ended?;
+        Ok(match checked {
+            // The final reads need a cluster that is still whole after the clients' last requests.
+            Some(checked) => self.note_recovery(0, checked) && self.recover(0).await,
+            None => self.recover_when(0, due).await,
+        })
+    }
+
+    async fn is_any_broker_silent(&self) -> bool {
+        let views = self.testbed.brokers.views(None, METADATA_WITHIN).await;
+        !self.testbed.silent(&views).is_empty()
     }
 
     /// Whether no message was acknowledged, so that faults and final reads could prove nothing.
@@ -159,8 +199,14 @@ impl Run<'_> {
     }
 
     /// Waits until the faults are over, the time is up and enough messages are acknowledged, or
-    /// until there is no hope of that.
-    async fn await_end_of_main(&self, workload: &Context, nemesis: &Nemesis, start: Instant) {
+    /// until there is no hope of that. If producers have been waiting since the last fault or
+    /// later, it returns the recovery limit that has run since then.
+    async fn await_end_of_main(
+        &self,
+        workload: &Context,
+        nemesis: &Nemesis,
+        start: Instant,
+    ) -> Option<Wait<'a>> {
         let clients = &workload.clients;
         let spec = &self.config.workload;
         // Without this allowance a broker that is slow to start would never see the last faults.
@@ -194,10 +240,10 @@ impl Run<'_> {
         let faults_end_with_schedule =
             self.config.has_only_scheduled_faults() && !self.config.keeps_short_timeouts();
         // The outages of a library or an application may be longer than the recovery limit.
+        let has_own_clients = !spec.has_client_library() && application.is_none();
         let may_end_faults = self.config.ends_faults_at_stall
             && self.session.sharing.is_primary()
-            && !spec.has_client_library()
-            && application.is_none();
+            && has_own_clients;
         // No trigger, planned outage or check of a failover may be cut short.
         let failover = self.limits().failover().map(|limit| limit.time());
         let planned_ms = self.session.schedule.faults.iter().map(|it| it.for_ms);
@@ -247,11 +293,16 @@ impl Run<'_> {
             let invoked = count(&clients.stats.invoked);
             let outstanding = invoked > acknowledged;
             nemesis.check_failover(&self.session.recorder, invoked, acknowledged);
-            if is_due && outstanding && !self.is_interrupted() && next_acknowledgement.is_over() {
+            // Without a schedule, the user may be injecting faults that nobody has announced.
+            let must_recover = healed && faults_end_with_schedule && faults > 0 && has_own_clients;
+            let is_overdue =
+                outstanding && !self.is_interrupted() && next_acknowledgement.is_over();
+            if is_overdue && (is_due || must_recover && self.is_any_broker_silent().await) {
                 let seconds = next_acknowledgement.limit().time().as_secs();
                 let what =
                     format!("nothing was acknowledged for {seconds} s; ending the main phase");
-                return self.emit(Event::Irregular(&what));
+                self.emit(Event::Irregular(&what));
+                return must_recover.then_some(next_acknowledgement);
             }
             let awaited = application
                 .as_ref()
@@ -266,7 +317,7 @@ impl Run<'_> {
                 || self.is_interrupted()
                 || self.session.recorder.failure().is_some()
             {
-                return;
+                return (must_recover && outstanding).then_some(next_acknowledgement);
             }
             // A task or timer of its own would change the run before the branch.
             let next = Instant::now() + TICK;
