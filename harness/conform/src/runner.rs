@@ -337,7 +337,17 @@ fn instances(suite: &Suite, case: &'static Case) -> Vec<Instance> {
 
 async fn attempt(suite: &Rc<Suite>, instance: Instance) -> Option<Problem> {
     let once = async || attempt_once(suite, instance).await;
-    suite.with_room(once).await
+    let has_failed = |problem: &Option<Problem>| {
+        problem
+            .as_ref()
+            .is_some_and(|problem| problem.status == Status::Fails)
+    };
+    let with_room = async || suite.with_room(once).await;
+    suite
+        .cluster
+        .patience
+        .unstarved(with_room, has_failed)
+        .await
 }
 
 async fn attempt_once(suite: &Rc<Suite>, (case, version): Instance) -> Option<Problem> {

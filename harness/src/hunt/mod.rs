@@ -53,7 +53,7 @@ pub(crate) fn main(
             dry_run::describe(setup)?.print(form, as_json);
             return Ok(Results::none());
         }
-        let observer = progress::of_hunt(args.time, setup.subject.is_simulated());
+        let observer = progress::of_hunt(args.time);
         Ok(conclude(run(setup, observer, publisher)?, as_json))
     })
 }

@@ -51,12 +51,9 @@ impl Notices {
 }
 
 /// Shows a hunt that may take this long.
-pub(super) fn of_hunt(time: Duration, is_simulated: bool) -> Observer {
+pub(super) fn of_hunt(time: Duration) -> Observer {
     let period = (time / LINES_PER_SIMULATED_HUNT).clamp(SHORTEST_PERIOD, LONGEST_PERIOD);
-    let mut terminal = Terminal::new(Some(time), period);
-    // Simulations have one thread for each core, so they alone overload no machine.
-    terminal.may_cause_overload = !is_simulated && machine::is_idle();
-    terminal.into_observer()
+    Terminal::new(Some(time), period).into_observer()
 }
 
 /// Shows `harness shrink` or `harness cause`.
@@ -72,9 +69,6 @@ struct Terminal {
     next_periodic_line: Instant,
     is_simulated: bool,
     has_application: bool,
-    has_warned_of_load: bool,
-    /// Whether the hunt runs real brokers or clients on a machine that was idle before.
-    may_cause_overload: bool,
 }
 
 impl Terminal {
@@ -86,8 +80,6 @@ impl Terminal {
             next_periodic_line: Instant::now(),
             is_simulated: false,
             has_application: false,
-            has_warned_of_load: false,
-            may_cause_overload: false,
         }
     }
 
@@ -144,16 +136,13 @@ impl Terminal {
                 seed,
                 nemesis,
                 progress,
-            } => {
-                match self.is_simulated {
-                    true => self.show_simulations(progress),
-                    false => {
-                        let run = format!("run {} (seed {seed}; {nemesis})", progress.runs);
-                        self.show_real_run(&run, verdict, is_accepted);
-                    }
+            } => match self.is_simulated {
+                true => self.show_simulations(progress),
+                false => {
+                    let run = format!("run {} (seed {seed}; {nemesis})", progress.runs);
+                    self.show_real_run(&run, verdict, is_accepted);
                 }
-                self.warn_of_load();
-            }
+            },
             Event::Shrunk { result, headline } => match headline {
                 Some(headline) => self.say(&format!("{result}{NEXT_LINE}{headline}")),
                 None => self.say(result),
@@ -250,32 +239,6 @@ impl Terminal {
         self.next_periodic_line = Instant::now() + self.period;
     }
 
-    fn warn_of_load(&mut self) {
-        if !self.has_warned_of_load
-            && let Some(warning) = machine::overloaded()
-        {
-            self.has_warned_of_load = true;
-            self.say(&format!(
-                "{warning}, so there are fewer runs; {}",
-                self.remedy_for_overload()
-            ));
-        }
-    }
-
-    fn remedy_for_overload(&self) -> String {
-        if !self.may_cause_overload {
-            return "other work was running beside the hunt, so stop that if you can".to_owned();
-        }
-        let flag = match self.has_application {
-            true => "--input-rate",
-            false => "--workloads-per-run",
-        };
-        format!(
-            "the machine was idle when the hunt began, so the load is probably the hunt's own: \
-             lower {flag}, or use more cores"
-        )
-    }
-
     fn say(&self, line: &str) {
         to_stderr!("[{:>6}] {line}", shown_time(self.began.elapsed()));
     }
@@ -345,14 +308,5 @@ mod tests {
         ];
         let repetitions = events.map(|event| notices.is_repetition(&event));
         assert_eq!(repetitions, [false, false, true, false, false]);
-    }
-
-    #[test]
-    fn the_owner_of_an_idle_machine_is_not_told_to_stop_other_work() {
-        let mut terminal = Terminal::new(None, SHORTEST_PERIOD);
-        assert!(terminal.remedy_for_overload().contains("other work"));
-        terminal.may_cause_overload = true;
-        let remedy = terminal.remedy_for_overload();
-        assert!(remedy.contains("--workloads-per-run") && !remedy.contains("other work"));
     }
 }

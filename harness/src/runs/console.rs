@@ -285,12 +285,6 @@ fn print_what_helps(verdict: &Verdict, folder: &Path) {
         to_stdout!("    {:?},", visible(&case.name));
     }
     to_stdout!("  ]\n  reason = \"\"");
-    if let Some(warning) = crate::machine::overloaded() {
-        to_stderr!(
-            "{warning}, so a request may have failed only because the broker missed its own \
-             timeouts; repeat such a case with --only on an idle machine"
-        );
-    }
 }
 
 /// Prints the commands that lead from a failed run to a bug report.

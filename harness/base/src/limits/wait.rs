@@ -209,7 +209,9 @@ impl Wait<'_> {
         self.limit
     }
 
-    fn starved(&self) -> Duration {
+    /// The time that has not counted.
+    #[must_use]
+    pub fn starved(&self) -> Duration {
         let so_far = self.limit.starved_so_far();
         so_far.saturating_sub(self.starved_before)
     }

@@ -20,6 +20,9 @@ const ALLOWANCES_PER_CASE: u32 = 25;
 const PROBES_PER_ALLOWANCE: u32 = 3;
 /// How often a wait that starvation has prolonged looks whether it is over.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// A broker that is starved for this long may miss its own timeouts, such as a member's session.
+const STARVED_TOO_LONG: Duration = Duration::from_secs(2);
+const STARVED_ATTEMPTS: usize = 3;
 
 /// Begins a wait. After an interrupt a case still ends in order, so that it leaves its groups.
 pub(super) fn begin(limit: Limit) -> Wait<'static> {
@@ -90,6 +93,31 @@ impl Patience {
         }
     }
 
+    /// Repeats an attempt that has failed while the harness or a broker was starved. If that goes
+    /// on, the suite ends without judging its case.
+    pub async fn unstarved<T>(
+        &self,
+        attempt: impl AsyncFn() -> T,
+        has_failed: fn(&T) -> bool,
+    ) -> T {
+        let mut attempts = 0;
+        loop {
+            let wait = begin(self.for_case());
+            let result = attempt().await;
+            attempts += 1;
+            if !has_failed(&result) || wait.starved() < STARVED_TOO_LONG {
+                return result;
+            }
+            if attempts == STARVED_ATTEMPTS {
+                self.limits.note_own_failure(format!(
+                    "the harness or a broker was starved during each of {attempts} attempts at a \
+                     case; repeat the cases on a machine with less load"
+                ));
+                return result;
+            }
+        }
+    }
+
     /// Fails if the wait is over. If it was starved, the suite ends without judging its case.
     pub(super) fn check(&self, wait: &Wait<'_>, last: impl Display) -> Result<(), Expired> {
         let Err(Unmet::Expired(expired)) = wait.check(last) else {
@@ -97,8 +125,8 @@ impl Patience {
         };
         if expired.was_starved() {
             self.limits.note_own_failure(format!(
-                "the harness or a broker could not run for most of a wait for {}; repeat the cases on a \
-                 machine with less load",
+                "the harness or a broker could not run for most of a wait for {}; repeat the cases \
+                 on a machine with less load",
                 expired.limit()
             ));
         }
