@@ -37,10 +37,12 @@ mod project;
 mod reproduction;
 mod spared;
 mod support;
+mod syncs;
 mod target;
 #[path = "../target_file/mod.rs"]
 mod target_file;
 mod terminal;
 mod throttling;
+mod time_limits;
 mod unusual_brokers;
 mod verdicts;

@@ -3,6 +3,7 @@
 use std::ffi::CString;
 use std::fs::{self, File, OpenOptions};
 use std::io::{BufRead, BufReader, Read, Write};
+use std::os::fd::AsRawFd as _;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
@@ -22,6 +23,7 @@ struct Disk {
     input: Option<ChildStdin>,
     output: BufReader<ChildStdout>,
     at: PathBuf,
+    socket: PathBuf,
     _place: tempfile::TempDir,
 }
 
@@ -54,6 +56,7 @@ impl Disk {
             input: process.stdin.take(),
             output: BufReader::new(process.stdout.take().unwrap()),
             process,
+            socket: spec.sync_socket(),
             at: spec.at,
             _place: place,
         };
@@ -322,4 +325,65 @@ pub fn a_sector_shows_no_cut_without_the_writes_before_it() {
     disk.order(DiskOrder::LosePower { torn: false });
     assert_eq!(&read(&path)[..7], b"new\0\0\0\0");
     disk.end();
+}
+
+impl Disk {
+    /// Runs a shell script whose `sync` and `syncfs` go to this disk. Returns whether it succeeded.
+    fn runs(&self, script: &str) -> bool {
+        let mut command = Command::new(AGENT);
+        command.arg("with-disk").arg("--socket").arg(&self.socket);
+        command
+            .args(["--", "sh", "-c", script])
+            .current_dir(&self.at);
+        command.status().unwrap().success()
+    }
+
+    /// Whether a new file in a new directory survives a power loss after `then`.
+    fn keeps(&mut self, then: impl FnOnce(&Self)) -> bool {
+        let dir = tempfile::tempdir_in(&self.at).unwrap().keep();
+        fs::write(dir.join("log"), "record").unwrap();
+        then(self);
+        self.order(DiskOrder::LosePower { torn: false });
+        fs::read(dir.join("log")).is_ok_and(|bytes| bytes == b"record")
+    }
+}
+
+pub fn sync_and_syncfs_reach_only_the_callers_own_disk() {
+    let mut disk = Disk::mount(false);
+    let other = Disk::mount(false);
+    assert!(disk.keeps(|disk| assert!(disk.runs("sync"))));
+    assert!(disk.keeps(|disk| assert!(disk.runs("sync -f ."))));
+    assert!(!disk.keeps(|disk| assert!(disk.runs("sync -f /proc"))));
+    assert!(!disk.keeps(|_| assert!(other.runs("sync"))));
+    assert!(!disk.keeps(|disk| nix::unistd::syncfs(File::open(&disk.at).unwrap()).unwrap()));
+
+    disk.order(DiskOrder::FailSync(true));
+    assert!(!disk.keeps(|disk| assert!(!disk.runs("sync -f ."))));
+    let report = disk.ask(&DiskRequest::Report);
+    assert_eq!((report.syncs, report.failed_syncs), (2, 1));
+    other.end();
+    disk.end();
+}
+
+pub fn syncfs_covers_mapped_pages() {
+    for mut disk in [Disk::mount(false), Disk::mount_cached()] {
+        let file = create(&disk.file("index"));
+        file.set_len(1).unwrap();
+        let access = libc::PROT_READ | libc::PROT_WRITE;
+        // SAFETY: one byte of a new mapping is written, and the file has that byte.
+        let page = unsafe {
+            let anywhere = std::ptr::null_mut();
+            let page = libc::mmap(anywhere, 1, access, libc::MAP_SHARED, file.as_raw_fd(), 0);
+            assert_ne!(page, libc::MAP_FAILED);
+            page.cast::<u8>().write(7);
+            page
+        };
+        assert!(disk.runs("sync -f ."));
+        // SAFETY: the page is not used again.
+        assert_eq!(unsafe { libc::munmap(page, 1) }, 0);
+        drop(file);
+        disk.order(DiskOrder::LosePower { torn: false });
+        assert_eq!(read(&disk.file("index")), [7]);
+        disk.end();
+    }
 }

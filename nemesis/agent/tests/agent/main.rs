@@ -101,6 +101,22 @@ fn preallocated_space_can_be_written_on_a_full_disk() {
 
 #[needs(namespaces, fuse)]
 #[test]
+fn sync_and_syncfs_reach_only_the_callers_own_disk() {
+    let name = "sync_and_syncfs_reach_only_the_callers_own_disk";
+    inside(name, disks::sync_and_syncfs_reach_only_the_callers_own_disk);
+}
+
+#[needs(namespaces, fuse)]
+#[test]
+fn syncfs_covers_mapped_pages() {
+    inside(
+        "syncfs_covers_mapped_pages",
+        disks::syncfs_covers_mapped_pages,
+    );
+}
+
+#[needs(namespaces, fuse)]
+#[test]
 fn a_refused_call_is_reported() {
     let name = "a_refused_call_is_reported";
     inside(name, disks::a_refused_call_is_reported);

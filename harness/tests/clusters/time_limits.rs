@@ -1,0 +1,134 @@
+//! The recovery limit, on a broker that is silent for a while after the last fault: because it is
+//! frozen, spins, or gets no CPU.
+
+use std::fs;
+use std::io::{BufRead as _, BufReader};
+use std::path::Path;
+use std::process::{Command, Output, Stdio};
+
+use serde_json::Value as Json;
+use tempfile::TempDir;
+use test_needs::needs;
+
+use crate::support::{HARNESS, assert_exit, harness, stored_text};
+
+const STALLED: i32 = 4;
+const FLAGS: &str = "--runtime namespaces --batch 1 --rate 20 --size 100..200 --partitions 1 \
+    --producers 1 --trickles 1 --members 0 --no-restart --compare-replicas off";
+const SHORT_FAULT: &str = "
+[[fault]]
+at-ms = 200
+for-ms = 300
+kind = 'pause'
+target = { role = 'node', node = 1 }
+";
+const FREEZE: &str = "kill -STOP $$; sleep 14; kill -CONT $$";
+
+/// Runs one broker. Beside it, `script` begins a second after the fault, with its id in `$$`.
+fn run_with(script: &str, flags: &str, at_start: impl FnOnce(&Path)) -> (TempDir, Output) {
+    let dir = tempfile::tempdir().unwrap();
+    let at = |name: &str| dir.path().join(name);
+    let start = format!(
+        "(until test -e healed; do sleep 0.1; done; sleep 1; {script}) &
+         exec {HARNESS} broker \"$@\""
+    );
+    let target = "
+        command = ['sh', 'start.sh', '--data-dir={{ data }}', '--client-listen=0.0.0.0:9092',
+                   '--client-advertised={{ advertised }}']
+        ports = { client = 9092 }
+        brokers = 1";
+    fs::write(at("start.sh"), start).unwrap();
+    fs::write(at("target.toml"), target).unwrap();
+    fs::write(at("fault.toml"), SHORT_FAULT).unwrap();
+
+    let files = "--target target.toml --schedule fault.toml --out results";
+    let mut command = harness(&format!("{FLAGS} {files} {flags}"));
+    command.current_dir(dir.path());
+    command.stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut run = command.spawn().unwrap();
+    let mut printed = String::new();
+    let mut at_start = Some(at_start);
+    for line in BufReader::new(run.stderr.take().unwrap()).lines() {
+        let line = line.unwrap();
+        if let Some(at_start) = at_start.take_if(|_| line.contains("healed")) {
+            fs::write(at("healed"), "").unwrap();
+            at_start(dir.path());
+        }
+        printed += &format!("{line}\n");
+    }
+    let mut output = run.wait_with_output().unwrap();
+    output.stderr = printed.into_bytes();
+    (dir, output)
+}
+
+fn history(dir: &TempDir) -> Vec<Json> {
+    let text = stored_text(&dir.path().join("results"), "history.jsonl");
+    let events = text.lines().map(|line| serde_json::from_str(line).unwrap());
+    events.collect()
+}
+
+/// The main phase ends during the freeze, or waits for messages, or would outlast the freeze.
+#[needs(namespaces)]
+#[test]
+fn a_frozen_broker_gains_no_time_from_its_clients_or_from_the_main_phase() {
+    for length in [
+        "--time 4 --messages 1 --recovery-limit 4s",
+        "--time 4 --messages 200 --recovery-limit 8s",
+        "--time 25 --messages 1 --recovery-limit 4s",
+    ] {
+        let (_, output) = run_with(FREEZE, length, |_| {});
+        assert_exit(&output, STALLED, "--recovery-limit");
+    }
+}
+
+#[needs(namespaces)]
+#[test]
+fn the_recorded_recovery_counts_from_the_healing() {
+    let (dir, output) = run_with(FREEZE, "--time 4 --messages 1", |_| {});
+    assert_exit(&output, 0, "Valid");
+    let history = history(&dir);
+    let first = |key: &str, value: &str| history.iter().find(|event| event[key] == value).unwrap();
+    let seconds = |event: &Json| event["time"].as_f64().unwrap() / 1e9;
+    let recovered = first("f", "recovered");
+    let took = seconds(recovered) - seconds(first("value", "healed"));
+    let recorded = recovered["value"]["seconds"].as_f64().unwrap();
+    assert!(
+        took > 5.0 && (took - recorded).abs() < 1.0,
+        "{took} {recorded}"
+    );
+}
+
+#[needs(namespaces)]
+#[test]
+fn a_broker_that_spins_in_more_processes_than_there_are_cores_is_stalled() {
+    let spin =
+        "for _ in $(seq $(($(nproc) * 2))); do timeout 14 sh -c 'while :; do :; done' & done";
+    let script = format!("{spin}; {FREEZE}");
+    let (_, output) = run_with(&script, "--time 4 --messages 1 --recovery-limit 4s", |_| {});
+    assert_exit(&output, STALLED, "--recovery-limit");
+}
+
+#[needs(namespaces)]
+#[test]
+fn a_starved_broker_is_not_stalled() {
+    let yield_cpu = "taskset -a -p 1 $$; chrt -a -i -p 0 $$";
+    // Each busy loop weighs 340 times as much as a thread of the broker, in the same session.
+    let loops = "for _ in $(seq 12); do timeout 14 sh -c 'while :; do :; done' & done; wait";
+    let mut load = None;
+    let start_load = |_: &Path| {
+        let mut command = Command::new("taskset");
+        load = Some(command.args(["1", "sh", "-c", loops]).spawn().unwrap());
+    };
+    let flags = "--time 4 --messages 1 --recovery-limit 5s";
+    let (dir, output) = run_with(yield_cpu, flags, start_load);
+    load.unwrap().wait().unwrap();
+    assert_exit(&output, 0, "Valid");
+    let history = history(&dir);
+    let starved = history
+        .iter()
+        .filter(|event| event["value"]["kind"] == "starved");
+    let seconds: f64 = starved
+        .filter_map(|event| event["value"]["seconds"].as_f64())
+        .sum();
+    assert!(seconds > 5.0, "{seconds}");
+}
