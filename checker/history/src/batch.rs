@@ -167,6 +167,8 @@ pub struct Batch {
     pub(crate) errors: Vec<Json>,
     /// How often each unknown operation occurred.
     pub(crate) unknown: BTreeMap<String, u64>,
+    /// The first of them that has sends or polls.
+    pub(crate) unknown_with_messages: Option<String>,
     key_texts: FxHashMap<Vec<u8>, KeyId>,
     /// Recently seen keys.
     pub(crate) recent_keys: RecentKeys,

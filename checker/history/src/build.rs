@@ -95,6 +95,9 @@ impl Builder {
         for (name, count) in mem::take(&mut batch.unknown) {
             *self.history.unknown_functions.entry(name).or_insert(0) += count;
         }
+        if let Some(name) = batch.unknown_with_messages.take() {
+            self.history.unknown_with_messages.get_or_insert(name);
+        }
         let (mut runs, mut records) = (0, 0);
         let mut events = mem::take(&mut batch.events);
         for event in events.drain(..) {

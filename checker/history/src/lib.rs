@@ -137,6 +137,8 @@ pub struct History {
     pub in_transactions: bool,
     /// How often each unknown operation occurred.
     pub unknown_functions: BTreeMap<String, u64>,
+    /// The first of them whose value has sends or polls, which no check has seen.
+    pub unknown_with_messages: Option<String>,
     /// Number of events (lines) read.
     pub events: u32,
     /// Client events by type, excluding those of the sampler and the nemesis.

@@ -27,18 +27,26 @@ fn missed_kinds(history: &History, faults: &[Fault]) -> Vec<String> {
         return Vec::new();
     }
     let mut missed = Vec::new();
+    let mut absent = Vec::new();
     for kind in history.asked().unwrap_or_default().faults {
         let mut of_kind = faults.iter().filter(|fault| fault.window.fault == kind);
         if of_kind.clone().any(|fault| fault.effective.is_some()) {
             continue;
         }
         let kind = visible(&kind);
-        let why = of_kind.next().map(|fault| fault.why_skipped(history));
-        missed.push(match why {
-            Some(Some(why)) => format!("no `{kind}` fault took effect ({})", clip(why, 300)),
-            Some(None) => format!("no `{kind}` fault took effect"),
-            None => format!("no `{kind}` fault was started (a longer --time leaves room for one)"),
-        });
+        match of_kind.next().map(|fault| fault.why_skipped(history)) {
+            Some(Some(why)) => {
+                missed.push(format!("no {kind} fault took effect ({})", clip(why, 300)))
+            }
+            Some(None) => missed.push(format!("no {kind} fault took effect")),
+            None => absent.push(kind),
+        }
+    }
+    if !absent.is_empty() {
+        let kinds = absent.join(" or ");
+        missed.push(format!(
+            "no {kinds} fault was started, which needs a longer run (--time)"
+        ));
     }
     missed
 }
@@ -88,8 +96,8 @@ mod tests {
         assert_eq!(with(&["latency"]).verdict, Conclusion::Valid);
         let missed = with(&["latency", "memory", "pause"]);
         assert_eq!(missed.verdict, Conclusion::Vacuous);
-        assert!(missed.sentence.contains("no `memory` fault took effect"));
-        assert!(missed.sentence.contains("no `pause` fault was started"));
+        assert!(missed.sentence.contains("no memory fault took effect"));
+        assert!(missed.sentence.contains("no pause fault was started"));
     }
 
     #[test]
@@ -123,6 +131,21 @@ mod tests {
             let verdict = judged(json!({}), &[note(fields.clone())], &[]);
             assert_eq!(verdict.verdict, expected, "{fields}");
         }
+    }
+
+    #[test]
+    fn a_history_with_messages_that_were_not_read_is_not_valid() {
+        let unknown = |value: Json| {
+            json!({"process": 2, "type": "ok", "f": "produce", "value": value}).to_string()
+        };
+        let with = |value: Json| judged(json!({}), &[unknown(value)], &[]).verdict;
+        assert_eq!(with(json!([["send", "x", [5, 2]]])), Conclusion::Unknown);
+        assert_eq!(with(json!([["sleep", 5]])), Conclusion::Valid);
+
+        let mut history = script("0 ok send x=1@0\n1 ok poll x:1@0");
+        history.truncated = true;
+        let verdict = check(&history, &Options::default()).expect("a verdict");
+        assert_eq!(verdict.verdict, Conclusion::Unknown);
     }
 
     #[test]

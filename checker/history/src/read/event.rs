@@ -286,6 +286,15 @@ fn function<'a>(scanner: &mut Scanner<'a>) -> Scan<(Function, &'a [u8])> {
     Ok((function, name))
 }
 
+/// Whether a value begins with a send or a poll.
+fn has_messages(mut value: Scanner) -> bool {
+    let is_list_of_lists = value.eat(b'[') && value.eat(b'[');
+    is_list_of_lists
+        && value
+            .text()
+            .is_ok_and(|name| name == "send" || name == "poll")
+}
+
 #[inline]
 fn value_field(batch: &mut Batch, scanner: &mut Scanner, fields: &mut Fields) -> Scan<()> {
     match (fields.kind, fields.function, fields.process) {
@@ -410,7 +419,15 @@ fn finish(batch: &mut Batch, scanner: &Scanner, mut fields: Fields) -> Scan<()> 
                 detail.other.insert("value".to_owned(), value);
                 detail.function_name = Some(name.into_owned());
             }
-            None => batch.count_unknown(&name),
+            None => {
+                batch.count_unknown(&name);
+                if fields
+                    .value_at
+                    .is_some_and(|at| has_messages(scanner.moved_to(at)))
+                {
+                    batch.unknown_with_messages.get_or_insert(name.into_owned());
+                }
+            }
         }
     }
     let head = Head {

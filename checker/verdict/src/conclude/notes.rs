@@ -5,7 +5,7 @@ use checker_analysis::excuses::Excuse;
 use checker_analysis::profile::{self, Allowed, AppliedProfile, Profile};
 use checker_analysis::read_skew::{Looked, OPERATIONS_MAX};
 use checker_analysis::{Evidence, Findings, Kind};
-use checker_base::text::{as_clause, plural};
+use checker_base::text::{as_clause, clip, plural, visible};
 use checker_history::declarations::{SEARCH_TOLERANCE, VISIBILITY_DELAY};
 use checker_history::note::Consequence;
 use checker_history::observation::NOTE;
@@ -52,6 +52,12 @@ pub static NOTE_KINDS: &[NoteKind] = &[
         consequence: Consequence::Unknown,
         about: "A setting of the history has an invalid value, so a check may be missing",
         of: |checked| settings::invalid(checked.history()),
+    },
+    NoteKind {
+        name: "unread-events",
+        consequence: Consequence::Unknown,
+        about: "The last line is cut off, or an unknown operation has sends or polls",
+        of: |checked| on_unread_events(checked.history()),
     },
     NoteKind {
         name: "how-it-was-read",
@@ -139,15 +145,28 @@ fn explanations(checked: &CheckedHistory) -> Vec<String> {
 
 /// The notes that need no check.
 pub(crate) fn on_history(history: &History) -> Vec<String> {
-    [settings::invalid(history), on_reading(history)].concat()
+    [
+        settings::invalid(history),
+        on_unread_events(history),
+        on_reading(history),
+    ]
+    .concat()
+}
+
+fn on_unread_events(history: &History) -> Vec<String> {
+    let mut notes = Vec::from_iter(history.truncated.then(|| CUT_OFF.to_owned()));
+    if let Some(name) = &history.unknown_with_messages {
+        notes.push(format!(
+            "The messages of the operation `{}` were not checked; name it `send`, `poll` or `txn`.",
+            visible(&clip(name, 60))
+        ));
+    }
+    notes
 }
 
 fn on_reading(history: &History) -> Vec<String> {
     let mut notes = settings::misspelled(history);
     notes.extend(history.remarks.iter().cloned());
-    if history.truncated {
-        notes.push(CUT_OFF.to_owned());
-    }
     if let Some(name) = history.excerpt_for() {
         notes.push(match Kind::named(name) {
             Some(_) => format!(
