@@ -70,8 +70,9 @@ pub trait Deployment: Send + Sync {
     /// `bootstrap.servers`, as the containers reach the cluster.
     fn bootstrap(&self) -> &str;
 
-    /// Whether the application's restart policy starts it again after this exit.
-    fn restarts_after(&self, exit_code: Option<i32>) -> bool;
+    /// Whether the application's restart policy starts it again after this exit, if it has made
+    /// so many `restarts` of that container already.
+    fn restarts_after(&self, exit_code: Option<i32>, restarts: u32) -> bool;
 
     /// Starts the services, and creates a container for each instance.
     async fn prepare(&self, instances: &[InstanceSettings]) -> Result<(), String>;

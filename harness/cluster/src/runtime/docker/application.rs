@@ -263,10 +263,10 @@ impl Deployment for Deployed {
         &self.gateway.bootstrap
     }
 
-    fn restarts_after(&self, exit_code: Option<i32>) -> bool {
+    fn restarts_after(&self, exit_code: Option<i32>, restarts: u32) -> bool {
         match &self.recipe {
             Recipe::Image(_) => false,
-            Recipe::Project(project) => project.restart_policy.applies_to(exit_code),
+            Recipe::Project(project) => project.restart_policy.applies_to(exit_code, restarts),
         }
     }
 

@@ -104,6 +104,7 @@ struct Slot {
     /// `None` while it is down. Whoever ends it takes it from here first, so that no other exit is
     /// mistaken for its own.
     current: Mutex<Option<Instance>>,
+    restarts_by_policy: AtomicU32,
     /// A fault keeps it down.
     is_held: AtomicBool,
     /// It has exited with code 0, as it may.
@@ -160,6 +161,7 @@ impl Application {
                     position,
                     variables: environment.variables,
                     current: Mutex::default(),
+                    restarts_by_policy: AtomicU32::new(0),
                     is_held: AtomicBool::new(false),
                     has_finished: AtomicBool::new(false),
                     zombie_since: Mutex::default(),
@@ -240,7 +242,7 @@ impl Application {
             return;
         }
         let is_zombie = slot.may_have_been_fenced();
-        if !has_finished && (self.restarts || is_zombie || self.has_policy_for(code)) {
+        if !has_finished && (self.restarts || is_zombie || self.has_policy_for(slot, code)) {
             let when = if is_zombie { " as a zombie" } else { "" };
             let what = format!("{subject} exited{how}{when}, and was started again.");
             return self.restart(slot, &capitalised(&what)).await;
@@ -269,7 +271,7 @@ impl Application {
 
     /// Whether a container's restart policy starts it again. One that always exits at once is given
     /// up, unless a trial will do that.
-    fn has_policy_for(&self, code: Option<i32>) -> bool {
+    fn has_policy_for(&self, slot: &Slot, code: Option<i32>) -> bool {
         let Launch::Containers(deployment, _) = &self.launch else {
             return false;
         };
@@ -277,7 +279,8 @@ impl Application {
             self.has_lasted.store(true, Ordering::Release);
         }
         let may_recover = self.resumption.is_some() || self.has_lasted.load(Ordering::Acquire);
-        deployment.restarts_after(code) && (may_recover || !self.keeps_exiting())
+        let restarts = slot.restarts_by_policy.fetch_add(1, Ordering::AcqRel);
+        deployment.restarts_after(code, restarts) && (may_recover || !self.keeps_exiting())
     }
 
     async fn restart(&self, slot: &Slot, what: &str) {
