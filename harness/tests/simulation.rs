@@ -5,6 +5,8 @@
 mod agreement;
 #[path = "simulation/aimed.rs"]
 mod aimed;
+#[path = "simulation/asked.rs"]
+mod asked;
 #[path = "simulation/binary.rs"]
 mod binary;
 #[path = "simulation/chains.rs"]

@@ -149,7 +149,7 @@ impl Subject {
         args.set_faults(plan.faults.clone());
         args.chains.clone_from(&plan.chains);
         let drawn = plan.settings.iter().map(|setting| setting.flag.name);
-        args.make_optional(drawn.chain([flags::NEMESIS.name]));
+        args.make_optional(drawn.chain([flags::NEMESIS.name, flags::TIME.name]));
         args.validate()?;
         args.resolve(seed).check_broker_config()?;
         let schedule = schedule_of(&args, seed).map_err(|error| error.to_string())?;

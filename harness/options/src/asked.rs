@@ -1,26 +1,29 @@
 //! What the user has asked of a run, as opposed to what the harness has chosen by itself.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use checker_history::note::Asked;
-use harness_base::flag::Scope;
+use harness_base::flag::{Scope, Settings};
 
-use super::flags::{NEMESIS, OPTIONAL};
-use super::{Choice, RunOptions};
+use super::flags::{NEMESIS, OPTIONAL, SCHEDULE, TIME};
+use super::{Choice, RunOptions, schedule_spec};
 
 impl RunOptions {
     pub(super) fn asked(&self) -> Asked {
         let mut optional = self.get(&OPTIONAL).unwrap_or_default();
         optional.insert(OPTIONAL.name);
         // A replay has named kinds in force, even if `all` has drawn them.
-        let nemesis = self.iter().find(|setting| setting.is(&NEMESIS));
-        let nemesis = nemesis.cloned().into_iter().collect();
-        if Self::new(nemesis).nemesis_choice() != Choice::Named {
+        let given: Settings = self.iter().cloned().collect();
+        if given
+            .get(&NEMESIS)
+            .is_some_and(|list| list.1 != Choice::Named)
+        {
             optional.insert(NEMESIS.name);
         }
 
-        let given = self.iter().map(|setting| setting.flag);
-        let lasting = given.filter(|flag| flag.scope != Scope::Invocation);
+        let flags = given.iter().map(|setting| setting.flag);
+        let lasting = flags.filter(|flag| flag.scope != Scope::Invocation);
         let mut flags: BTreeSet<_> = lasting.map(|flag| flag.name).collect();
         flags.insert(NEMESIS.name);
         flags.retain(|name| !optional.contains(name));
@@ -35,8 +38,17 @@ impl RunOptions {
         }
     }
 
-    fn nemesis_choice(&self) -> Choice {
-        self.get(&NEMESIS).map_or(Choice::Named, |list| list.1)
+    /// Lengthens the default main phase, so that each fault that `--nemesis` names fits into it.
+    pub fn leave_time_for_faults(&mut self) {
+        let is_named = self
+            .get(&NEMESIS)
+            .is_some_and(|list| list.1 == Choice::Named);
+        let are_drawn = self.faults.is_none() && !self.is_given(&SCHEDULE);
+        if is_named && are_drawn && !self.is_given(&TIME) {
+            let seconds = schedule_spec(self).time_for_every_kind_ms().div_ceil(1_000);
+            let time = self.get(&TIME).max(Duration::from_secs(seconds));
+            self.derive(&TIME, time);
+        }
     }
 
     /// Lets the run leave out these flags too.
@@ -76,6 +88,23 @@ mod tests {
         assert!(run.asked().faults.is_empty());
         run.set_faults(crate::schedule_of(&run, 1).expect("a schedule").faults);
         assert!(run.asked().faults.is_empty());
+    }
+
+    #[test]
+    fn the_default_time_has_room_for_each_named_kind() {
+        for (flags, seconds) in [
+            ("--nemesis=kill,pause,partition", 36),
+            ("--nemesis=kill,pause,partition,slow-disk,stop", 56),
+            ("--nemesis=kill,pause,stop,partition --overlap", 47),
+        ] {
+            let run = options(&format!("--runtime=sim {flags}")).sized();
+            assert_eq!(run.get(&TIME).as_secs(), seconds, "{flags}");
+            for seed in 0..200 {
+                let faults = crate::schedule_of(&run, seed).expect("a schedule").faults;
+                let kinds: BTreeSet<_> = faults.iter().map(|fault| fault.action.kind()).collect();
+                assert_eq!(kinds.len(), run.nemesis().0.len(), "{flags}, seed {seed}");
+            }
+        }
     }
 
     #[test]

@@ -107,7 +107,7 @@ pub fn examine(settings: Settings, try_agents: bool) -> Result<Vec<Availability>
 pub fn why_not(args: &RunOptions, open: Option<&OpenDriver>, kind: FaultKind) -> Option<String> {
     let mut args = args.clone();
     args.set_nemesis(vec![kind], Choice::Named);
-    args.leave_time_for_upgrade();
+    args.leave_time_for_faults();
     let why = args.validate().err().or_else(|| {
         let restarts = Restarts {
             open: open?,

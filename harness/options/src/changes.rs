@@ -1,10 +1,8 @@
 //! The faults that change a cluster in use, and the flags that they need.
 
-use std::time::Duration;
-
 use nemesis_core::{Action, Capability, Fault, FaultKind};
 
-use super::{Choice, RunOptions, RuntimeName, flags, schedule_spec};
+use super::{Choice, RunOptions, RuntimeName, flags};
 
 impl RunOptions {
     fn has_fault(&self, kind: FaultKind) -> bool {
@@ -17,15 +15,6 @@ impl RunOptions {
         self.has_fault(FaultKind::Upgrade)
             && self.faults.is_none()
             && !self.is_given(&flags::SCHEDULE)
-    }
-
-    /// Lengthens the default main phase, so that a rolling upgrade fits into it.
-    pub fn leave_time_for_upgrade(&mut self) {
-        if self.draws_upgrade() && !self.is_given(&flags::TIME) {
-            let seconds = schedule_spec(self).time_for_upgrade_ms().div_ceil(1_000);
-            let time = self.get(&flags::TIME).max(Duration::from_secs(seconds));
-            self.derive(&flags::TIME, time);
-        }
     }
 
     pub(super) fn validate_changes(&self) -> Result<(), String> {

@@ -56,7 +56,7 @@ pub fn open_with(args: &mut RunOptions, lock: bool) -> Result<Option<OpenDriver>
         return Err((Exit::Usage, why));
     }
     args.derive(&flags::BROKERS, brokers);
-    args.leave_time_for_upgrade();
+    args.leave_time_for_faults();
     args.driver_services = Some(driver.services());
     // Only now can a schedule file be checked against the cluster's brokers and services.
     let checked = args.read_schedule();

@@ -37,7 +37,7 @@ impl RunOptions {
             .get(&flags::BROKER_BINARY)
             .as_deref()
             .is_some_and(lacks_groups);
-        sized.leave_time_for_upgrade();
+        sized.leave_time_for_faults();
         sized
     }
 
@@ -297,6 +297,7 @@ impl RunOptions {
         // Batches are already as small as a trickle producer's.
         args.derive_default(&flags::TRICKLES, 0);
         args.derive_default(&flags::SIZE, 100..=1000);
+        args.leave_time_for_faults();
         args
     }
 

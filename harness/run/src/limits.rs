@@ -26,6 +26,7 @@ harness_base::flags! {
     /// 0 turns the check off.
     FAILOVER_LIMIT: Flag<Duration> = Flag::duration(LimitKind::Failover.flag(), FAILOVER_LIMITS)
         .default("0")
+        .in_hunts(InHunts::Anywhere)
         .drawn("12s more than four failovers take, in plans with a long outage", |draw, _| {
             if draw.theme == Theme::Outage {
                 draw.set(&FAILOVER_LIMIT, Duration::from_secs(draw.speed.failover_limit()));

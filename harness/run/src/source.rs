@@ -92,21 +92,27 @@ fn with_localhost(
     let lacking = faults
         .iter()
         .find(|fault| fault.fidelity(local.platform()).is_none());
-    let fix = match (choice, lacking) {
+    match (choice, lacking) {
         (RuntimeChoice::Auto, None) => {
             let mut selected = block_on(runtime::select_for(RuntimeChoice::Only(local), faults))??;
             selected.why = "the application can then reach services on localhost".to_owned();
-            return Ok(selected);
+            Ok(selected)
         }
-        (RuntimeChoice::Auto, Some(fault)) => format!("leave out the fault `{fault}`"),
-        (RuntimeChoice::Only(_), _) => "use --runtime docker or local".to_owned(),
-    };
-    note!(
-        Advice,
-        "the application runs in the cluster's network namespace, and reaches no database \
-         on localhost; if it needs one, {fix}"
-    );
-    Ok(selected)
+        (RuntimeChoice::Auto, Some(fault)) => bail!(refusal!(
+            ApplicationCutOff,
+            "without Docker, the fault `{fault}` needs a network namespace, in which the \
+             application reaches no database on localhost; pass --runtime namespaces if it needs \
+             none, or else leave out that fault"
+        )),
+        (RuntimeChoice::Only(_), _) => {
+            note!(
+                Advice,
+                "the application runs in the cluster's network namespace, and reaches no database \
+                 on localhost; if it needs one, use --runtime docker or local"
+            );
+            Ok(selected)
+        }
+    }
 }
 
 /// A runtime in which the harness can start a cluster on this machine.

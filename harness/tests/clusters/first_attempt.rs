@@ -55,6 +55,15 @@ fn a_crash_of_librdkafka_is_reported_with_its_cause_and_can_be_avoided() {
 }
 
 #[test]
+fn a_workload_that_the_versions_rule_out_is_not_passed() {
+    let broker = Scripted::start(|_, _, _, _| None);
+    let flags = format!("{SMALL} --transactions --processors 1 --max-versions OffsetFetch=6");
+    assert_exit(&broker.run(&flags), 3, "the run leaves out --processors");
+    let optional = broker.run(&format!("{flags} --optional processors"));
+    assert_exit(&optional, 0, "Valid");
+}
+
+#[test]
 fn a_broker_whose_metadata_takes_longer_than_a_poll_is_read() {
     let it = Scripted::start(|api, _, _, _| {
         if api == Metadata {

@@ -8,6 +8,7 @@ mod circles;
 mod crates;
 mod guards;
 mod links;
+mod notes;
 mod rules;
 mod source;
 mod test_commands;
@@ -62,6 +63,11 @@ fn only_the_command_line_prints() {
         "a run and the crates below it print nothing",
         guards::printing,
     );
+}
+
+#[test]
+fn every_note_has_a_type() {
+    enforce("no bare note or warning", notes::untyped);
 }
 
 #[test]

@@ -93,6 +93,22 @@ impl ScheduleSpec {
         }
     }
 
+    /// A length of the main phase in which every seed has a fault of each kind, and the whole
+    /// rolling upgrade.
+    #[must_use]
+    pub fn time_for_every_kind_ms(&self) -> u64 {
+        let kinds = KindsByNesting::of(&self.kinds);
+        let (periods, period_ms, last_ms) = if self.overlap {
+            let periods = kinds.outer.len().max(kinds.nested.len());
+            (periods, *HOLD_OUTER_MS.end(), *HOLD_OUTER_MS.start())
+        } else {
+            (self.kinds.len(), *HOLD_ELECTION_MS.end(), MIN_HOLD_MS)
+        };
+        let before_last_ms = periods.saturating_sub(1) as u64 * (period_ms + GAP_MS.end());
+        let all_ms = LEAD_IN_MS.end() + before_last_ms + last_ms + TAIL_MS;
+        all_ms.max(self.time_for_upgrade_ms())
+    }
+
     /// What the spec says about the cluster.
     fn layout(&self) -> Layout {
         let mut layout = Layout::new(self.nodes);

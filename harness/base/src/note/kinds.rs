@@ -38,6 +38,8 @@ kinds! {
         DataAtRisk,
         /// A copied configuration names a bucket, an endpoint or a database outside the test.
         OutsideStorage,
+        /// The runtime that the harness would choose cuts an application off from localhost.
+        ApplicationCutOff,
     }
 
     Vacuous {

@@ -13,7 +13,8 @@ harness_base::flags! {
     Workload;
 
     /// Length of the main phase, in which faults are injected. It is extended until --messages are
-    /// acknowledged, and until its faults are over.
+    /// acknowledged, and until its faults are over. The default grows until each kind that
+    /// --nemesis names fits into it.
     TIME: Flag<Duration> =
         Flag::duration("time", Limits::seconds(1, 86_400).plausible_up_to_seconds(21_600))
             .default("36s")
