@@ -226,6 +226,12 @@ fn settings(
     run.drop_inapplicable(|flag| edits.origin(flag))
         .map_err(anyhow::Error::msg)?;
     edits.check_applied(&run)?;
+    // The default length depends on the release that has drawn the faults.
+    let seconds = config["time-seconds"].as_f64();
+    let time = seconds.and_then(|seconds| std::time::Duration::try_from_secs_f64(seconds).ok());
+    if let Some(time) = time.filter(|_| !run.is_given(&flags::TIME)) {
+        run.derive(&flags::TIME, time);
+    }
     if was_drawn_by_older_release(stored) {
         let names = run.iter().map(|setting| setting.flag.name);
         let drawn = Vec::from_iter(names.filter(|name| !edits.has(name)));
