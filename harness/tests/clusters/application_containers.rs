@@ -2,7 +2,7 @@
 //! programs. `ci/nightly shop` hunts a service with a real database.
 
 use std::fs;
-use std::net::TcpListener;
+use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
@@ -238,9 +238,12 @@ fn a_container_that_keeps_latest_values_is_judged_by_its_final_list() {
 #[test]
 fn containers_reach_a_server_of_the_host_only_if_that_is_allowed() {
     let user = User::new();
-    let format = "--format={{(index .IPAM.Config 0).Gateway}}";
-    let host = engine(&["network", "inspect", "bridge", format]);
-    let database = TcpListener::bind((host.as_str(), 0)).unwrap();
+    // The host has the first address of the engine's own network.
+    let format = "--format={{(index .IPAM.Config 0).Subnet}}";
+    let subnet = engine(&["network", "inspect", "bridge", format]);
+    let first: Ipv4Addr = subnet.split('/').next().unwrap().parse().unwrap();
+    let host = Ipv4Addr::from_bits(first.to_bits() + 1);
+    let database = TcpListener::bind((host, 0)).unwrap();
     database.set_nonblocking(true).unwrap();
     let script = format!("kcat -L -m 1 -b {}; :", database.local_addr().unwrap());
     let project =
