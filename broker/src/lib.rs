@@ -7,6 +7,7 @@ pub mod admin;
 pub mod build;
 pub mod chaos;
 pub mod config;
+mod data_dir;
 pub mod invariants;
 mod logging;
 pub mod node;

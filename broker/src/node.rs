@@ -183,6 +183,7 @@ impl Node {
         let secrets = Secrets::read(&config)?;
         // The id of a new log comes from OS entropy, so that it differs from all others.
         let store = LogStore::open(log_config(&config, Uuid::new_v4()))?;
+        crate::data_dir::protect(&config.data_dir);
         let sockets = listen(&mut config, &store).await?;
         let config = Arc::new(config);
         let options = MetaOptions {

@@ -4,7 +4,7 @@
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, IoSlice, Seek, SeekFrom, Write};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -128,6 +128,18 @@ fn parent(path: &Path) -> &Path {
     }
 }
 
+/// Takes the rights to a directory from its group and from other users. Only its owner can, and
+/// some file systems have no modes, so a failure is only logged.
+pub fn make_private(dir: &Path) {
+    let changed = fs::metadata(dir).and_then(|metadata| match metadata.permissions().mode() {
+        mode if mode & 0o077 == 0 => Ok(()),
+        mode => fs::set_permissions(dir, fs::Permissions::from_mode(mode & !0o077)),
+    });
+    if let Err(error) = changed {
+        tracing::warn!(dir = %dir.display(), %error, "cannot make the directory private");
+    }
+}
+
 impl Storage for Disk {
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         let mut made: Vec<PathBuf> = Vec::new();
@@ -137,6 +149,7 @@ impl Storage for Disk {
             above = parent(above);
         }
         fs::create_dir_all(dir)?;
+        make_private(dir);
         for dir in made.iter().rev() {
             sync_dir(parent(dir))?;
         }

@@ -55,7 +55,8 @@ pub trait File: Send + Sync {
 
 /// A file system.
 pub trait Storage: Send + Sync {
-    /// Durably creates a directory and its parents.
+    /// Durably creates a directory and its parents. The directory becomes private to this user,
+    /// even if it exists.
     ///
     /// # Errors
     /// Any IO error.
