@@ -5,9 +5,8 @@ use harness_kafka::secure::concealed;
 
 /// Says how to repeat the command line in an optimised build, unless this is one.
 pub(crate) fn unoptimised() -> Option<String> {
-    let words = std::env::args()
-        .skip(1)
-        .map(|it| quoted(&concealed::word(&it)).to_string());
+    let words = concealed::arguments().into_iter().skip(1);
+    let words = words.map(|word| quoted(&word));
     cfg!(debug_assertions).then(|| {
         format!(
             "warning: this build is not optimised, and simulates about ten times slower; use: \

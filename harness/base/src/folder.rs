@@ -3,6 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use harness_security::secrets;
 use serde::Serialize;
 
 /// A run's folder under `results/`.
@@ -64,12 +65,12 @@ impl Folder {
         name.to_string_lossy().into_owned()
     }
 
-    /// Writes a file atomically, as indented JSON.
+    /// Writes a file atomically, as indented JSON without secrets.
     pub fn write_json(&self, name: &str, value: &impl Serialize) -> io::Result<()> {
         let half = self.file(&format!(".{name}.half"));
         let mut text = serde_json::to_string_pretty(value)?;
         text.push('\n');
-        std::fs::write(&half, text)?;
+        std::fs::write(&half, secrets::publishable_json(&text))?;
         std::fs::rename(&half, self.file(name))
     }
 

@@ -50,7 +50,6 @@ static HAS_LISTENER: AtomicBool = AtomicBool::new(false);
 static IS_DEFERRED: AtomicBool = AtomicBool::new(false);
 static IS_INTERRUPTED_TWICE: AtomicBool = AtomicBool::new(false);
 static RESTORE_TERMINAL: OnceLock<fn()> = OnceLock::new();
-static WIPE_SECRETS: OnceLock<fn()> = OnceLock::new();
 
 /// Handles the signals from now on, except those that the process ignores, as under `nohup`.
 pub fn install() -> io::Result<()> {
@@ -101,11 +100,6 @@ pub fn is_interrupted() -> bool {
 /// Sets the function that gives the terminal back before the last message.
 pub fn restore_terminal_with(restore: fn()) {
     RESTORE_TERMINAL.get_or_init(|| restore);
-}
-
-/// Sets the function that removes secrets from the files which an interrupted process leaves.
-pub fn wipe_secrets_with(wipe: fn()) {
-    WIPE_SECRETS.get_or_init(|| wipe);
 }
 
 /// Keeps the first signal from ending the process until it is dropped.
@@ -201,9 +195,7 @@ fn take_last_steps() {
         }
         // Beside the message, since either may block.
         thread::scope(|scope| {
-            if let Some(wipe) = WIPE_SECRETS.get() {
-                let _ = thread::Builder::new().spawn_scoped(scope, wipe);
-            }
+            let _ = thread::Builder::new().spawn_scoped(scope, crate::capture::catch_up);
             leftovers::report(&killed, so_far() == Some(Interrupted::Twice));
         });
     });

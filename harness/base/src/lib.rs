@@ -6,7 +6,8 @@
 //! * [`output`], [`mod@notice`], [`exit`], [`invocation`], [`source`]: printing, progress, exit
 //!   codes, the program's name, and errors in TOML files
 //! * [`mod@note`]: notes and warnings, and what follows from each
-//! * [`process`], [`signals`], [`threads`]: child processes and blocking work
+//! * [`process`], [`signals`], [`threads`]: child processes and blocking work; [`capture`]: their
+//!   logs
 //! * [`interrupt`]: what Ctrl-C does
 //! * [`limits`], [`starvation`]: how long a run waits, and the time that does not count
 //! * [`program`], [`supervisor`]: a user's programs; [`containers`]: those in containers
@@ -18,6 +19,7 @@ pub mod notice;
 #[macro_use]
 pub mod note;
 
+pub mod capture;
 mod compat;
 pub mod containers;
 pub mod exit;

@@ -7,6 +7,8 @@ use std::sync::Mutex;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
 use checker_base::text::{visible, without_runner_commands};
+use harness_security::secrets;
+use serde::de::IgnoredAny;
 
 use crate::threads::lock;
 
@@ -34,7 +36,8 @@ macro_rules! to_stdout {
 macro_rules! to_stdout_raw {
     ($($text:tt)*) => {{
         use std::io::Write as _;
-        $crate::output::check_stdout(write!(std::io::stdout(), $($text)*));
+        let text = $crate::output::without_secrets(&format!($($text)*));
+        $crate::output::check_stdout(write!(std::io::stdout(), "{text}"));
     }};
 }
 
@@ -69,7 +72,7 @@ pub(crate) const ERASE_LINE: &str = "\r\x1b[K";
 /// line. An empty line removes it.
 pub fn set_status(line: &str) {
     let mut status = lock(&STATUS);
-    *status = visible(line).replace('\n', " ");
+    *status = visible(&secrets::publishable(line)).replace('\n', " ");
     let _ = std::io::stderr().write_all(format!("{ERASE_LINE}{status}").as_bytes());
 }
 
@@ -92,15 +95,28 @@ pub fn on_github() -> bool {
     std::env::var_os("GITHUB_ACTIONS").is_some_and(|value| value == "true")
 }
 
-/// Makes text safe to print. It may quote brokers and drivers; terminals interpret control
+fn is_json(text: &str) -> bool {
+    let beginnings = ["{", "[{", "[\""];
+    beginnings.iter().any(|start| text.starts_with(start)) && !text.contains('\u{1b}')
+}
+
+/// Masks the secrets in what is printed or stored. JSON stays well-formed.
+#[must_use]
+pub fn without_secrets(text: &str) -> String {
+    let masked = secrets::publishable(text);
+    if masked != text && is_json(text) && serde_json::from_str::<IgnoredAny>(text).is_ok() {
+        return secrets::publishable_json(text);
+    }
+    masked
+}
+
+/// Makes text safe to print. It may quote secrets, brokers and drivers; terminals interpret control
 /// characters, and GitHub's runner executes commands in a step's output.
 #[must_use]
 pub fn for_the_log(text: String) -> String {
+    let text = without_secrets(&text);
     // JSON has escaped what matters, and must keep its meaning.
-    let is_json = ["{", "[{", "[\""]
-        .iter()
-        .any(|start| text.starts_with(start));
-    if is_json && !text.contains('\u{1b}') {
+    if is_json(&text) {
         return without_runner_commands(&text);
     }
     without_runner_commands(&visible(&text.replace("\r\n", "\n")))
@@ -124,7 +140,7 @@ pub struct Lines;
 
 impl Write for Lines {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
-        let text = String::from_utf8_lossy(bytes);
+        let text = secrets::publishable(&String::from_utf8_lossy(bytes));
         // Any escape characters are `tracing`'s colours: it escapes those in messages.
         write_printable(&without_runner_commands(text.trim_end_matches('\n')));
         Ok(bytes.len())

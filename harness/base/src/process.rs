@@ -54,6 +54,8 @@ impl Process {
         let pid = child.id();
         thread::spawn(move || {
             let code = child.wait().ok().and_then(code);
+            // Whoever learns of the exit may look for its reason in the log.
+            crate::capture::catch_up();
             let _ = sender.send(Some(code));
         });
         Self {

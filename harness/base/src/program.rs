@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::fs::{self, File};
-use std::io::{self, Read, Write as _};
+use std::io::{self, Read, Write};
 use std::os::fd::AsFd as _;
 use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
@@ -12,6 +12,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use checker_base::text::{clip, visible};
+use harness_security::secrets::{self, Masking, commands};
 use nix::sys::signal::Signal;
 
 use crate::process::{Process, Spawner};
@@ -39,9 +40,38 @@ pub fn quoted(word: &str) -> String {
     format!("'{}'", word.replace('\'', r"'\''"))
 }
 
-/// Checks that a command line begins with an executable file.
+/// A command line as it is stored and shown: with placeholders for its secrets.
+#[must_use]
+pub fn without_secrets(line: &str) -> String {
+    let Ok(words) = words(line) else {
+        return secrets::masked(line);
+    };
+    let concealed = commands::conceal(&words);
+    if concealed == words {
+        return line.to_owned();
+    }
+    // No shell reads this line, so a placeholder's brackets need no quotes.
+    let spelled = concealed.iter().map(|word| {
+        let bare = word.replace(['[', ']'], "");
+        if quoted(&bare) == bare {
+            word.clone()
+        } else {
+            quoted(word)
+        }
+    });
+    Vec::from_iter(spelled).join(" ")
+}
+
+/// The words that are run: those of a line, with the secrets that were not stored.
+fn words_to_run(line: &str) -> Result<Vec<String>, String> {
+    let words = commands::reveal(&words(line)?)?;
+    secrets::remember_words(&words);
+    Ok(words)
+}
+
+/// Checks that a command line begins with an executable file, and that it lacks no secret.
 pub fn check_exists(line: &str) -> Result<(), String> {
-    let name = words(line)?.into_iter().next().unwrap_or_default();
+    let name = words_to_run(line)?.into_iter().next().unwrap_or_default();
     let path = std::env::var_os("PATH").unwrap_or_default();
     let places = match name.contains('/') {
         true => vec![PathBuf::from(&name)],
@@ -83,7 +113,7 @@ impl Program {
     /// Creates the log, and starts nothing yet.
     pub fn new(line: &str, log: &Path) -> io::Result<Self> {
         Ok(Self {
-            words: words(line).map_err(io::Error::other)?,
+            words: words_to_run(line).map_err(io::Error::other)?,
             log: Log::create(log)?,
             spawner: Spawner::start(),
         })
@@ -129,6 +159,9 @@ impl Program {
             if name.as_encoded_bytes().starts_with(b"HARNESS_INTERNAL_") {
                 command.env_remove(name);
             }
+        }
+        for (name, value) in variables {
+            secrets::remember_variable(name, value);
         }
         let (errors, sink) = io::pipe()?;
         command.envs(variables.iter().cloned()).stderr(sink);
@@ -179,6 +212,21 @@ struct LogState {
     tail: VecDeque<u8>,
 }
 
+/// The way into a log for what has been masked.
+struct Appender(Log);
+
+impl Write for Appender {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.append(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush();
+        Ok(())
+    }
+}
+
 impl Log {
     /// Creates the file, or empties it.
     pub fn create(path: &Path) -> io::Result<Self> {
@@ -194,7 +242,20 @@ impl Log {
         lock(&self.0)
     }
 
+    /// Adds a whole piece of output.
     pub fn write(&self, bytes: &[u8]) {
+        let mut bytes = bytes.to_vec();
+        secrets::hide(&mut bytes);
+        self.append(&bytes);
+    }
+
+    /// A writer for one stream of output.
+    #[must_use]
+    pub fn stream(&self) -> Masking<impl Write + Send + use<>> {
+        Masking::new(Appender(self.clone()))
+    }
+
+    fn append(&self, bytes: &[u8]) {
         let mut state = self.state();
         let room = KEPT_BYTES.saturating_sub(state.total);
         let (head, tail) = bytes.split_at(room.min(bytes.len()));
@@ -219,14 +280,8 @@ impl Log {
     }
 
     fn copy(&self, mut from: impl Read + Send + 'static) -> JoinHandle<()> {
-        let log = self.clone();
-        thread::spawn(move || {
-            let mut buffer = vec![0; 64 << 10];
-            while let Ok(length @ 1..) = from.read(&mut buffer) {
-                log.write(&buffer[..length]);
-            }
-            log.flush();
-        })
+        let mut stream = self.stream();
+        thread::spawn(move || _ = io::copy(&mut from, &mut stream))
     }
 
     /// Its last lines that are not blank, the last one first.

@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::{fmt, io};
 
+use harness_security::secrets;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
@@ -17,12 +18,18 @@ const MESSAGE_MAX: usize = 2_000;
 /// Parsing TOML can take a hundred times the file's size in memory.
 const FILE_MIB_MAX: u64 = 4;
 
-/// Reads a file in UTF-8, or in UTF-16 as Windows saves it.
+/// Reads a file in UTF-8, or in UTF-16 as Windows saves it, and registers its secrets.
 pub fn read(path: &Path) -> io::Result<String> {
-    read_up_to(path, FILE_MIB_MAX)
+    let text = read_up_to(path, FILE_MIB_MAX)?;
+    match toml::from_str(&text) {
+        Ok(document) => secrets::remember_document(&document),
+        // The error will quote a line of it.
+        Err(_) => _ = secrets::remember_in(&text),
+    }
+    Ok(text)
 }
 
-/// [`read`] with another limit on the file's size.
+/// Reads a file of data, with another limit on its size.
 pub fn read_up_to(path: &Path, limit_mib: u64) -> io::Result<String> {
     let bytes = harness_security::file::read(path, limit_mib)?;
     let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
@@ -117,7 +124,7 @@ impl<'a> Text<'a> {
             column,
             what: what.into(),
             // A tab counts as one column.
-            shown: shown.replace('\t', " "),
+            shown: secrets::publishable(shown).replace('\t', " "),
             width: marked.map_or(1, |text| text.chars().count().max(1)),
         }
     }

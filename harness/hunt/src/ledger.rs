@@ -176,7 +176,8 @@ impl Ledger {
     pub fn write(&self, path: &Path) -> io::Result<()> {
         let mut unfinished = path.as_os_str().to_owned();
         unfinished.push(".new");
-        std::fs::write(&unfinished, serde_json::to_string_pretty(self)? + "\n")?;
+        let text = serde_json::to_string_pretty(self)? + "\n";
+        std::fs::write(&unfinished, harness_base::output::without_secrets(&text))?;
         std::fs::rename(&unfinished, path)
     }
 

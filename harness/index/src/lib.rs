@@ -186,6 +186,7 @@ fn write_file(path: &Path, text: &str) -> anyhow::Result<()> {
 fn replace(path: &Path, text: &str) -> anyhow::Result<()> {
     // A process id would not be unique among containers that share a volume.
     let half = path.with_file_name(format!(".{}.half", uuid::Uuid::new_v4()));
+    let text = harness_base::output::without_secrets(text);
     let written = std::fs::write(&half, text).and_then(|()| std::fs::rename(&half, path));
     written
         .inspect_err(|_| _ = std::fs::remove_file(&half))

@@ -96,7 +96,6 @@ pub fn learn_client_features(settings: &mut Settings) -> Result<(), (Exit, Strin
     let Some(command) = command.filter(|_| !settings.is_given(&flags::DRY_RUN)) else {
         return Ok(());
     };
-    super::remember_secrets(&command);
     let exists = program::check_exists(&command);
     exists.map_err(|why| (Exit::Usage, format!("--client-command: {why}")))?;
     let mut given = Given::default();

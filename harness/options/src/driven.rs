@@ -9,7 +9,6 @@ use harness_cluster::runtime::docker::ComposeDriver;
 use harness_cluster::runtime::driver::pods::Reach;
 use harness_run::OpenDriver;
 use harness_run::safety::{self, Restarts};
-use harness_security::secrets;
 use nemesis_core::Capability;
 use nemesis_core::{Action, FaultKind, Listener};
 
@@ -129,7 +128,7 @@ pub fn keep_container_logs(
 /// Stores a container's log, and quotes both ends: a wrong setting is usually reported first.
 fn keep_log(folder: &Folder, container: &str, log: &[u8]) -> String {
     const AT_EACH_END: usize = 3;
-    let log = secrets::hidden(&String::from_utf8_lossy(log));
+    let log = String::from_utf8_lossy(log).into_owned();
     let file = format!("brokers/{container}.log");
     let place = match std::fs::write(folder.file(&file), &log) {
         Ok(()) => folder.shown(&file),

@@ -56,9 +56,7 @@ pub use harness_workload::workloads::{SubVia, Workload};
 pub use odd_list::ODDITIES;
 pub use odd_list::OddList;
 pub use plan::{Plan, Step};
-pub use programs::{
-    add_defaults_of_programs, command_of_file, defaults_of_programs, remember_secrets,
-};
+pub use programs::{add_defaults_of_programs, command_of_file, defaults_of_programs};
 pub use promise::Facts;
 pub use run_options::RunOptions;
 pub use schedule::chains_of;

@@ -12,7 +12,6 @@ use harness_base::program;
 use harness_base::source::SourceError;
 use harness_cluster::runtime::docker::application;
 use harness_run::Config;
-use harness_security::secrets;
 use harness_workload::workloads::{
     APPLICATION, ApplicationFile, ApplicationTopics, CLIENT_COMMAND, DELETE_RECORDS, EXEC,
     GUARANTEE, IN_CONTAINER, IN_ORDER, INPUT_RATE, VERIFIABLE_CONSUMER, VERIFIABLE_PRODUCER,
@@ -231,7 +230,6 @@ impl RunOptions {
             if is_client || !line.is_empty() && !is_in_container {
                 program::check_exists(line).map_err(|why| format!("{name}: {why}"))?;
             }
-            remember_secrets(line);
             let is_verifiable = is_client && flag.name != CLIENT_COMMAND.name;
             let has_numbers = is_verifiable || spec.flags.text(&GUARANTEE).is_some();
             let other = match () {
@@ -265,10 +263,4 @@ impl RunOptions {
         };
         Err(why.to_owned())
     }
-}
-
-/// Registers the secrets of a command line. Quoting hides those inside one of its words.
-pub fn remember_secrets(line: &str) {
-    secrets::remember_in(line);
-    secrets::remember_in(&program::words(line).unwrap_or_default().join(" "));
 }

@@ -5,6 +5,7 @@ use std::ops::{Deref, DerefMut};
 use clap::{Args as _, FromArgMatches as _};
 use harness_base::flag::Settings;
 use harness_kafka::secure::{Access, concealed};
+use harness_security::secrets::MASK;
 use nemesis_core::{Chain, Fault, FaultKind, Service};
 
 use super::client_args::read_broker_config;
@@ -83,6 +84,15 @@ impl RunOptions {
 
     /// Reads the client settings, and the secrets that are omitted from a stored run.
     pub fn read_secrets(&mut self) -> Result<(), String> {
+        let is_masked = |setting: &&harness_base::flag::Setting| {
+            setting.text.contains(MASK) && !setting.flag.is_command()
+        };
+        if let Some(setting) = self.iter().find(is_masked) {
+            return Err(format!(
+                "{setting}: the asterisks stand for a secret that was not stored; put it back in \
+                 the run's run.json and schedule.toml"
+            ));
+        }
         let mut clients = self.clients();
         if self.runtime() == RuntimeName::Sim && clients.is_given() {
             return Err(

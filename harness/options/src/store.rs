@@ -10,6 +10,7 @@ use harness_kafka::secure::concealed;
 use harness_results::confidence::{self, Tally};
 use harness_results::stored::RunFile;
 use harness_run::{IS_DETERMINISTIC, Outcome, environment};
+use harness_security::secrets;
 use nemesis_core::Schedule;
 use nemesis_core::executor::ExecutedFault;
 use serde_json::{Value as Json, json};
@@ -44,8 +45,7 @@ pub fn run_file(args: &RunOptions, seed: u64, start: &Start, outcome: &Outcome) 
     file.seed = Some(seed);
     file.command = Some(repeat::command_of_seed(args, seed));
     file.flags = Some(repeat::flags(args, seed));
-    let words = std::env::args_os().map(|word| concealed::word(&word.to_string_lossy()));
-    file.arguments = words.collect();
+    file.arguments = concealed::arguments();
     let directory = std::env::current_dir().ok();
     file.directory = directory.and_then(|path| path.into_os_string().into_string().ok());
     file.config = summary.settings.clone();
@@ -69,7 +69,7 @@ pub fn schedule(
     schedule: &Schedule,
     executed: Option<&[ExecutedFault]>,
 ) -> anyhow::Result<()> {
-    let toml = repeat::to_toml(args, schedule);
+    let toml = secrets::publishable(&repeat::to_toml(args, schedule));
     std::fs::write(folder.file("schedule.toml"), toml)
         .context("schedule.toml cannot be written")?;
     let mut both = json!({"generated": schedule});
@@ -184,10 +184,13 @@ fn keep_simulated_logs(
 }
 
 fn keep_requests(outcome: &Outcome, folder: &Folder) -> std::io::Result<()> {
-    match &outcome.summary.requests {
-        Some(all) => all.write_to(std::fs::File::create(folder.file(requests::FILE))?),
-        None => Ok(()),
-    }
+    let Some(all) = &outcome.summary.requests else {
+        return Ok(());
+    };
+    let mut lines = Vec::new();
+    all.write_to(&mut lines)?;
+    secrets::mask_json(&mut lines);
+    std::fs::write(folder.file(requests::FILE), lines)
 }
 
 /// Stores a run whose test bed failed, or that died without a verdict.
@@ -197,10 +200,6 @@ pub fn failure(
     folder: Option<&Folder>,
     why: &str,
 ) -> anyhow::Result<Outcome> {
-    // The run may have ended before it could do so.
-    if let Some(folder) = folder {
-        concealed::wipe_logs(folder.path());
-    }
     let mut config = args.resolve(seed);
     config.folder = folder.map(|folder| folder.path().to_owned());
     let failed = Outcome::failed(&config, why)?;

@@ -13,6 +13,7 @@ use anyhow::{Context as _, bail};
 use async_trait::async_trait;
 use checker_history::observation::TESTBED_FAILURE;
 use futures_util::future::OptionFuture;
+use harness_base::capture;
 use harness_base::containers::Deployment;
 use harness_base::folder::Folder;
 use harness_base::history::{self, FINAL_PHASE, Recorder};
@@ -103,7 +104,6 @@ pub async fn run_on(
 ) -> anyhow::Result<Recorded> {
     let folder = config.open_folder()?;
     let began = Instant::now();
-    let logs = concealed::OpenLogs::new(folder.path());
     config
         .workload
         .flags
@@ -211,7 +211,7 @@ pub async fn run_on(
         check.ended().await;
     }
     written.context("the history is incomplete")?;
-    drop(logs);
+    capture::catch_up();
     summary.suspicions = suspicions::of_clients(config, folder.path(), &schedule.faults);
     let executed = summary.executed.as_deref().unwrap_or_default();
     summary.suspicions.extend(suspicions::of_restarts(executed));

@@ -16,6 +16,7 @@ use checker_analysis::Kind;
 use checker_verdict::Conclusion;
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
+use harness_base::capture;
 use harness_base::folder::Folder;
 use harness_base::notice::{self, Scope};
 use harness_kafka::kafka::Requirement;
@@ -84,7 +85,6 @@ struct Running {
     cluster: RealCluster,
     /// The brokers' data and logs.
     folder: Folder,
-    _logs: concealed::OpenLogs,
     /// The settings that the brokers were started with.
     settings: Json,
     /// Whether the next run needs a new cluster, whatever its settings are.
@@ -170,7 +170,6 @@ impl ReusedCluster {
             // The logs say why the brokers did not come up.
             let kept = Folder::create(&config.out, config.seed)?;
             copy_logs(&running.folder, &BTreeMap::new(), &kept)?;
-            concealed::wipe_logs(kept.path());
             Err(error.context(format!(
                 "the cluster of {} is not ready",
                 kept.path().display()
@@ -279,7 +278,6 @@ impl ReusedCluster {
         }
         for run in &recorded {
             copy_logs(&running.folder, &logs, &run.folder).context("the brokers' logs")?;
-            concealed::wipe_logs(run.folder.path());
         }
         // All these runs have the same logs.
         if let Some(primary) = recorded.first_mut() {
@@ -365,7 +363,6 @@ impl ReusedCluster {
             let folder =
                 folder.with_context(|| format!("{} is not writable", config.out.display()))?;
             let needs = with_every_kind(schedule, &self.kinds);
-            let logs = concealed::OpenLogs::new(folder.path());
             let started = tokio.block_on(RealCluster::start(config, &needs, &source, &folder));
             // The folder stays, with the logs and with what `harness heal` needs.
             let cluster = started.with_context(|| {
@@ -375,7 +372,6 @@ impl ReusedCluster {
                 source,
                 cluster,
                 folder,
-                _logs: logs,
                 settings,
                 is_worn_out: false,
                 started: Instant::now(),
@@ -482,6 +478,7 @@ fn with_every_kind(schedule: &Schedule, kinds: &[FaultKind]) -> Schedule {
 }
 
 fn log_lengths(cluster: &Folder) -> BTreeMap<PathBuf, u64> {
+    capture::catch_up();
     let files = std::fs::read_dir(cluster.file("brokers")).into_iter();
     let files = files.flatten().flatten().filter_map(|file| {
         let metadata = file.metadata().ok().filter(std::fs::Metadata::is_file)?;

@@ -11,7 +11,6 @@ use checker_base::text::{clip, visible};
 use checker_verdict::ExceptionReader;
 use harness_cluster::runtime::driver::Driven;
 use harness_results::stored::Suspicion;
-use harness_security::secrets;
 use memchr::memmem::Finder;
 use nemesis_core::agent::pattern::{matches, without_numbers};
 use nemesis_core::executor::ExecutedFault;
@@ -158,7 +157,7 @@ impl Found {
             let mut candidates = patterns.iter().zip(&finders);
             let matched = candidates.find_map(|(pattern, finder)| {
                 finder.find(&line)?;
-                read(&secrets::hidden(&String::from_utf8_lossy(&line)), pattern)
+                read(&String::from_utf8_lossy(&line), pattern)
             });
             if let Some((signature, text)) = matched
                 && self.0.len() < SUSPICIONS_MAX

@@ -1,75 +1,70 @@
-//! Identifies and redacts secrets.
+//! The registry of this process's secrets, and the masks that keep them out of what is written.
 //!
-//! Our own output omits values by their setting's name ([`is_secret`], [`masked`]), and those of a
-//! user's broker settings file that may be secrets ([`is_confidential`]). Other programs' output is
-//! searched for the secrets seen so far ([`hide`]). Do not search our own output: a password such
-//! as `broker` would garble it, and the gaps would reveal the password.
+//! Inputs are registered where they enter: the environment, the command line, each hand-written
+//! file and each container that is inspected. Text is masked where it leaves, in one of two ways:
+//!
+//! * Other programs' output ([`Masking`], [`hide`]) loses every secret that is not a common word.
+//! * Our own text ([`publishable`], [`mask_json`]) loses a secret that is an ordinary word, name or
+//!   number only where it follows its name. A password such as `send` would otherwise change a
+//!   history, and the gaps would reveal it.
+//!
+//! What a replay needs is stored with placeholders instead ([`commands`]).
 
+pub mod commands;
+mod names;
 mod parts;
 mod search;
+mod stream;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use percent_encoding::percent_decode_str;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use serde_json::Value as Json;
 
+pub use names::is_secret;
+use names::{APOSTROPHES, Found};
 use search::Pattern;
+pub use stream::Masking;
 
 /// The placeholder for a secret, as in Kafka's logs.
 pub const HIDDEN: &str = "[hidden]";
-
-/// Suffixes of secret names, in lowercase without separators.
-const ENDINGS: [&str; 19] = [
-    "password",
-    "passwd",
-    "passphrase",
-    "storepass",
-    "keypass",
-    "sshpass",
-    "secret",
-    "token",
-    "credentials",
-    "jaasconfig",
-    "oauthbearerconfig",
-    "keystorekey",
-    "keypem",
-    "privatekey",
-    "secretkey",
-    "masterkey",
-    "accesskey",
-    "apikey",
-    "userinfo",
-];
-/// Shorter values would match almost any text.
-const SEARCHED_BYTES_MIN: usize = 4;
+/// What is left at least of a secret in our own text.
+pub const MASK: &str = "******";
+/// The prefix of environment variables that hold hidden values.
+pub const VARIABLES: &str = "HARNESS_SECRET_";
 
 /// What this process has registered.
 struct Known {
-    patterns: BTreeSet<Pattern>,
+    /// What no text may have.
+    everywhere: BTreeSet<Pattern>,
+    /// What other programs' output may not have either.
+    in_output: BTreeSet<Pattern>,
+    /// Each secret that has a name, with the first of its names.
+    names: BTreeMap<String, String>,
     /// Names and values.
     confidential: BTreeSet<(String, String)>,
     /// Words that stood on a line of their own.
     stray: BTreeSet<String>,
 }
 
+impl Known {
+    fn of_output(&self) -> impl Iterator<Item = &Pattern> {
+        self.everywhere.union(&self.in_output)
+    }
+}
+
 fn known() -> MutexGuard<'static, Known> {
     static KNOWN: Mutex<Known> = Mutex::new(Known {
-        patterns: BTreeSet::new(),
+        everywhere: BTreeSet::new(),
+        in_output: BTreeSet::new(),
+        names: BTreeMap::new(),
         confidential: BTreeSet::new(),
         stray: BTreeSet::new(),
     });
     KNOWN.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// Whether a setting, flag or variable of that name holds a secret.
-#[must_use]
-pub fn is_secret(name: &str) -> bool {
-    let mut letters = name.to_ascii_lowercase();
-    letters.retain(|c| c.is_ascii_alphabetic());
-    // In a broker's PlainLoginModule, `user_alice` holds alice's password.
-    name.starts_with("user_") || ENDINGS.iter().any(|ending| letters.ends_with(ending))
 }
 
 /// Returns 192 random bits in hexadecimal, from the system and independent of any seed.
@@ -85,11 +80,108 @@ pub fn random() -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Registers a secret for [`hide`].
+/// Registers a secret that has no name.
 pub fn remember(secret: &str) {
-    let is_switch = secret.parse::<bool>().is_ok();
-    if secret.len() >= SEARCHED_BYTES_MIN && secret != HIDDEN && !is_switch {
-        known().patterns.extend(Pattern::of_secret(secret));
+    let mut known = known();
+    // A log may put something between the lines of a key.
+    let lines = secret.lines().filter(|line| !line.starts_with("-----"));
+    for text in BTreeSet::from_iter(lines.map(str::trim).chain([secret])) {
+        known.everywhere.extend(parts::of_own_text(text));
+        known.in_output.extend(parts::of_output(text));
+    }
+}
+
+fn remember_named(name: &str, secret: &str) {
+    if secret.is_empty() || secret.starts_with(names::PLACEHOLDER) {
+        return;
+    }
+    let mut known = known();
+    let is_new = known.everywhere.insert(Pattern::Assigned {
+        name: name.to_owned(),
+        value: secret.to_owned(),
+    });
+    if is_new {
+        let entry = known.names.entry(secret.to_owned());
+        entry.or_insert_with(|| name.to_owned());
+        drop(known);
+        remember(secret);
+    }
+}
+
+/// Registers each secret as the text spells it, and as a program may get it.
+fn remember_found(text: &str, all: &[Found<'_>]) -> bool {
+    for Found { name, place } in all {
+        let spelled = &text[place.clone()];
+        remember_named(name, spelled);
+        let unquoted = APOSTROPHES
+            .iter()
+            .fold(spelled.to_owned(), |text, escape| text.replace(escape, "'"));
+        remember(&unquoted.replace("\\\"", "\"").replace(r"\\", r"\"));
+        remember(&percent_decode_str(spelled).decode_utf8_lossy());
+        // In a query or a list, the next option follows without a space.
+        remember(spelled.split(['&', ',', ')']).next().unwrap_or_default());
+    }
+    !all.is_empty()
+}
+
+/// Registers the secrets in a script or a file (`NAME=value`, `--name value`, `"name": "value"`,
+/// `scheme://user:password@`), and returns whether it has any registered secret.
+pub fn remember_in(text: &str) -> bool {
+    remember_found(text, &names::find(text)) || publishable(text) != text
+}
+
+/// Registers the secrets in a setting, and returns whether there are any.
+pub fn remember_setting(key: &str, value: &str) -> bool {
+    let secret = is_secret(key) && !value.is_empty();
+    if secret && value.parse::<bool>().is_err() {
+        remember_named(key, value);
+    }
+    remember_in(value) || secret
+}
+
+/// Registers the secrets in an environment variable, or in an entry of a hand-written file.
+pub fn remember_variable(name: &str, value: &str) {
+    if names::is_secret_variable(name, value) {
+        remember_named(name, value);
+    } else if let Some(name) = name.strip_prefix(VARIABLES) {
+        remember_named(name, value);
+    }
+    remember_in(value);
+}
+
+/// Registers the secrets among the words of a command line.
+pub fn remember_words(words: &[impl AsRef<str>]) {
+    let mut previous = "";
+    for word in words.iter().map(AsRef::as_ref) {
+        remember_found(word, &names::find_in_word(previous, word));
+        previous = word;
+    }
+}
+
+/// Registers the secrets in a parsed file. Each list may be a command line or an environment.
+pub fn remember_document(document: &Json) {
+    match document {
+        Json::Array(items) => {
+            remember_words(&Vec::from_iter(items.iter().filter_map(Json::as_str)));
+            items.iter().for_each(remember_document);
+        }
+        Json::Object(fields) => {
+            for (name, value) in fields {
+                match value {
+                    Json::String(text) => remember_variable(name, text),
+                    Json::Number(number) => remember_variable(name, &number.to_string()),
+                    _ => remember_document(value),
+                }
+            }
+        }
+        _ => {}
+    }
+}
+
+/// Registers the secrets in this process's environment, which every child inherits.
+pub fn remember_environment() {
+    for (name, value) in std::env::vars_os() {
+        remember_variable(&name.to_string_lossy(), &value.to_string_lossy());
     }
 }
 
@@ -103,7 +195,7 @@ pub fn remember_confidential(key: &str, value: &str) {
         return;
     }
     remember_setting(key, value);
-    known().patterns.extend(parts::patterns(key, value));
+    known().in_output.extend(parts::patterns(key, value));
     if may_be_stray_secret(key, value) {
         remember(key);
     }
@@ -130,47 +222,45 @@ pub fn may_be_stray_secret(key: &str, value: &str) -> bool {
     has_no_value && (!is_usual_name || known().stray.contains(key))
 }
 
-/// Registers the secrets in a setting, and returns whether there are any.
-pub fn remember_setting(key: &str, value: &str) -> bool {
-    let secret = is_secret(key) && !value.is_empty();
-    if secret {
-        remember(value);
-    }
-    remember_in(value) || secret
-}
-
-/// Registers the secrets in a command or a file (`NAME=value`, `--name value`,
-/// `scheme://user:password@`), and returns whether there are any.
-pub fn remember_in(text: &str) -> bool {
-    let found = find(text);
-    found.iter().for_each(|at| remember(&text[at.clone()]));
-    !found.is_empty()
+/// The variable from which a replay takes a secret: `HARNESS_SECRET_SSL_KEY_PASSWORD`.
+#[must_use]
+pub fn variable(key: &str) -> String {
+    let name = key.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
+    format!("{VARIABLES}{}", name.to_ascii_uppercase())
 }
 
 /// Cuts each line at its first secret, because the end of a malformed secret is unknown.
 #[must_use]
 pub fn masked(text: &str) -> String {
-    let line = |line: &str| match assigned(line).chain(in_urls(line)).map(|at| at.start).min() {
-        Some(start) => format!("{}{HIDDEN}", &line[..start]),
-        None => line.to_owned(),
+    let line = |line: &str| {
+        let found = names::assigned(line).chain(names::in_urls(line));
+        match found.map(|found| found.place.start).min() {
+            Some(start) => format!("{}{HIDDEN}", &line[..start]),
+            None => line.to_owned(),
+        }
     };
     text.split('\n').map(line).collect::<Vec<_>>().join("\n")
 }
 
-/// Overwrites every registered secret with asterisks, and returns whether there was one.
-pub fn hide(bytes: &mut [u8]) -> bool {
-    // Find all before overwriting any, because one secret may contain another.
-    let mut found = Vec::new();
-    for pattern in &known().patterns {
-        found.extend(pattern.find_in(bytes));
-    }
-    for place in &found {
+/// All are found before any is overwritten, because one secret may contain another.
+fn places<'a>(patterns: impl IntoIterator<Item = &'a Pattern>, text: &[u8]) -> Vec<Range<usize>> {
+    let found = patterns.into_iter().map(|pattern| pattern.find_in(text));
+    found.flatten().collect()
+}
+
+fn overwrite(bytes: &mut [u8], places: &[Range<usize>]) {
+    for place in places {
         let masked = bytes[place.clone()].iter_mut();
         masked
             .filter(|byte| **byte != b'\n')
             .for_each(|byte| *byte = b'*');
     }
-    !found.is_empty()
+}
+
+/// Overwrites the secrets in another program's whole output with asterisks.
+pub fn hide(bytes: &mut [u8]) {
+    let found = places(known().of_output(), bytes);
+    overwrite(bytes, &found);
 }
 
 /// [`hide`] for text.
@@ -191,180 +281,49 @@ pub fn hide_in_json(json: &mut Json) {
     }
 }
 
-/// Finds the secrets in a text. A `$NAME` reference is not itself a secret.
-fn find(text: &str) -> Vec<Range<usize>> {
-    let is_itself =
-        |at: &Range<usize>| !text[at.clone()].starts_with('$') || text[..at.start].ends_with('\'');
-    assigned(text)
-        .chain(in_urls(text))
-        .filter(is_itself)
-        .collect()
+/// Our own text, with asterisks in place of secrets.
+#[must_use]
+pub fn publishable(text: &str) -> String {
+    let mut bytes = text.as_bytes().to_vec();
+    let found = places(&known().everywhere, &bytes);
+    overwrite(&mut bytes, &found);
+    String::from_utf8_lossy(&bytes).into_owned()
 }
 
-fn assigned(text: &str) -> impl Iterator<Item = Range<usize>> {
-    let of_name = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
-    text.match_indices(['=', ' '])
-        .filter_map(move |(at, separator)| {
-            let before = text[..at].trim_end_matches([' ', '"', '\'']);
-            let name = &before[before.trim_end_matches(of_name).len()..];
-            if !is_secret(name) || separator == " " && !name.starts_with('-') {
-                return None;
-            }
-            let after = text[at + 1..].trim_start_matches([' ', '\\']);
-            let value = after.trim_start_matches(['"', '\'']);
-            let length = match after.chars().next().filter(|_| value.len() < after.len()) {
-                Some(quote) => value.find([quote, '\n']),
-                None => value.find(|c: char| c.is_whitespace() || "\"';".contains(c)),
-            };
-            let start = text.len() - value.len();
-            let value = value[..length.unwrap_or(value.len())].trim_end_matches('\\');
-            (!value.is_empty()).then(|| start..start + value.len())
-        })
+/// Like [`publishable`], for whole JSON values. Only the inside of strings changes.
+pub fn mask_json(json: &mut [u8]) {
+    let found = places(&known().everywhere, json);
+    if found.is_empty() {
+        return;
+    }
+    let mut masked = json.to_vec();
+    overwrite(&mut masked, &found);
+    let mut is_in_string = false;
+    let mut at = 0;
+    while at < json.len() {
+        // An escape or a character is masked as a whole.
+        let length = match json[at..] {
+            [b'\\', b'u', ..] => 6,
+            [b'\\', ..] => 2,
+            _ => json[at].leading_ones().max(1) as usize,
+        };
+        let character = at..json.len().min(at + length);
+        at = character.end;
+        if json[character.start] == b'"' {
+            is_in_string = !is_in_string;
+        } else if is_in_string && masked[character.clone()].contains(&b'*') {
+            json[character].fill(b'*');
+        }
+    }
 }
 
-fn in_urls(text: &str) -> impl Iterator<Item = Range<usize>> {
-    text.match_indices("://").filter_map(|(at, _)| {
-        let start = at + 3;
-        let authority = text[start..]
-            .split(|c: char| c.is_whitespace() || "/,".contains(c))
-            .next()?;
-        let (user, _) = authority.rsplit_once('@')?;
-        Some(start + user.find(':')? + 1..start + user.len())
-    })
+/// [`mask_json`] for text.
+#[must_use]
+pub fn publishable_json(json: &str) -> String {
+    let mut bytes = json.as_bytes().to_vec();
+    mask_json(&mut bytes);
+    String::from_utf8_lossy(&bytes).into_owned()
 }
 
 #[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::*;
-
-    #[test]
-    fn a_secret_is_distinguished_from_its_location() {
-        for name in [
-            "sasl.password",
-            "listener.name.a.plain.sasl.jaas.config",
-            "ssl.key.pem",
-            "ssl.keystore.key",
-            "clientSecret",
-            "KUBE_TOKEN",
-        ] {
-            assert!(is_secret(name), "{name}");
-        }
-        for name in [
-            "ssl.key.location",
-            "sasl.oauthbearer.token.endpoint.url",
-            "--password-file",
-            "delegation.token.max.lifetime.ms",
-            "ssl.ca.pem",
-        ] {
-            assert!(!is_secret(name), "{name}");
-        }
-    }
-
-    #[test]
-    fn secrets_are_found_in_commands() {
-        let text = r#"A_TOKEN=one ctl --password 't w o' --token "$T" x://u:three@h secret=\"four\" # the password is"#;
-        let found: Vec<&str> = find(text).into_iter().map(|at| &text[at]).collect();
-        assert_eq!(found, ["one", "t w o", "four", "three"]);
-        assert_eq!(
-            masked("a\n\"ssl.key.password\" = \"x y\nb=1"),
-            "a\n\"ssl.key.password\" = \"[hidden]\nb=1"
-        );
-    }
-
-    #[test]
-    fn a_secret_within_another_leaves_nothing_of_that() {
-        remember("aardvark");
-        remember("aardvark-17");
-        assert_eq!(hidden("<aardvark-17>"), "<***********>");
-    }
-
-    #[test]
-    fn a_confidential_value_is_masked_however_a_log_escapes_it() {
-        remember_confidential("vendor.a", "Zeb/ra\"7<é\\Qx=");
-        for spelling in [
-            "Zeb/ra\"7<é\\Qx=",
-            r#"Zeb\/ra\"7\u003c\u00e9\\Qx\u003d"#,
-            r#"Zeb/ra"7<\u00E9\\Qx\="#,
-            "Zeb&#x2F;ra&#34;7&lt;&eacute;\\Qx=",
-            "Zeb%2Fra%227%3C%C3%A9%5CQx%3D",
-            "Zeb/ra\"7<Ã©\\Qx=",
-            "Zeb/ra\"7<?\\Qx=",
-        ] {
-            let text = hidden(&format!("got {spelling} today"));
-            assert!(
-                text.starts_with("got ****") && text.ends_with(" today"),
-                "{text}"
-            );
-            assert!(!text.contains("ra") && !text.contains("Qx"), "{text}");
-        }
-    }
-
-    #[test]
-    fn the_text_around_an_escaped_value_stays() {
-        remember_confidential("vendor.g", "a/Quokka9^é+d");
-        assert_eq!(
-            hidden("name = a/Quokka9^Ã©+d\nd = a%2FQuokka9^?+d and d"),
-            "name = ****************\nd = *************** and d"
-        );
-    }
-
-    #[test]
-    fn a_part_of_a_confidential_value_is_masked_alone() {
-        for (value, part) in [
-            (
-                "a.Module required login=\"bob\" pw=\"o k a p i\";",
-                "o k a p i",
-            ),
-            (
-                "jdbc:postgresql://db:5432/x?ssl=true&pwd=gazelle",
-                "gazelle",
-            ),
-            ("https://bob:w%40lrus@example.com/x", "w@lrus"),
-            (
-                "AccountName=x;AccountKey=bGxh/bWE+Zm9v==;",
-                "bGxh/bWE+Zm9v==",
-            ),
-            ("{\"id\": 1, \"k\": \"ocelot\"}", "ocelot"),
-            ("bob:marmot", "marmot"),
-            ("Bearer Tapir0123", "Tapir0123"),
-            ("https://example.com/hooks/Ibex4567/post", "Ibex4567"),
-            (
-                "-----BEGIN X-----\nTWFuYXRlZQ01\n-----END X-----",
-                "TWFuYXRlZQ01",
-            ),
-        ] {
-            remember_confidential("vendor.b", value);
-            assert_eq!(hidden(part), "*".repeat(part.len()), "{value}");
-        }
-        let innocent = "login is required: pw=, port 5432, ssl=true, id";
-        assert_eq!(hidden(innocent), innocent);
-    }
-
-    #[test]
-    fn a_common_value_is_masked_only_after_its_name() {
-        for (key, value) in [
-            ("vendor.c", "1"),
-            ("vendor.d", "true"),
-            ("vendor.e", "30000"),
-            ("vendor.f", "4711"),
-            ("vendor.use.token", "true"),
-        ] {
-            remember_confidential(key, value);
-        }
-        assert_eq!(
-            hidden("vendor.c = 1, \"vendor.d\":true; 1 is true for 30000 or 147110, not 4711"),
-            "vendor.c = *, \"vendor.d\":****; 1 is true for 30000 or 147110, not ****"
-        );
-    }
-
-    proptest! {
-        #[test]
-        fn nothing_follows_the_name_of_a_secret(before in "[ -~\u{e9}]{0,20}", after in "[ -~\u{e9}]{0,20}") {
-            let text = format!("{before} sasl.password=Zq9Zq9{after}");
-            prop_assert!(!masked(&text).contains("Zq9Zq9"));
-            prop_assert!(find(&text).into_iter().any(|at| text[at].starts_with("Zq9Zq9")));
-        }
-    }
-}
+mod tests;

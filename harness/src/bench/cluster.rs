@@ -15,7 +15,6 @@ use harness_base::threads::on_thread;
 use harness_cluster::runtime::ClusterSpec;
 use harness_kafka::kafka::{CreateTopic, RequestError, newest};
 use harness_kafka::secure::claim::{Claim, Names};
-use harness_kafka::secure::concealed;
 use harness_options::{DurabilityName, Target};
 use harness_run::testbed::{Testbed, durability_args};
 use harness_run::{ManagedRuntime, journal_dir};
@@ -35,7 +34,6 @@ const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
 pub struct BenchCluster {
     pub testbed: Testbed,
     pub folder: Folder,
-    _logs: concealed::OpenLogs,
     /// Human-readable description of the cluster.
     pub named: String,
     /// `None` for an external cluster.
@@ -62,7 +60,6 @@ impl BenchCluster {
         let out = args.out.join("bench");
         let folder = Folder::create(&out, 0)
             .with_context(|| format!("cannot create a folder in {}", out.display()))?;
-        let logs = concealed::OpenLogs::new(folder.path());
         let free_bytes = free_bytes(&folder)?;
         let (testbed, journal, named) = match (own, &args.bootstrap) {
             (Some(own), _) => {
@@ -127,7 +124,6 @@ impl BenchCluster {
         let bed = Self {
             testbed,
             folder,
-            _logs: logs,
             named,
             journal,
             replicas: i16::try_from(brokers.min(3)).unwrap_or(3),
@@ -238,7 +234,6 @@ impl BenchCluster {
         {
             to_stderr!("{left:#}");
         }
-        concealed::wipe_logs(self.folder.path());
         self.testbed.down().await?;
         if let Some(journal) = &self.journal {
             // The cluster is gone, so the journal has nothing left to undo.

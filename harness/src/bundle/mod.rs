@@ -18,13 +18,13 @@ use clap::{Args, Parser};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use harness_base::exit::Exit;
+use harness_base::program;
 use harness_security::secrets;
 use serde_json::{Value as Json, json};
 
 use broker_settings::BrokerSettings;
 use excerpts::redacted;
 use harness_hunt::investigation::{SHRUNK, ShrinkFile};
-use harness_options::remember_secrets;
 
 /// Packs a failed run into one small archive for a bug report: a ready text, the witness, the
 /// picture, the shrunk schedule, the settings, and the brokers' logs around the incident.
@@ -107,7 +107,7 @@ pub(crate) fn main(args: &BundleArgs) -> Result<(), (Exit, String)> {
     );
     if shrunk.is_none() && !verdict.faults.is_empty() && names.contains(&"schedule.toml") {
         let harness = harness_base::invocation::called();
-        let shown = harness_base::program::quoted(&shown.to_string());
+        let shown = program::quoted(&shown.to_string());
         to_stdout!(
             "It has the whole schedule. For a small schedule, first run: {harness} shrink {shown}"
         );
@@ -150,9 +150,11 @@ fn collect(
     if let Some(settings) = run.get_mut("config") {
         of_brokers.mask(settings);
     }
-    // The run has already hidden the secrets of its settings, but not those in its commands.
+    // Earlier releases stored the secrets in commands.
     let commands = text::PROGRAMS.map(|name| run["config"][name].as_str());
-    commands.into_iter().flatten().for_each(remember_secrets);
+    for command in commands.into_iter().flatten() {
+        secrets::remember_words(&program::words(command).unwrap_or_default());
+    }
 
     let mut files = Files::new();
     if let Ok(mut schedule) = harness_base::source::read(&dir.join("schedule.toml")) {
@@ -171,8 +173,12 @@ fn collect(
         files.extend(explained(dir, verdict, of_brokers)?);
         files.extend(excerpts::of_requests(dir, &verdict.incidents[0])?);
     }
-    for (_, bytes) in files.iter_mut().filter(|(name, _)| !name.ends_with(".png")) {
-        secrets::hide(bytes);
+    for (name, bytes) in &mut files {
+        match name.rsplit('.').next() {
+            Some("png") => {}
+            Some("json" | "jsonl") => secrets::mask_json(bytes),
+            _ => *bytes = secrets::publishable(&String::from_utf8_lossy(bytes)).into_bytes(),
+        }
     }
 
     // Only the remaining files quote brokers. A value such as `offset` would garble the others.

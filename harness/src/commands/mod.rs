@@ -48,8 +48,13 @@ pub fn main_in(
     arguments: impl IntoIterator<Item = OsString>,
     around: &settings::Surroundings,
 ) -> Exit {
+    let arguments = Vec::from_iter(arguments);
+    secrets::remember_environment();
+    secrets::remember_words(&Vec::from_iter(
+        arguments.iter().map(|word| word.to_string_lossy()),
+    ));
     let mut origins = Origins::default();
-    let done = match parse(arguments.into_iter().collect(), around, &mut origins) {
+    let done = match parse(arguments, around, &mut origins) {
         Ok(command) => {
             origins.warn();
             origins.warn_of_units(duration_limits);
@@ -83,6 +88,10 @@ fn duration_limits(flag: &str) -> Option<Limits> {
 fn print_usage(error: &clap::Error) -> Exit {
     if let Some(refusal) = settings::refusal_of_secret(error) {
         to_stderr!("{refusal}");
+        return Exit::Usage;
+    }
+    if error.use_stderr() && secrets::remember_in(&error.to_string()) {
+        to_stderr!("{}", error.to_string().trim_end());
         return Exit::Usage;
     }
     // Nothing can be done if standard error is closed.

@@ -134,7 +134,7 @@ pub mod secure {
 
     pub mod concealed {
         pub use harness_kafka::secure::concealed::{
-            VARIABLES, recover, value, variable, wipe_command_line, wipe_logs, word,
+            VARIABLES, recover, value, variable, wipe_command_line, word,
         };
     }
 

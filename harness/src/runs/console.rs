@@ -15,7 +15,6 @@ use harness_base::invocation::called;
 use harness_base::program::quoted;
 use harness_base::threads::block_on;
 use harness_run::{Event, Observer, Shutdown};
-use harness_security::secrets;
 use nemesis_core::Schedule;
 use tokio::sync::watch;
 
@@ -146,7 +145,7 @@ impl Console {
                  check"
             )),
             Event::BrokerFailed(text) | Event::Irregular(text) => self.board.say(text),
-            Event::Alarm(anomaly) => self.board.raise_alarm(&secrets::hidden(anomaly)),
+            Event::Alarm(anomaly) => self.board.raise_alarm(anomaly),
             // An aborted run has not looked at the cluster.
             Event::NotRecovered("") => {}
             Event::NotRecovered(missing) => self.board.say(&format!("not recovered: {missing}")),
@@ -157,7 +156,7 @@ impl Console {
                 }
                 self.board.say("checking the history and cleaning up");
             }
-            other => _ = brief_line(other).inspect(|line| self.board.say(&secrets::hidden(line))),
+            other => _ = brief_line(other).inspect(|line| self.board.say(line)),
         }
     }
 

@@ -132,6 +132,7 @@ impl Runner {
             .iter()
             .filter(|(key, value)| concealed::value(key, value) != value);
         command.envs(secret.map(|(key, value)| (concealed::variable(key), value)));
+        command.envs(harness_security::secrets::commands::withheld().iter());
         if self.quiet {
             command.stdout(Stdio::null()).stderr(Stdio::piped());
         }

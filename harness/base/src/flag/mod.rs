@@ -46,6 +46,9 @@ pub struct Flag<T, R = T> {
     read: PhantomData<fn() -> R>,
 }
 
+/// The name of the value of each flag that runs a user's program.
+pub const COMMAND: &str = "COMMAND";
+
 /// A flag that has no default, or one that depends on other flags.
 pub type Optional<T> = Flag<T, Option<T>>;
 /// A flag that may be given several times.
@@ -390,6 +393,12 @@ impl Definition {
     #[must_use]
     pub fn is_switch(&self) -> bool {
         self.syntax == Syntax::Switch
+    }
+
+    /// Whether its value is the command line of a user's program.
+    #[must_use]
+    pub fn is_command(&self) -> bool {
+        self.value_name == COMMAND
     }
 
     /// The durations that it takes, if it takes one.

@@ -6,6 +6,7 @@ use serde::Serialize;
 use serde_json::{Number, Value as Json};
 
 use super::{Arity, Definition, Flag, Optional, Setting, Settings, Syntax};
+use crate::program;
 
 /// The typed store of all settings of a run. Its public field is a view that is only written out:
 /// see [`Flags::recorded`].
@@ -79,6 +80,7 @@ fn as_json(flag: &Definition, text: &str) -> Json {
         Syntax::Switch => Json::from(text == "true"),
         Syntax::Number(..) => text.parse::<i64>().ok().into(),
         Syntax::Duration(_) if !flag.is_recorded_as_text => text.parse::<Number>().ok().into(),
+        Syntax::Text if flag.is_command() => program::without_secrets(&text).into(),
         Syntax::Duration(_) | Syntax::Text => text.into(),
     }
 }

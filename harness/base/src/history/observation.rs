@@ -7,6 +7,7 @@ use std::io::{self, BufRead as _, BufReader, Seek as _, SeekFrom, Write as _};
 use std::path::Path;
 
 use checker_history::observation::{NOTE, OBSERVATION, RECOVERED, TESTBED_FAILURE};
+use harness_security::secrets;
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
@@ -108,6 +109,7 @@ pub fn append_failure(path: &Path, config: &Json, why: &str) -> io::Result<()> {
     for (index, event) in (index..).zip(&events) {
         event.write_line(index, time, &mut lines);
     }
+    secrets::mask_json(&mut lines);
     file.set_len(length)?;
     file.seek(SeekFrom::Start(length))?;
     file.write_all(&lines)

@@ -15,6 +15,8 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use harness_security::secrets;
+
 use super::alarm::{CheckerThread, OnlineChecker, Violation};
 use super::{Event, Memory};
 
@@ -299,6 +301,7 @@ fn write_until_closed(shared: &Shared, mut file: File, mut checker_thread: Optio
         }
         let due = unflushed_since.is_some_and(|since| since.elapsed() >= FLUSH_EVERY);
         if due || must_flush || closed || buffer.len() >= WRITE_BYTES {
+            secrets::mask_json(&mut buffer);
             let result = file.write_all(&buffer);
             buffer.clear();
             unflushed_since = None;

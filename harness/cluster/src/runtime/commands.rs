@@ -1,8 +1,7 @@
 //! The commands of a target file's nodes, where they run as processes of this machine.
 
-use std::fs::{self, DirBuilder};
+use std::fs;
 use std::io;
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -13,7 +12,7 @@ use nemesis_core::ClusterError;
 use super::in_image::{Container, ImageDefaults};
 use super::layout::{Dirs, Layout};
 use super::plan::Node;
-use super::{data, refused};
+use super::refused;
 use crate::target_file::{CONTAINER_CONFIG, Launch, Task};
 
 /// Creates a node's directories and configuration files. Returns its command, and those of `init`
@@ -30,12 +29,7 @@ pub fn prepare(
     data.iter()
         .try_for_each(fs::create_dir_all)
         .map_err(failed)?;
-    // Beside the data, so that it is removed with it: it may hold secrets.
-    let config = data::of_node(&layout.spec.dir, id).with_extension("config");
-    let config = std::path::absolute(config).map_err(failed)?;
-    let mut private = DirBuilder::new();
-    private.recursive(true).mode(0o700);
-    private.create(&config).map_err(failed)?;
+    let config = layout.config_dir(id).map_err(failed)?;
     if let Some(image) = ImageDefaults::of_this_image() {
         let launch = prepare_container(layout, nodes, node, &config, &image)?;
         let main = image.command_line(&launch);
@@ -52,7 +46,7 @@ pub fn prepare(
     };
     for (path, text) in &launch.files {
         let parent = Path::new(path).parent().unwrap_or(&config);
-        private.create(parent).map_err(failed)?;
+        fs::create_dir_all(parent).map_err(failed)?;
         // The process may be reading it while a task is prepared.
         if fs::read_to_string(path).ok().as_ref() != Some(text) {
             fs::write(path, text).map_err(failed)?;

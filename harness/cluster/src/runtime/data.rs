@@ -5,7 +5,7 @@ use std::fs;
 use std::io::{self, Read as _, Seek as _};
 use std::path::{Path, PathBuf};
 
-use harness_security::secrets;
+use harness_base::capture;
 use nemesis_core::NodeId;
 
 use super::{Healed, RuntimeError, disks};
@@ -114,6 +114,7 @@ pub fn report_log(file: &Path) -> String {
 
 /// The last part of what a log has from the position `from` on.
 pub fn end_of_log(file: &Path, from: u64) -> String {
+    capture::catch_up();
     let read = || {
         let mut file = fs::File::open(file)?;
         let start = file.metadata()?.len().saturating_sub(TAIL_BYTES);
@@ -126,7 +127,7 @@ pub fn end_of_log(file: &Path, from: u64) -> String {
 
 /// The end of a log, as the last clause of a message.
 pub fn log_tail(file: &Path) -> String {
-    let text = secrets::hidden(&end_of_log(file, 0));
+    let text = end_of_log(file, 0);
     // The frames of a Java stack trace would push its message out.
     let is_frame = |line: &str| line.starts_with("\tat ") || line.starts_with("\t... ");
     // Go ends with the stacks of its goroutines, unless the program was started again.

@@ -1,13 +1,16 @@
 //! The nodes of a cluster that the harness starts, and what each of them runs: the reference
 //! broker, or the broker and the services of a target file.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use harness_base::limits::Limits;
+use harness_kafka::secure::private::PrivateDir;
 use nemesis_core::{ClusterError, NodeId, Ports, Service};
 use tokio::time::{Instant, sleep_until};
 
@@ -39,6 +42,7 @@ pub struct Layout {
     upgraded: Mutex<BTreeSet<NodeId>>,
     /// When each node was last killed or stopped.
     ended: Mutex<BTreeMap<NodeId, Instant>>,
+    config_dirs: Mutex<BTreeMap<NodeId, PrivateDir>>,
 }
 
 /// A node's directories, as its process sees them.
@@ -92,7 +96,21 @@ impl Layout {
             initialized: Mutex::default(),
             upgraded: Mutex::default(),
             ended: Mutex::default(),
+            config_dirs: Mutex::default(),
         })
+    }
+
+    /// The directory of a node's configuration files. They may hold secrets, so it is not in the
+    /// run's folder.
+    pub(super) fn config_dir(&self, id: NodeId) -> io::Result<PathBuf> {
+        Ok(match lock(&self.config_dirs).entry(id) {
+            Entry::Occupied(entry) => entry.get().path().to_owned(),
+            Entry::Vacant(entry) => entry.insert(PrivateDir::new()?).path().to_owned(),
+        })
+    }
+
+    pub(super) fn remove_config_dirs(&self) {
+        lock(&self.config_dirs).clear();
     }
 
     pub fn in_run(mut self, limits: &Limits) -> Self {

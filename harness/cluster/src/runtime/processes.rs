@@ -11,6 +11,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use async_trait::async_trait;
+use harness_base::capture;
 use harness_base::interrupt::{self, ChildKind};
 use harness_base::limits::Limits;
 use nemesis_core::agent::counters::ProcessCounters;
@@ -144,9 +145,7 @@ impl<N: Network> ProcessCluster<N> {
             Some(_) => refused("starting the broker", id, error),
             None => refused(format!("starting `{program}`"), id, error),
         };
-        let log = self.log_file(id)?;
-        let log = fs::File::options().create(true).append(true).open(log);
-        let log = log.map_err(failed)?;
+        let log = capture::output_for(&self.log_file(id)?).map_err(failed)?;
         command.stdout(log.try_clone().map_err(failed)?).stderr(log);
         let spawner = self.on_disks.get(&id).unwrap_or(&self.spawner);
         let process = spawner.spawn(command, namespace).await.map_err(failed)?;
@@ -532,6 +531,7 @@ impl<N: Network> Runtime for ProcessCluster<N> {
         for node in brokers.into_iter().chain(services.into_iter().rev()) {
             self.kill(node).await?;
         }
+        self.layout.remove_config_dirs();
         self.network.close().await?;
         self.disks.unmount().await?;
         data::remove(&self.layout.spec.dir, &mut Healed::default())

@@ -75,7 +75,8 @@ pub(crate) struct ExpectedExit {
 impl ExpectedExit {
     pub fn covers(&self, code: Option<i32>, output: &str) -> bool {
         let is_logged = |text: &String| {
-            let pattern = format!("*{text}*");
+            // The log has asterisks where the text has a secret, and those match them.
+            let pattern = format!("*{}*", harness_security::secrets::hidden(text));
             let mut last_lines = output.lines().rev().take(LAST_LINES);
             last_lines.any(|line| pattern::matches(&pattern, line))
         };

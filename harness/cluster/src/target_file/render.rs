@@ -184,7 +184,9 @@ impl TargetCluster {
         }
         launch.tasks.retain(|_, line| !line.is_empty());
         for (name, template) in &process.env {
-            launch.env.insert(name.clone(), text(template)?);
+            let value = text(template)?;
+            secrets::remember_variable(name, &value);
+            launch.env.insert(name.clone(), value);
         }
         for (name, template) in &process.files {
             if name.starts_with('/') && !site.in_container {
@@ -251,16 +253,6 @@ impl TargetCluster {
         let env = std::env::vars_os().filter_map(|(k, v)| Some((text(k)?, text(v)?)));
         let env = env.filter(|(name, _)| !name.starts_with(concealed::VARIABLES));
         let env = BTreeMap::from_iter(env);
-        for (name, value) in &env {
-            // So that a secret which the file passes on is hidden in the logs.
-            if site
-                .process
-                .templates()
-                .any(|it| it.uses("env") && it.source().contains(name))
-            {
-                secrets::remember_setting(name, value);
-            }
-        }
         let mut all = json!({
             "id": id,
             "index": index,

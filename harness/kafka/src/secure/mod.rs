@@ -3,7 +3,7 @@
 //!
 //! * [`Access`]: the resolved client settings; [`admission`]: whether brokers accept them
 //! * [`Keys`]: credentials for a cluster that the harness starts; [`private`]: their files
-//! * [`concealed`]: secrets in flags, in the process list and in broker logs
+//! * [`concealed`]: secrets in flags and in the process list
 //! * [`claim`]: topics and groups to delete from an external cluster
 
 mod access;

@@ -287,10 +287,14 @@ pub fn resolve(
 
 /// Masks secrets, for what is stored or printed.
 pub fn without_secrets(arg: &Arg, values: &[String]) -> Vec<String> {
-    match is_pairs(arg) {
-        true => values.iter().map(|pair| concealed::word(pair)).collect(),
-        false => values.to_vec(),
-    }
+    let conceal = match arg.get_value_names() {
+        _ if is_pairs(arg) => concealed::word,
+        Some([name]) if name == harness_base::flag::COMMAND => {
+            harness_base::program::without_secrets
+        }
+        _ => str::to_owned,
+    };
+    values.iter().map(|value| conceal(value)).collect()
 }
 
 fn is_pairs(arg: &Arg) -> bool {

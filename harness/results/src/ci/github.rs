@@ -6,6 +6,7 @@ use std::path::Path;
 use checker_base::text::{clip, visible};
 
 use harness_base::output;
+use harness_security::secrets;
 
 /// In bytes. GitHub drops a step's whole summary if it is larger.
 const SUMMARY: u64 = 1 << 20;
@@ -50,7 +51,7 @@ pub fn report(summary: &str, annotations: &[Annotation]) {
             .take(ANNOTATIONS)
         {
             // There is nowhere to report a failure of standard error.
-            let _ = writeln!(io::stderr(), "{}", one.line());
+            let _ = writeln!(io::stderr(), "{}", secrets::publishable(&one.line()));
         }
     }
     if let Some(path) = std::env::var_os("GITHUB_STEP_SUMMARY")
@@ -68,7 +69,7 @@ fn append(path: &Path, summary: &str) -> io::Result<()> {
         .create(true)
         .append(true)
         .open(path)?;
-    let text = format!("\n{summary}");
+    let text = format!("\n{}", secrets::publishable(summary));
     if file.metadata()?.len() + text.len() as u64 > SUMMARY {
         return Err(io::Error::other(
             "a step's summary is limited to 1 MiB; run `harness index` in a separate step to \

@@ -13,6 +13,7 @@ use anyhow::{Context as _, ensure};
 use checker_report::digest::Digest;
 use checker_verdict::Conclusion::{self, Unknown, Vacuous, Valid};
 use harness_base::invocation::called;
+use harness_security::secrets;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
@@ -138,7 +139,7 @@ impl Writer {
 
     /// Takes back a part of a line, as on a full disk, since it would spoil the next one.
     fn write_line(&mut self, value: &impl Serialize) -> io::Result<()> {
-        let line = serde_json::to_string(value)? + "\n";
+        let line = secrets::publishable_json(&serde_json::to_string(value)?) + "\n";
         let start = self.file.stream_position()?;
         let written = self.file.write_all(line.as_bytes());
         if written.is_err() {

@@ -1,19 +1,24 @@
-//! Decides what a log is searched for, if a value may be a secret or may contain one.
+//! Decides what a text is searched for, if a value may be a secret or may contain one.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use percent_encoding::percent_decode_str;
 
+use super::names::in_urls;
 use super::search::Pattern;
-use super::{SEARCHED_BYTES_MIN, in_urls};
 
+/// Shorter values would match almost any text.
+const SEARCHED_BYTES_MIN: usize = 4;
+/// The lengths at which a value may or may not be one of our own words and names.
+const ORDINARY_BYTES: Range<usize> = 6..20;
 /// A shorter text may occur by chance within a longer word.
 const DISTINCTIVE_BYTES_MIN: usize = 8;
 /// A shorter number within a value is likely to be a port.
 const PART_DIGITS_MIN: usize = 6;
 
 /// Words that say nothing about a deployment, and that logs are full of.
-const COMMON_WORDS: [&str; 24] = [
+const COMMON_WORDS: [&str; 33] = [
     "true",
     "false",
     "null",
@@ -38,6 +43,15 @@ const COMMON_WORDS: [&str; 24] = [
     "127.0.0.1",
     "0.0.0.0",
     "plaintext",
+    "fatal",
+    "exception",
+    "password",
+    "secret",
+    "token",
+    "admin",
+    "root",
+    "test",
+    "postgres",
 ];
 
 /// What separates the options of a JAAS line, a connection string, a query, a list or JSON.
@@ -57,21 +71,62 @@ pub(super) fn patterns(name: &str, value: &str) -> BTreeSet<Pattern> {
         value: value.to_owned(),
     });
     let decoded = percent_decode_str(value).decode_utf8_lossy();
-    let passwords = in_urls(value).map(|place| percent_decode_str(&value[place]));
+    let passwords = in_urls(value).map(|found| percent_decode_str(&value[found.place]));
     let passwords = Vec::from_iter(passwords.map(|password| password.decode_utf8_lossy()));
     let mut texts = BTreeSet::from([value, &*decoded]);
     texts.extend(parts(value));
     texts.extend(parts(&decoded));
     texts.extend(passwords.iter().map(|password| &**password));
-    for text in texts.into_iter().filter(|text| !is_common(text)) {
-        let is_short = text.len() < DISTINCTIVE_BYTES_MIN;
-        if is_number(text) || is_short && text.chars().all(|c| c.is_ascii_alphanumeric()) {
-            patterns.insert(Pattern::Word(text.to_owned()));
-        } else {
-            patterns.extend(Pattern::of_secret(text));
-        }
+    patterns.extend(texts.into_iter().flat_map(of_text));
+    patterns
+}
+
+fn of_text(text: &str) -> BTreeSet<Pattern> {
+    let is_short = text.len() < DISTINCTIVE_BYTES_MIN;
+    if is_common(text) {
+        BTreeSet::new()
+    } else if is_number(text) || is_short && text.chars().all(|c| c.is_ascii_alphanumeric()) {
+        BTreeSet::from([Pattern::Word(text.to_owned())])
+    } else {
+        Pattern::of_secret(text)
+    }
+}
+
+/// The patterns for a secret in other programs' output, which is full of ports and years.
+pub(super) fn of_output(secret: &str) -> BTreeSet<Pattern> {
+    if is_number(secret) && secret.len() < PART_DIGITS_MIN {
+        return BTreeSet::new();
+    }
+    of_text(secret)
+}
+
+/// The patterns for a secret in our own text. None of them matches an ordinary word.
+pub(super) fn of_own_text(secret: &str) -> BTreeSet<Pattern> {
+    if is_ordinary(secret) {
+        return BTreeSet::new();
+    }
+    let mut patterns = Pattern::of_secret(secret);
+    // It disregards punctuation, so `offset!` would match `offset`.
+    let letters = secret.replace(|c: char| !c.is_ascii_alphanumeric(), "-");
+    if is_ordinary(letters.trim_matches('-')) {
+        patterns.remove(&Pattern::Escaped(secret.to_owned()));
     }
     patterns
+}
+
+/// Whether a text looks like a word, a number or a name of ours, such as `Valid`, `lost-write`,
+/// `orders-0` or `TIMED_OUT`.
+pub(super) fn is_ordinary(text: &str) -> bool {
+    if !ORDINARY_BYTES.contains(&text.len()) {
+        return text.len() < ORDINARY_BYTES.start;
+    }
+    let is_name = |is_letter: fn(&u8) -> bool| {
+        let mut pieces = text.split(['-', '_', '.', ':', '/', ' ']);
+        pieces.all(|piece| is_number(piece) || piece.as_bytes().iter().all(is_letter))
+    };
+    let bytes = text.as_bytes();
+    let is_word = bytes[0].is_ascii_uppercase() && bytes[1..].iter().all(u8::is_ascii_lowercase);
+    is_word || is_name(u8::is_ascii_lowercase) || is_name(u8::is_ascii_uppercase)
 }
 
 /// The parts of a value that a log may repeat alone, such as the password of a JAAS line.
@@ -122,7 +177,7 @@ fn is_number(text: &str) -> bool {
 }
 
 /// Whether a text is so short or so usual that masking it everywhere would only garble a log.
-fn is_common(text: &str) -> bool {
+pub(super) fn is_common(text: &str) -> bool {
     let is_round = |number: u64| {
         let significant_digits = number.to_string().trim_end_matches('0').len();
         significant_digits <= 2 || number.is_power_of_two()

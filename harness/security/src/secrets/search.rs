@@ -1,11 +1,13 @@
 //! Finds a secret in another program's output, which may have escaped it.
 
 use std::collections::BTreeSet;
+use std::iter;
 use std::ops::{Range, RangeInclusive};
 
 use memchr::memmem;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
+use super::names::APOSTROPHES;
 use crate::java_properties::escaped_value;
 
 /// The most bytes into which escaping turns one, as in `&amp;quot;`.
@@ -69,11 +71,36 @@ impl Pattern {
             Self::Escaped(secret) => find_escaped(text, secret),
         }
     }
+
+    /// The first place at which a match may begin that the end of `text` has cut short.
+    pub(super) fn open_from(&self, text: &[u8]) -> Option<usize> {
+        let (beginning, reach) = match self {
+            Self::Literal(bytes) => (&bytes[..], bytes.len() - 1),
+            Self::Word(word) => (word.as_bytes(), word.len()),
+            Self::Assigned { name, value } => {
+                let reach = name.len() + SEPARATOR_BYTES_MAX + value.len();
+                (name.as_bytes(), reach)
+            }
+            Self::Escaped(secret) => {
+                let first = words(secret).into_iter().next()?;
+                (&secret.as_bytes()[first], secret.len() * ESCAPE_BYTES_MAX)
+            }
+        };
+        let mut from = text.len().saturating_sub(reach);
+        if !matches!(self, Self::Literal(_)) {
+            from += memchr::memrchr(b'\n', &text[from..]).map_or(0, |newline| newline + 1);
+        }
+        (from..text.len()).find(|at| iter::zip(&text[*at..], beginning).all(|(a, b)| a == b))
+    }
 }
 
 /// These also cover the punctuation at a secret's ends, and a secret with few ASCII letters.
 fn common_escapes(text: &str) -> impl Iterator<Item = String> {
-    let json = serde_json::Value::from(text).to_string();
+    let in_json = |text: &str| {
+        let json = serde_json::Value::from(text).to_string();
+        json[1..json.len() - 1].to_owned()
+    };
+    let in_shell = text.replace('\'', APOSTROPHES[0]);
     let html = text
         .replace('&', "&amp;")
         .replace('<', "&lt;")
@@ -89,7 +116,10 @@ fn common_escapes(text: &str) -> impl Iterator<Item = String> {
             .replace('U', "u"),
     });
     [
-        json[1..json.len() - 1].to_owned(),
+        in_json(text),
+        in_json(&in_json(text)),
+        in_json(&in_shell),
+        in_shell,
         html,
         properties,
         stored.collect(),

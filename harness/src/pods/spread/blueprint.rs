@@ -130,8 +130,8 @@ fn divided_hunt(pods: u64, args: &HuntArgs, given: &Settings) -> Result<DividedH
         ));
     }
     let mut command = program_name();
-    for word in std::env::args_os().skip(1) {
-        command += &format!(" {}", quoted(&concealed::word(&word.to_string_lossy())));
+    for word in concealed::arguments().iter().skip(1) {
+        command += &format!(" {}", quoted(word));
     }
     let fail_on = given.in_force(&flags::FAIL_ON).pop();
     Ok(DividedHunt {

@@ -50,7 +50,7 @@ harness_base::flags! {
 
     /// Run this application against the cluster during the faults, as `harness exec -- COMMAND`
     /// does.
-    EXEC: Optional<String> = Flag::text(history::COMMAND, "COMMAND", parse_command)
+    EXEC: Optional<String> = Flag::text(history::COMMAND, harness_base::flag::COMMAND, parse_command)
         .shrunk(Shrink::Keep)
         .in_hunts(InHunts::CommandLine);
 

@@ -41,7 +41,7 @@ harness_base::flags! {
 }
 
 const fn client_program(name: &'static str) -> Optional<String> {
-    Flag::text(name, "COMMAND", parse_command)
+    Flag::text(name, harness_base::flag::COMMAND, parse_command)
         .in_hunts(InHunts::Anywhere)
         .shrunk(Shrink::Keep)
 }

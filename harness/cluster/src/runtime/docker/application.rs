@@ -28,7 +28,6 @@ use harness_base::interrupt::{self, Leftover, Reminder};
 use harness_base::limits::Limits;
 use harness_base::program::Log;
 use harness_base::threads::{block_on_thread, lock};
-use harness_security::secrets;
 use nemesis_core::Cluster;
 use nemesis_core::cluster::ProcessCommand;
 
@@ -209,7 +208,6 @@ impl Deployed {
         all.retain(|container| self.is_service(container));
         for container in all {
             let log = containers::log(&self.launcher.docker, &container.name, LOG_LINES).await?;
-            let log = secrets::hidden(&String::from_utf8_lossy(&log));
             let file = self.log_folder.join(format!("{}.log", container.service));
             let written =
                 std::fs::create_dir_all(&self.log_folder).and_then(|()| std::fs::write(&file, log));

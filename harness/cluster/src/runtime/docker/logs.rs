@@ -1,15 +1,15 @@
 //! Streams a container's log to the run's folder, so that it survives a killed harness.
 
+use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
 
 use bollard::Docker;
-use bollard::container::AttachContainerResults;
+use bollard::container::{AttachContainerResults, LogOutput};
 use bollard::query_parameters::AttachContainerOptionsBuilder;
 use futures_util::StreamExt;
+use harness_base::capture;
 use harness_base::program::Log;
-use tokio::fs::OpenOptions;
-use tokio::io::AsyncWriteExt;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
@@ -22,33 +22,34 @@ pub struct Output(JoinHandle<()>);
 /// Appends a container's output to a file until it exits. Call it before each start, so that no
 /// output is lost or repeated.
 pub async fn follow(docker: &Docker, container: &str, file: &Path) -> Result<Output, String> {
-    let opened = OpenOptions::new()
-        .create(true)
-        .append(true)
-        .open(file)
-        .await;
-    let mut file = opened.map_err(|error| format!("{}: {error}", file.display()))?;
-    let mut attached = attach(docker, container).await?;
-    let task = tokio::spawn(async move {
-        while let Some(Ok(piece)) = attached.output.next().await {
-            // A full disk ends the log, but not the run.
-            let written = file.write_all(piece.as_ref()).await;
-            if written.is_err() || file.flush().await.is_err() {
-                return;
-            }
-        }
-    });
-    Ok(Output(task))
+    let open = || capture::append_to(file).map_err(|error| format!("{}: {error}", file.display()));
+    copy(docker, container, open()?, open()?).await
 }
 
 /// [`follow`] for the bounded log of a user's program.
 pub async fn follow_into(docker: &Docker, container: &str, log: Log) -> Result<Output, String> {
+    copy(docker, container, log.stream(), log.stream()).await
+}
+
+/// Each stream has a writer of its own, since the other may interrupt it within a secret.
+async fn copy<W: Write + Send + 'static>(
+    docker: &Docker,
+    container: &str,
+    mut output: W,
+    mut errors: W,
+) -> Result<Output, String> {
+    // For the secrets in its environment, which may come from its image.
+    super::compose::containers::inspect(docker, container).await?;
     let mut attached = attach(docker, container).await?;
     Ok(Output(tokio::spawn(async move {
         while let Some(Ok(piece)) = attached.output.next().await {
-            log.write(piece.as_ref());
+            let stream = match piece {
+                LogOutput::StdErr { .. } => &mut errors,
+                _ => &mut output,
+            };
+            // A full disk leaves a gap in the log, but does not end the run.
+            let _ = stream.write_all(piece.as_ref());
         }
-        log.flush();
     })))
 }
 

@@ -45,14 +45,6 @@ impl FileDriver {
     }
 
     fn of(file: DriverFile) -> Self {
-        // Commands may print the secrets that they are given.
-        secrets::remember_in(&file.text);
-        for (name, value) in &file.variables {
-            secrets::remember_setting(name, value);
-        }
-        for (name, value) in std::env::vars_os() {
-            secrets::remember_setting(&name.to_string_lossy(), &value.to_string_lossy());
-        }
         let path = std::path::absolute(&file.path).unwrap_or_else(|_| file.path.clone());
         let dir = path.parent().unwrap_or(&path).to_owned();
         let (limit, common) = (file.limit, file.variables.clone());
@@ -285,12 +277,9 @@ impl Driver for FileDriver {
 
     fn stored(&self) -> Json {
         let path = std::path::absolute(&self.file.path).unwrap_or_else(|_| self.file.path.clone());
+        let mut variables = self.file.variables.iter();
         let secret = secrets::remember_in(&self.file.text)
-            || self
-                .file
-                .variables
-                .iter()
-                .any(|(name, _)| secrets::is_secret(name));
+            || variables.any(|(name, _)| secrets::is_secret(name));
         let text = (!secret).then_some(&self.file.text);
         json!({"driver": "file", "file": path, "text": text})
     }

@@ -329,7 +329,7 @@ impl Driven {
             .join("brokers")
             .join(format!("{}.commands.log", node.0));
         let log = match self.broker(node) {
-            Ok(broker) => self.driver.log(&broker.entry).await,
+            Ok(broker) => self.log(broker).await,
             Err(error) => Err(error.to_string()),
         };
         let log = match log {
@@ -337,7 +337,7 @@ impl Driven {
             // Fall back to the output of its commands.
             _ => tokio::fs::read(&commands).await.unwrap_or_default(),
         };
-        let text = secrets::hidden(&String::from_utf8_lossy(&log));
+        let text = String::from_utf8_lossy(&log);
         let lines: Vec<&str> = text
             .lines()
             .filter(|line| !line.trim().is_empty())
@@ -446,10 +446,19 @@ impl Driven {
         self.driver.role_of(role, partition).await
     }
 
+    /// A broker's log without secrets, if the driver can fetch it.
+    async fn log(&self, broker: &Broker) -> Result<Option<Vec<u8>>, String> {
+        let mut log = self.driver.log(&broker.entry).await?;
+        if let Some(text) = &mut log {
+            secrets::hide(text);
+        }
+        Ok(log)
+    }
+
     async fn note_earlier_logs(&mut self) {
         for broker in &self.brokers {
             // A broker that has never run may have no log.
-            if let Ok(Some(text)) = self.driver.log(&broker.entry).await {
+            if let Ok(Some(text)) = self.log(broker).await {
                 self.earlier_logs.insert(broker.node, text);
             }
         }
@@ -473,7 +482,7 @@ impl Driven {
         let mut failures = Vec::new();
         for broker in &self.brokers {
             let path = data::log_file(&self.dir, broker.node);
-            let stored = match self.driver.log(&broker.entry).await {
+            let stored = match self.log(broker).await {
                 Ok(None) => Ok(()),
                 Ok(Some(text)) => std::fs::write(path, text).map_err(|error| error.to_string()),
                 Err(why) => Err(why),

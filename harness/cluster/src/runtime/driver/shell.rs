@@ -5,12 +5,13 @@
 //! file, because a broker in the background would hold a pipe open. A command that
 //! is still running when an interrupted harness ends is killed in the same way.
 
-use std::fs::OpenOptions;
+use std::fs::File;
 use std::io::{Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
+use harness_base::capture;
 use harness_base::interrupt::{self, ChildKind};
 use harness_security::secrets;
 use nix::sys::signal::{Signal, killpg};
@@ -55,14 +56,9 @@ impl Shell {
         log: &Path,
     ) -> Result<(), String> {
         let unwritable = |error: std::io::Error| format!("{}: {error}", log.display());
-        let mut file = OpenOptions::new()
-            .create(true)
-            .append(true)
-            .read(true)
-            .open(log)
-            .map_err(unwritable)?;
+        let text = capture::output_for(log).map_err(unwritable)?;
+        let mut file = File::open(log).map_err(unwritable)?;
         let before = file.metadata().map_err(unwritable)?.len();
-        let text = file.try_clone().map_err(unwritable)?;
         let mut process = self.command(command, variables);
         process.stdout(text.try_clone().map_err(unwritable)?);
         process.stderr(text);
@@ -70,6 +66,9 @@ impl Shell {
         // This does not wait for its background children.
         let status = self.within_limit(child.id(), child.wait()).await;
         registered.has_exited();
+        // It has the output open too.
+        drop(process);
+        capture::catch_up();
         let status = status?;
         if status.success() {
             return Ok(());
@@ -153,7 +152,7 @@ fn spawn_until_interrupted(
     process: &mut Command,
     command: &str,
 ) -> Result<(Child, interrupt::Child), String> {
-    let command = secrets::hidden(&secrets::masked(command));
+    let command = secrets::masked(command);
     let first_line = command.trim().lines().next().unwrap_or_default();
     let kind = ChildKind::Command(format!("the driver's command `{first_line}`"));
     interrupt::spawn(kind, || process.spawn(), Child::id).map_err(cannot_run)

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use harness_base::record::Record;
+use harness_security::secrets;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::clients::outcome::{code_name, code_of};
@@ -150,7 +151,7 @@ impl Command {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, expecting = "an object with a `message`")]
 pub struct Failure {
-    #[serde(deserialize_with = "default_if_null")]
+    #[serde(deserialize_with = "without_secrets")]
     pub message: String,
     /// Kafka's name or number of the error, or else the library's.
     #[serde(deserialize_with = "name_or_number")]
@@ -171,6 +172,11 @@ fn default_if_null<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
     deserializer: D,
 ) -> Result<T, D::Error> {
     Ok(Option::<T>::deserialize(deserializer)?.unwrap_or_default())
+}
+
+/// A library may quote its settings in an error, which goes into the history.
+fn without_secrets<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
+    default_if_null(deserializer).map(|text: String| secrets::hidden(&text))
 }
 
 fn name_or_number<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {

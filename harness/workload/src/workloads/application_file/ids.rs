@@ -3,6 +3,7 @@
 use checker_base::text::{clip, visible};
 use harness_base::payload::first_number;
 use harness_base::record::Record;
+use harness_security::secrets;
 use regex_lite::Regex;
 use serde_json::Value as Json;
 
@@ -191,7 +192,7 @@ pub(in crate::workloads) fn number_in(id: &str) -> Option<i64> {
 }
 
 pub(in crate::workloads) fn quoted(text: &str) -> String {
-    format!("`{}`", visible(&clip(text, QUOTED)))
+    format!("`{}`", visible(&clip(&secrets::hidden(text), QUOTED)))
 }
 
 /// A record for a message: its value, and its key and headers if it has any.

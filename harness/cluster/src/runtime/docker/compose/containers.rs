@@ -8,6 +8,7 @@ use bollard::Docker;
 use bollard::models::{ContainerInspectResponse, ContainerSummary, EndpointSettings};
 use bollard::query_parameters::{ListContainersOptionsBuilder, LogsOptionsBuilder};
 use futures_util::StreamExt as _;
+use harness_security::secrets;
 use nemesis_core::NodeState;
 use nemesis_core::cluster::ProcessCommand;
 
@@ -130,9 +131,16 @@ fn failed(name: &str) -> impl Fn(bollard::errors::Error) -> String {
     move |error| format!("container {name}: {}", engine::message(&error))
 }
 
+/// Also registers the secrets in the container's environment and command.
 pub async fn inspect(docker: &Docker, name: &str) -> Result<ContainerInspectResponse, String> {
     let found = engine::retry_unparsable(|| docker.inspect_container(name, None)).await;
-    found.map_err(failed(name))
+    let found = found.map_err(failed(name))?;
+    let variables = found.config.iter().filter_map(|config| config.env.as_ref());
+    for (name, value) in variables.flatten().filter_map(|pair| pair.split_once('=')) {
+        secrets::remember_variable(name, value);
+    }
+    secrets::remember_words(found.args.as_deref().unwrap_or_default());
+    Ok(found)
 }
 
 pub async fn state(docker: &Docker, name: &str) -> Result<NodeState, String> {
@@ -157,14 +165,16 @@ pub async fn act(docker: &Docker, name: &str, action: ProcessCommand) -> Result<
     ignore_already_in_state(done).map_err(failed(name))
 }
 
-/// The last `lines` of a container's log: a number, or `all`.
+/// The last `lines` of a container's log, without secrets: a number, or `all`.
 pub async fn log(docker: &Docker, name: &str, lines: &str) -> Result<Vec<u8>, String> {
+    inspect(docker, name).await?;
     let options = LogsOptionsBuilder::default().stdout(true).stderr(true);
     let mut pieces = docker.logs(name, Some(options.tail(lines).build()));
     let mut text = Vec::new();
     while let Some(piece) = pieces.next().await {
         text.extend_from_slice(piece.map_err(failed(name))?.as_ref());
     }
+    secrets::hide(&mut text);
     Ok(text)
 }
 

@@ -15,6 +15,7 @@ use bollard::models::{ContainerUpdateBody, RestartPolicy, RestartPolicyNameEnum}
 use bollard::query_parameters::ListNetworksOptions;
 use harness_base::interrupt::{self, ChildKind};
 use harness_base::limits::Limits;
+use harness_base::source;
 use harness_security::{Connector, secrets};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
@@ -98,6 +99,7 @@ impl Definition {
             if run(program, &["version".into()], &[]).await.is_ok() {
                 let config = serde_json::from_slice(&run(program, &arguments, &[]).await?);
                 let mut config = config.map_err(|error| format!("`compose config`: {error}"))?;
+                remember_secrets(&config);
                 let profiles = selection::variable("COMPOSE_PROFILES", &given[0])?;
                 rewrite::activate(&mut config, &profiles.unwrap_or_default());
                 return Ok(Self { program, config, may_reach_outside: false });
@@ -237,6 +239,19 @@ impl ProjectCopy {
             return Err(why);
         }
         Ok(())
+    }
+}
+
+/// Registers a project's secrets: those in its settings, and the files of its `secrets`.
+fn remember_secrets(config: &serde_json::Value) {
+    secrets::remember_document(config);
+    let declared = config["secrets"].as_object().into_iter().flatten();
+    for (_, secret) in declared {
+        let of_file = secret["file"].as_str().map(|path| source::read(path.as_ref()).ok());
+        let of_variable = || std::env::var(secret["environment"].as_str()?).ok();
+        if let Some(text) = of_file.unwrap_or_else(of_variable) {
+            secrets::remember(text.trim());
+        }
     }
 }
 
