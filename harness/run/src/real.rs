@@ -64,7 +64,7 @@ pub fn run(config: &Config, schedule: &Schedule, observer: Observer) -> anyhow::
         let checked = Restarts { config, open }.check_run(&schedule.faults);
         checked.map_err(anyhow::Error::msg)?;
     }
-    concealed::wipe_command_line();
+    concealed::wipe_command_line()?;
     let tokio = runtime()?;
     let recorded = tokio.block_on(async {
         let shutdown = listen(observer.clone())?;

@@ -349,7 +349,7 @@ impl ReusedCluster {
             .is_none()
             .then(|| ClusterSource::of(config, &self.kinds));
         let source = source.transpose()?;
-        concealed::wipe_command_line();
+        concealed::wipe_command_line()?;
         let tokio = match &mut self.tokio {
             Some(tokio) => tokio,
             none => none.insert(real::runtime()?),

@@ -81,7 +81,7 @@ fn prepared(args: &BenchArgs) -> anyhow::Result<()> {
             );
         }
     }
-    concealed::wipe_command_line();
+    concealed::wipe_command_line()?;
     let tokio = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()

@@ -71,8 +71,8 @@ impl BrokerSettings {
         }
     }
 
-    /// Registers the values, so that they are masked in logs. Returns warnings about what may
-    /// remain unmasked.
+    /// Registers the values, so that they are masked in logs. Returns what the user may want to
+    /// know about that.
     pub(super) fn remember(&self) -> Vec<String> {
         let Some(path) = &self.path else {
             return Vec::new();

@@ -1,6 +1,6 @@
 //! The parts of a run's files that go into a bundle: log lines around the incident, and no secret.
 //!
-//! A run wipes the secrets that it knows from its folder. A broker may log others, so everything is
+//! A run masks the secrets that it knows. A broker may log others, so everything is
 //! also masked by the names of settings.
 
 use std::collections::VecDeque;

@@ -183,7 +183,7 @@ fn collect(
 
     // Only the remaining files quote brokers. A value such as `offset` would garble the others.
     for warning in of_brokers.remember() {
-        to_stderr!("warning: {warning}");
+        harness_base::warning!(MaskedElsewhere, "{warning}");
     }
     let masked = |text: &str| redacted(&secrets::hidden(text)).into_bytes();
     files.splice(place_of_logs..place_of_logs, logs(dir, verdict, &run)?);

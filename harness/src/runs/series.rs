@@ -48,7 +48,7 @@ pub fn run(
         to_stderr!("broker: {broker}");
         Some(broker.describe())
     } else {
-        concealed::wipe_command_line();
+        concealed::wipe_command_line()?;
         None
     };
     let is_series = args.get(&flags::SEEDS) > 1;

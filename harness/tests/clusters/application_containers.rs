@@ -258,3 +258,36 @@ fn containers_reach_a_server_of_the_host_only_if_that_is_allowed() {
         }
     }
 }
+
+#[needs(docker, compose, kcat)]
+#[test]
+fn no_result_has_a_secret_of_a_compose_project() {
+    let user = User::new();
+    let project = r#"
+services:
+  store:
+    image: ${IMAGE}
+    environment: { STORE_PASSWORD: PLANTEDstore1 }
+    secrets: [login]
+    command: [sh, -c, 'echo "ready $$STORE_PASSWORD"; cat /run/secrets/login; sleep 600']
+  sink:
+    image: ${IMAGE}
+    env_file: sink.env
+    depends_on: [store]
+    command: [sh, -c, 'echo "denied $$DB_URL $$API_KEY"; sleep 1; exit 1']
+secrets:
+  login: { file: login.txt }
+"#;
+    let variables = "DB_URL=pg://shop:PLANTEDurl2@store/x\nAPI_KEY=PLANTEDkey3\n";
+    fs::write(user.dir().join("compose.yaml"), project).unwrap();
+    fs::write(user.dir().join("sink.env"), variables).unwrap();
+    fs::write(user.dir().join("login.txt"), "PLANTEDfile4\n").unwrap();
+    let file = r#"container = { compose = "compose.yaml", service = "sink" }"#;
+    let output = user.command(file, WITHOUT_FAULTS).output().unwrap();
+    assert_exit(
+        &output,
+        1,
+        "denied pg://shop:***********@store/x ***********",
+    );
+    crate::secrets::assert_no_secret_in(&user.dir().join("latest"));
+}

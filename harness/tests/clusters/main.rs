@@ -35,6 +35,7 @@ mod programs;
 #[path = "../project/mod.rs"]
 mod project;
 mod reproduction;
+mod secrets;
 mod spared;
 mod support;
 mod syncs;

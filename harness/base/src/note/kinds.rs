@@ -30,6 +30,8 @@ impl Kind {
 
 kinds! {
     Refusal {
+        /// A secret would stay on a command line, which every user of the machine can read.
+        SecretInProcessList,
         /// A flag on the command line has nothing to act on, so its test would not happen.
         FlagWithoutEffect,
         /// A hunt could never draw a fault or an ambush that the command line names.
@@ -69,6 +71,8 @@ kinds! {
         /// A setting from a file or the environment does not apply. Those serve many commands, and
         /// the same flag on the command line is refused.
         StoredSettingIgnored,
+        /// A bundle masks what an earlier release has stored, or its run has masked it already.
+        MaskedElsewhere,
         /// A setting has no effect on what is tested or judged.
         NeedlessSetting,
         /// A value is legal but unusual, and is used as it was given.

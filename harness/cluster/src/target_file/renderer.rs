@@ -4,6 +4,7 @@ use std::cell::Cell;
 
 use harness_base::source::SourceError;
 use harness_base::template::{NEXT_ARGUMENT, OUTPUT_MIB_MAX, Template, Value};
+use harness_security::harmless::is_number_or_switch;
 use harness_security::secrets;
 use serde_json::Value as Json;
 
@@ -59,12 +60,16 @@ impl<'a> Renderer<'a> {
             };
             let text = self.render(template, syntax)?;
             let mut written = self.settings_in(template, &text);
-            if let Some((key, _)) =
-                written.find(|(key, value)| secrets::remember_setting(key, value))
-            {
-                let why = format!(
-                    "--broker-config {key} is a secret, and every user can read a command line; \
-                     pass `settings` in a file"
+            let may_be_secret = |(key, value): &&Setting| {
+                secrets::remember_setting(key, value)
+                    || secrets::is_confidential(key, value) && !is_number_or_switch(value)
+            };
+            if let Some((key, _)) = written.find(may_be_secret) {
+                let why = harness_base::refusal!(
+                    SecretInProcessList,
+                    "the value of {key} is a secret or may be one, and every user can read a \
+                     command line; pass `settings` in a file, or give a harmless value with \
+                     --broker-config"
                 );
                 return Err(self.file.error_at(&template.at, why));
             }

@@ -148,6 +148,13 @@ fn values_stay_text() {
             .unwrap_err()
             .contains("is a secret")
     );
+    harness_security::secrets::remember_confidential("vendor.login", "Dugong61");
+    let of_file = settings(&[("vendor.login", "Dugong61")]);
+    assert!(
+        second(&cluster, &of_file)
+            .unwrap_err()
+            .contains("may be one")
+    );
 
     let script = |text| parse(&format!("{PORTS}command = ['/bin/sh', '-ec', {text}]")).unwrap();
     let why = second(&script("'b {{ data }}'"), &[]).unwrap_err();

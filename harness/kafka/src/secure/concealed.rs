@@ -50,13 +50,14 @@ pub fn recover(settings: &mut [(String, String)]) -> Result<(), String> {
 
 /// Overwrites secrets in this process's command line, which every user can read. A process that
 /// re-executes its command line must do so first.
-pub fn wipe_command_line() {
-    if let Err(error) = overwrite_arguments() {
-        notice!(
-            "warning: a secret remains visible in the process list ({error}); put it in \
+pub fn wipe_command_line() -> anyhow::Result<()> {
+    overwrite_arguments().map_err(|error| {
+        anyhow::Error::msg(harness_base::refusal!(
+            SecretInProcessList,
+            "a secret among the flags cannot be wiped from the process list ({error}); put it in \
              harness.toml instead"
-        );
-    }
+        ))
+    })
 }
 
 fn overwrite_arguments() -> io::Result<()> {

@@ -160,7 +160,7 @@ impl Job {
         let manifest = blueprint.job(&kubectl).map_err(bad_input)?;
         let companions = blueprint.companions().map_err(bad_input)?;
         // The secrets among the flags have been copied for the pods.
-        concealed::wipe_command_line();
+        concealed::wipe_command_line().map_err(bad_input)?;
         let assignment = blueprint.assignment.clone();
         let mut job =
             Self::open(kubectl, &blueprint.name, assignment, out).map_err(infrastructure)?;

@@ -44,12 +44,19 @@ objects! {
     Container {
         name: String,
         image: String,
+        command: Vec<String>,
+        args: Vec<String>,
+        env: Vec<Variable>,
         target_container_name: Option<String>,
         ports: Vec<ContainerPort>,
         volume_mounts: Vec<Mount>,
         liveness_probe: Option<Probe>,
         security_context: SecurityContext,
         resources: Json,
+    }
+    Variable {
+        name: String,
+        value: String,
     }
     SecurityContext {
         run_as_user: Option<u32>,

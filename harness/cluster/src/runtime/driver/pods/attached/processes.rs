@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
+use harness_security::secrets;
 use nemesis_core::agent::pod::ProcessRequest;
 use nemesis_core::cluster::ProcessCommand;
 use nemesis_core::{NodeId, NodeState};
@@ -267,6 +268,12 @@ impl Attached {
 
     /// What a pod's current and previous container have logged during the run.
     async fn logs_of(&self, member: &Member, pod: &Pod) -> Result<Vec<u8>, String> {
+        for container in &pod.spec.containers {
+            secrets::remember_words(&[&container.command[..], &container.args].concat());
+            for variable in &container.env {
+                secrets::remember_variable(&variable.name, &variable.value);
+            }
+        }
         let (kubectl, container) = (self.selection().kubectl(), &member.node.container);
         let since = format!("--since={}s", self.began.elapsed().as_secs() + 1);
         let current = ["logs", pod.name(), "--container", container, &since];
