@@ -173,6 +173,7 @@ fn write_file(path: &Path, text: &str) -> anyhow::Result<()> {
         "{} was not written by the harness; move it, or keep runs in another folder",
         path.display()
     );
+    let text = &harness_base::output::without_secrets(text);
     let replaced = replace(path, text);
     // Overwriting needs neither room for two versions nor the right to create a file.
     if replaced.is_err() && std::fs::write(path, text).is_err() {
@@ -186,7 +187,6 @@ fn write_file(path: &Path, text: &str) -> anyhow::Result<()> {
 fn replace(path: &Path, text: &str) -> anyhow::Result<()> {
     // A process id would not be unique among containers that share a volume.
     let half = path.with_file_name(format!(".{}.half", uuid::Uuid::new_v4()));
-    let text = harness_base::output::without_secrets(text);
     let written = std::fs::write(&half, text).and_then(|()| std::fs::rename(&half, path));
     written
         .inspect_err(|_| _ = std::fs::remove_file(&half))
