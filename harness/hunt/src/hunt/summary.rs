@@ -224,8 +224,8 @@ impl Summary {
         } else if has_testbed_mostly_failed {
             let why = "Infrastructure: the test bed failed in most runs.";
             inconclusive(Infrastructure, why)
-        } else if self.of(Unknown) * 2 > self.runs {
-            inconclusive(Unknown, "Unknown: most runs could not be judged.")
+        } else if self.of(Unknown) > self.tally().passed {
+            inconclusive(Unknown, "Unknown: more runs were unknown than valid.")
         } else if !self.has_drawn_plan_passed {
             let why = "Vacuous: no drawn plan exercised the cluster enough to be valid.";
             inconclusive(Vacuous, why)
