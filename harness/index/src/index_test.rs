@@ -256,6 +256,22 @@ fn fail_on_looks_at_every_run_and_not_at_the_worst_alone() {
 }
 
 #[test]
+fn a_hunt_passes_beside_a_failed_test_bed_unless_a_list_names_that() {
+    let mut failed = run(1, 1, "all", Conclusion::Infrastructure).digest;
+    failed.tolerated = true;
+    assert!(!FailOn::default().is_red(&failed));
+    assert!("any".parse::<FailOn>().expect("a list").is_red(&failed));
+}
+
+#[test]
+fn no_list_lets_an_interrupted_run_pass() {
+    let mut interrupted = run(1, 1, "all", Vacuous).digest;
+    interrupted.interrupted = true;
+    let none: FailOn = "none".parse().expect("a list");
+    assert_eq!(none.verdict_of(&interrupted), Conclusion::Unknown);
+}
+
+#[test]
 fn shards_that_were_cut_off_or_never_came_are_missed() {
     let dir = tempfile::tempdir().expect("a folder");
     for (number, verdict) in [(1, Valid), (2, Invalid)] {
@@ -330,7 +346,8 @@ fn every_output_has_the_true_verdicts_and_what_was_excused_or_accepted() {
     runs[0].digest.excused = [("lost-write".to_owned(), 20)].into();
     runs[0].digest.accepted = vec!["ticket seven".to_owned()];
     runs[1].digest.tolerated = true;
-    let (all, dir) = (overview(&runs), tempfile::tempdir().expect("a folder"));
+    let mut all = overview(&runs);
+    let dir = tempfile::tempdir().expect("a folder");
     super::write(dir.path(), &all, &[]).expect("written");
     for (file, verdicts) in [
         ("index.html", "1 vacuous, 1 valid"),
@@ -349,6 +366,10 @@ fn every_output_has_the_true_verdicts_and_what_was_excused_or_accepted() {
             code,
             "{list:?}"
         );
+        all.fail_on = list;
+        super::write(dir.path(), &all, &[]).expect("written");
+        let junit = fs::read_to_string(dir.path().join("junit.xml")).expect("there");
+        assert_eq!(junit.contains("<failure"), code == 1, "{junit}");
     }
 }
 

@@ -9,6 +9,9 @@ use crate::ci::{read, step};
 const RUN: &str = "--runtime sim --schedule chain.toml --seed 1 --partitions 1 --members 0 \
                    --time 2 --messages 1 --rate 40 --no-restart --out out";
 
+/// For runs so short that some have too few writes during their faults.
+const MAY_BE_VACUOUS: &str = "--fail-on invalid,stalled,infrastructure,unknown";
+
 /// A follower leaves the ISR and rejoins. Then it is paused, and the leader is killed.
 const CHAIN: &str = r#"
 [[chain]]
@@ -83,7 +86,7 @@ fn a_schedule_names_a_broker_by_its_id() {
         )
     };
     let dir = tempfile::tempdir().expect("a folder");
-    let (code, errors) = run(dir.path(), &kill(2), "");
+    let (code, errors) = run(dir.path(), &kill(2), MAY_BE_VACUOUS);
     assert_eq!(code, 0, "{errors}");
     let schedule = read(dir.path(), "out/latest/schedule.json");
     let schedule: Json = serde_json::from_str(&schedule).expect("JSON");
@@ -170,7 +173,9 @@ fn one_power_loss_loses_nothing_however_late_the_complete_replica_returns() {
         let dir = tempfile::tempdir().expect("a folder");
         std::fs::write(dir.path().join("plan.toml"), schedule).expect("a schedule file");
         for (flags, expected) in [("", 0), ("--seeded-bug last-replica-standing", 1)] {
-            let line = format!("--schedule plan.toml --seed 1 --seeds 10 --out out {flags}");
+            let line = format!(
+                "--schedule plan.toml --seed 1 --seeds 10 --out out {MAY_BE_VACUOUS} {flags}"
+            );
             let (code, _, errors) = step(dir.path(), line.trim_end());
             assert_eq!(code, expected, "{flags}: {errors}");
         }
@@ -186,7 +191,8 @@ fn writes_survive_a_power_loss_of_the_leader_while_its_followers_crash() {
     std::fs::write(dir.path().join("plan.toml"), schedule).expect("a schedule file");
     // This seeded bug switches all of KIP-966 off, and shows that the plan still hits.
     for (flags, expected) in [("", 0), ("--seeded-bug last-replica-standing", 1)] {
-        let line = format!("--schedule plan.toml --seed 9 --seeds 4 --out out {flags}");
+        let line =
+            format!("--schedule plan.toml --seed 9 --seeds 4 --out out {MAY_BE_VACUOUS} {flags}");
         let (code, _, errors) = step(dir.path(), line.trim_end());
         assert_eq!(code, expected, "{flags}: {errors}");
     }

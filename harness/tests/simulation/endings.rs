@@ -14,8 +14,8 @@ use crate::search::{CALM, SMALL};
 
 const BUG: &str = "--seeded-bug hw-sync-5s";
 const SHORT: &str = "--runtime sim --nemesis none --time 2 --messages 100 --seed 1";
-/// Too short for its fault.
-const VACUOUS: &str = "--runtime sim --nemesis kill --time 1 --messages 1 --members 0 --seed 1";
+/// Its messages are sent before its fault begins.
+const VACUOUS: &str = "--runtime sim --nemesis kill --time 7 --messages 10 --members 0 --seed 1";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Colour {
@@ -73,7 +73,12 @@ fn index(out: &Path, flags: &str) -> Output {
 }
 
 fn hunt(flags: &str) -> String {
-    format!("hunt --runtime sim --for 1h --seed 1 --no-shrink --no-conform {SMALL} {CALM} {flags}")
+    hunt_with_plans_of(2, flags)
+}
+
+fn hunt_with_plans_of(seconds: u32, flags: &str) -> String {
+    let hunt = "hunt --runtime sim --for 1h --seed 1 --no-shrink --no-conform";
+    format!("{hunt} --time {seconds} {SMALL} {CALM} {flags}")
 }
 
 /// Starts the harness from a shell, after the commands in `setup`.
@@ -204,7 +209,8 @@ fn a_finding_that_cannot_be_stored_is_told_and_fails_the_hunt() {
     let out = tempfile::tempdir().expect("a folder");
     // The index fits into these blocks of 512 bytes, and the run's history does not.
     let setup = "trap '' XFSZ; ulimit -f 100";
-    let child = start(setup, &hunt(&format!("{BUG} --runs 1")), out.path());
+    let words = hunt_with_plans_of(20, &format!("{BUG} --runs 1"));
+    let child = start(setup, &words, out.path());
     let output = child.wait_with_output().expect("it ends");
     for text in ["repeat: ", "could not be stored", "1 finding in 1 run"] {
         assert_exit(&output, 1, text);
@@ -240,10 +246,13 @@ fn a_killed_run_or_series_does_not_leave_the_green_of_an_earlier_one() {
 #[test]
 fn every_command_has_one_result_under_each_list() {
     let invalid = format!("{SHORT} {BUG}");
+    let conform = "conform --runtime sim --seed 1 --seeded-bug time-index-strict \
+                   --only list-offsets";
     for (words, fail_on, code) in [
         (VACUOUS, "", 3),
         (&format!("{VACUOUS} --seeds 2"), "", 3),
         (VACUOUS, "--fail-on invalid", 0),
+        (conform, "", 1),
         (&invalid, "", 1),
         (&invalid, "--fail-on lost-write", 0),
         (&hunt(&format!("{BUG} --runs 1")), "--fail-on none", 0),

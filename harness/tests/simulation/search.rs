@@ -247,7 +247,8 @@ fn a_minimum_that_may_drop_to_one_rules_out_power_losses_without_fsync() {
     let dir = tempfile::tempdir().expect("a folder");
     let flags = "--runs 3 --no-conform --durability replicated --nemesis lose-unsynced,pause \
                  --change-settings min-insync-replicas --transactions=false --members 0";
-    let summary = ok(dir.path(), &format!("{HUNT} {flags}"), 0);
+    // The hunt is vacuous, because it was asked for a kind of fault that it cannot draw.
+    let summary = ok(dir.path(), &format!("{HUNT} {flags}"), 3);
     assert_eq!(summary["faults"]["lose-unsynced"], Json::Null);
     let clients = &summary["clients"];
     assert_ne!(clients["actions"]["changed min.insync.replicas"], 0);
