@@ -24,6 +24,9 @@ const WITHIN: Duration = Duration::from_secs(1);
 const EAGER: Duration = Duration::from_secs(5);
 /// How long the first probe takes at most, and the whole wait of an interrupted run.
 const BRIEFLY: Duration = Duration::from_secs(8);
+/// The limit is at least ten response times, so no usual look takes this fraction of it.
+const SLOW_SHARE: u32 = 3;
+const TOO_LATE: &str = "the brokers did not respond in time";
 const NOT_ACKNOWLEDGED: &str = "a write to each partition was not acknowledged";
 
 #[derive(Clone, Debug, PartialEq)]
@@ -134,6 +137,7 @@ pub async fn wait(
             // While one broker was slow to respond, what the others had said became stale.
             is_last_look = true;
         }
+        let looked_at = wait.elapsed();
         let brokers = &testbed.brokers;
         let (views, unknown) = brokers
             .topic_views(&clients.topic, clients.partitions, WITHIN)
@@ -155,8 +159,16 @@ pub async fn wait(
             lacking.is_none() && !Box::pin(probe(clients, plan, &wait, shutdown)).await;
         let unacknowledged = only_writes_fail.then(|| NOT_ACKNOWLEDGED.to_owned().into());
         let Some(first) = lacking.or(unacknowledged).or(contradiction) else {
-            whole = true;
-            break None;
+            // A look is never cut off, so it may have waited for the brokers beyond the limit.
+            let was_slow = wait.elapsed().saturating_sub(looked_at) > limit.time() / SLOW_SHARE
+                && clients.throttling.until(Api::Produce, began).is_none();
+            let was_silent = !shortfall.silent.is_empty();
+            let expired = Proof::of(wait.check(TOO_LATE)).filter(|_| was_slow || was_silent);
+            if !was_silent {
+                shortfall = TOO_LATE.to_owned().into();
+            }
+            whole = expired.is_none();
+            break expired;
         };
         shortfall = first;
         if began.elapsed() >= EAGER
