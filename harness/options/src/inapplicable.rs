@@ -154,15 +154,16 @@ impl RunOptions {
     /// Refuses a typed flag that asks for a test which cannot happen, and warns of the other flags
     /// that have nothing to act on.
     pub fn check_flags_without_effect(
-        &self,
+        &mut self,
         origin: impl Fn(&str) -> Option<Origin>,
     ) -> Result<(), String> {
         // A schedule file repeats the flags from which its faults were drawn.
         let has_schedule = self.is_given(&flags::SCHEDULE);
         let is_of_user =
             |origin: &Origin| *origin == Origin::Flag || origin.is_stored() && !has_schedule;
-        for flag in flags::ALL.iter().filter(|flag| self.is_given(flag)) {
-            let origin = origin(flag.name).filter(is_of_user);
+        for flag in flags::ALL {
+            let origin =
+                origin(flag.name).filter(|origin| self.is_given(flag) && is_of_user(origin));
             let (Some(why), Some(origin)) = (self.why_without_effect(*flag), origin) else {
                 continue;
             };
@@ -174,6 +175,8 @@ impl RunOptions {
                 ));
             }
             origin.warn(name, why);
+            // Otherwise the command that repeats the run would have it, and be refused.
+            self.keep_as_derived(flag);
         }
         Ok(())
     }

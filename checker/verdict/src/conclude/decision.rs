@@ -150,7 +150,7 @@ impl<'a> Circumstances<'a> {
 
     /// Whether the finding accuses a user's client of not surviving what Kafka never does.
     fn was_provoked(&self, kind: Kind) -> bool {
-        notes::accuses_users_client(kind) && !self.checked.warnings().is_empty()
+        notes::accuses_users_client(kind) && !notes::provocations(self.checked).is_empty()
     }
 
     /// A run that had no chance to meet its criteria is unknown instead of vacuous.

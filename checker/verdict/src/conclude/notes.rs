@@ -12,8 +12,9 @@ use checker_history::observation::NOTE;
 use checker_history::{History, Process, RunKind};
 
 use super::CheckedHistory;
+use crate::faults::error_codes::is_unreal;
 use crate::missing_results::fix_hint;
-use crate::{Counts, hints, reasons, settings};
+use crate::{Conclusion, Counts, hints, reasons, settings};
 
 /// Operations that are not parsed, yet not reported as unknown: one is for human readers, and of
 /// the other only its occurrence matters.
@@ -36,16 +37,8 @@ pub static NOTE_KINDS: &[NoteKind] = &[
     NoteKind {
         name: "unreal-error-code",
         consequence: Consequence::Unknown,
-        about: "A user's client failed in a run with an error code that Kafka never sends there",
-        of: |checked| {
-            let mut forbidden = checked.findings.forbidden();
-            let has_failed = forbidden.any(|(kind, _)| accuses_users_client(kind));
-            if has_failed {
-                checked.warnings()
-            } else {
-                Vec::new()
-            }
-        },
+        about: "A user's client failed after an error code that Kafka never sends there",
+        of: provocations,
     },
     NoteKind {
         name: "invalid-setting",
@@ -115,6 +108,26 @@ pub(super) fn doubt(checked: &CheckedHistory) -> Option<String> {
         .into_iter()
         .chain(own.map(|note| as_clause(&note)))
         .next()
+}
+
+/// The faults with an error code that Kafka never sends, if a user's client has failed, and no
+/// incident had shown before the first of them.
+pub(super) fn provocations(checked: &CheckedHistory) -> Vec<String> {
+    let mut forbidden = checked.findings.forbidden();
+    let has_failed = forbidden.any(|(kind, _)| accuses_users_client(kind));
+    let applied = checked.faults.iter().filter(|fault| !fault.skipped);
+    let unreal = applied.filter(|fault| is_unreal(checked.history(), fault));
+    let first = unreal.filter_map(|fault| fault.window.asked).min();
+    let Some(first) = first.filter(|_| has_failed) else {
+        return Vec::new();
+    };
+    let incidents = checked.incidents(Conclusion::Invalid);
+    let mut shown = incidents.iter().map(|incident| incident.to);
+    if shown.all(|time| time.is_some_and(|time| time >= first)) {
+        checked.warnings()
+    } else {
+        Vec::new()
+    }
 }
 
 /// Whether the anomaly is one of a user's application or client library.

@@ -88,7 +88,7 @@ mod tests {
     use checker_history::script::script;
     use serde_json::{Value as Json, json};
 
-    use crate::check;
+    use crate::{Conclusion, check};
 
     const WARNING: &str = "Warning: fault 1 (injected error code) answered fetch requests with \
                            REQUEST_TIMED_OUT. Kafka does not send that code for that request, so \
@@ -117,6 +117,29 @@ mod tests {
         notes.retain(|note| note.starts_with("Warning: "));
         assert_eq!(verdict.sentence.matches("Warning: ").count(), notes.len());
         notes
+    }
+
+    #[test]
+    fn only_a_failure_after_such_a_code_is_no_proof() {
+        let step = |step: &str| {
+            let mut value = fault("fetch", "timed-out");
+            value["id"] = json!(1);
+            value["step"] = json!(step);
+            json!({"process": "nemesis", "type": "info", "f": "error-code", "value": value})
+        };
+        let exit = json!({"kind": "application-failed", "message": "it exited", "code": 1});
+        let exit = json!({"process": "sampler", "type": "ok", "f": "observation", "value": exit});
+        let judged = |before: &Json, after: &Json| {
+            let effective = step("effective");
+            let verified = step("verified");
+            let work = "0 ok send x=1@0\n1 ok poll x:1@0";
+            let text = format!("{before}\n{after}\n{effective}\n{work}\n{verified}");
+            check(&script(&text), &Options::default())
+                .expect("a verdict")
+                .verdict
+        };
+        assert_eq!(judged(&step("asked"), &exit), Conclusion::Unknown);
+        assert_eq!(judged(&exit, &step("asked")), Conclusion::Invalid);
     }
 
     #[test]
