@@ -7,6 +7,7 @@
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _};
 use std::os::fd::AsRawFd as _;
+use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::sync::Mutex;
 use std::thread;
@@ -71,13 +72,17 @@ impl Spool {
     fn copy(&mut self) -> io::Result<()> {
         let length = self.file.metadata()?.len();
         let mut position = self.file.stream_position()?;
-        if length < position {
-            // A script's `>/dev/stderr` has emptied the file.
+        let mut first = [0];
+        self.file.read_at(&mut first, 0)?;
+        if length < position || first != [0] {
+            // A script's `>/dev/stderr` has emptied the file, and with it the mark below.
             self.file.rewind()?;
             position = 0;
         }
         if length > position {
-            io::copy(&mut (&self.file).take(length - position), &mut self.log)?;
+            let copied = io::copy(&mut (&self.file).take(length - position), &mut self.log);
+            self.file.write_all_at(&[0], 0)?;
+            copied?;
             let free = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
             fallocate(&self.file, free, 0, length.cast_signed())?;
         }
@@ -106,5 +111,21 @@ mod tests {
             assert_eq!(fs::read_to_string(&log).unwrap(), expected);
             assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
         }
+    }
+
+    #[test]
+    fn output_that_begins_anew_is_copied_from_its_beginning() {
+        secrets::remember("Potoroo27");
+        let dir = tempfile::tempdir().unwrap();
+        let log = dir.path().join("1.log");
+        let mut output = output_for(&log).unwrap();
+        output.write_all(b"up\n").unwrap();
+        catch_up();
+        let copier = lock(&SPOOLS);
+        output.set_len(0).unwrap();
+        output.write_all(b"Potoroo27\n").unwrap();
+        drop(copier);
+        catch_up();
+        assert_eq!(fs::read_to_string(&log).unwrap(), "up\n*********\n");
     }
 }

@@ -145,6 +145,8 @@ pub fn remember_variable(name: &str, value: &str) {
         remember_named(name, value);
     } else if let Some(name) = name.strip_prefix(VARIABLES) {
         remember_named(name, value);
+    } else if names::hints_at_secret(name, value) {
+        known().in_output.extend(parts::of_output(value));
     }
     remember_in(value);
 }

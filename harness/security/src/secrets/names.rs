@@ -59,17 +59,20 @@ pub fn is_secret(name: &str) -> bool {
         || last_word.is_some_and(|word| LAST_WORDS.contains(&word))
 }
 
-/// Whether a variable holds a secret. A name such as `SECRET_KEY_BASE` or `SIGNING_KEY` is only a
-/// hint, so its value must look like one too.
+/// Whether a variable holds a secret.
 pub(super) fn is_secret_variable(name: &str, value: &str) -> bool {
+    is_secret(name) && !name.starts_with("user_") && !is_reference(value)
+}
+
+/// Whether a variable may hold a secret, as `SIGNING_KEY` does and `CACHE_KEY` does not.
+pub(super) fn hints_at_secret(name: &str, value: &str) -> bool {
     let words = name.to_ascii_lowercase();
     let words = Vec::from_iter(words.split('_'));
     let is_hint = words.len() > 1
         && words.iter().any(|word| HINTS.contains(word))
         && !words.last().is_some_and(|word| LOCATIONS.contains(word));
-    let is_named = is_secret(name) && !name.starts_with("user_");
     let looks_secret = !is_ordinary(value) && !value.starts_with(['/', '.', '{']);
-    (is_named || is_hint && looks_secret) && !is_reference(value)
+    is_hint && looks_secret && !is_reference(value)
 }
 
 /// Whether a value only switches a secret on, or says where it is.
@@ -211,8 +214,10 @@ pub(super) fn in_urls(text: &str) -> impl Iterator<Item = Found<'_>> {
     text.match_indices("://").filter_map(|(at, _)| {
         let start = at + 3;
         let authority = text[start..]
-            .split(|c: char| c.is_whitespace() || "/,".contains(c))
+            .split(|c: char| c.is_whitespace() || c == '/')
             .next()?;
+        // A password may have a comma, but the next string of a list may have an `@`.
+        let authority = authority.split("\",").next()?;
         let (user, _) = authority.rsplit_once('@')?;
         let colon = start + user.find(':')?;
         Some(Found {

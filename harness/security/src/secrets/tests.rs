@@ -136,6 +136,7 @@ fn a_secret_is_found_in_each_notation() {
         ("curl -H 'Authorization: Bearer yak' x", "yak"),
         ("db:\n  password: Yak123x\n", "Yak123x"),
         (r"app --password 'y'\''ak' -v", r"y'\''ak"),
+        ("postgres://u:Ab3,xY9@db/x", "Ab3,xY9"),
         (r#"DB_PASS="y\"ak" app"#, r#"y\"ak"#),
     ] {
         let found = Vec::from_iter(find(text).into_iter().map(|found| &text[found.place]));
@@ -145,6 +146,8 @@ fn a_secret_is_found_in_each_notation() {
         "select 1 where user_id = 5",
         "psql --no-password --quiet",
         "password: wrong",
+        "PLAINTEXT://a:1,SSL://b:2",
+        r#"["http://a:1","bob@b"]"#,
         "PWD=/tmp app --use-token true --credentials /etc/passwd",
         "PASSWORD={{ env.PASSWORD }}",
     ] {
@@ -185,6 +188,13 @@ fn an_ordinary_word_stays_in_our_own_text_unless_it_follows_its_name() {
     assert_eq!(publishable_json(line), line);
     assert_eq!(publishable("F_PASSWORD=invoke"), "F_PASSWORD=******");
     assert_eq!(hidden("login with invoke"), "login with ******");
+}
+
+#[test]
+fn a_value_whose_name_is_only_a_hint_stays_in_our_own_text() {
+    remember_variable("CACHE_KEY", "3f9a0c77e1");
+    assert_eq!(publishable("repo:3f9a0c77e1"), "repo:3f9a0c77e1");
+    assert_eq!(hidden("key 3f9a0c77e1"), "key **********");
 }
 
 #[test]

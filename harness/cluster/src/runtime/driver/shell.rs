@@ -152,7 +152,7 @@ fn spawn_until_interrupted(
     process: &mut Command,
     command: &str,
 ) -> Result<(Child, interrupt::Child), String> {
-    let command = secrets::masked(command);
+    let command = secrets::hidden(&secrets::masked(command));
     let first_line = command.trim().lines().next().unwrap_or_default();
     let kind = ChildKind::Command(format!("the driver's command `{first_line}`"));
     interrupt::spawn(kind, || process.spawn(), Child::id).map_err(cannot_run)
