@@ -195,7 +195,6 @@ impl Line<'_> {
     fn other(&self, typed: Command, origins: &mut Origins) -> Result<Command, ParseError> {
         self.note_foreign_switches(self.name, origins);
         origins.taken = self.settings_of(&typed, origins)?;
-        refuse_stored_allowances(origins)?;
         let mut added = Vec::new();
         for (flag, setting) in &origins.taken {
             if setting.origin.is_stored() {

@@ -42,6 +42,9 @@ impl Taker<'_> {
                 None => Use::Unrelated,
             };
         }
+        if flags::is_allowance(flag.name) {
+            return Use::Warned("only the command line can give it".to_owned());
+        }
         let is_one_of = |names: &[&str]| names.contains(&flag.name);
         let of_pods = [
             flags::HARNESS_IMAGE.name,

@@ -215,8 +215,8 @@ fn no_file_carries_an_allowance() {
     let said = place.run("--driver driver.toml --schedule allowed.toml --dry-run", 64);
     assert!(said.contains("holds for one command only"), "{said}");
     place.write("harness.toml", "allow-outside-access = true\n");
-    let said = place.run("hunt --driver driver.toml --dry-run", 64);
-    assert!(said.contains("holds for one command only"), "{said}");
+    let said = place.dry("hunt --driver driver.toml --dry-run");
+    assert!(said.contains("only the command line can"), "{said}");
 }
 
 #[test]

@@ -272,7 +272,7 @@ impl Deployment for Deployed {
         let (launcher, command) = (&self.launcher, self.command.as_deref());
         let outside = self.may_reach_outside;
         if !outside {
-            notice!("starting the application's containers. {}", isolation::HINT);
+            notice!("{}", isolation::HINT);
         }
         match &self.recipe {
             Recipe::Image(name) => {
