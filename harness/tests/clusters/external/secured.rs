@@ -186,13 +186,17 @@ fn nothing_stays_on_an_external_cluster() {
 fn drive(user: &mut Watched, after_kill: &str) -> String {
     let (address, arguments) = prepare(user);
     let harness = env!("CARGO_BIN_EXE_harness");
-    user.write("driver.toml", &format!(
-        "keeps-data = true\n\
-         [commands]\nstart = 'API_TOKEN={{password}}; echo $API_TOKEN; cat /proc/$$/cmdline >>results/ps; \
+    user.write(
+        "driver.toml",
+        &format!(
+            "keeps-data = true\n\
+         [commands]\nstart = 'API_TOKEN={{password}}; echo $API_TOKEN; \
+         cat /proc/$$/cmdline >>results/ps; \
          {harness} {arguments} & echo $! >pid'\n\
          kill = 'kill -9 $(cat pid); {after_kill}'\nlogs = 'cat users'\n\
          [[node]]\nid = 1\naddress = '{address}'\n"
-    ));
+        ),
+    );
     format!("{SHORT} --driver driver.toml --client-config-file client.properties")
 }
 

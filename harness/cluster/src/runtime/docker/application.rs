@@ -276,7 +276,8 @@ impl Deployment for Deployed {
         }
         match &self.recipe {
             Recipe::Image(name) => {
-                let names = image::create(launcher, &self.id, name, command, instances, outside).await?;
+                let names =
+                    image::create(launcher, &self.id, name, command, instances, outside).await?;
                 self.instances.get_or_init(|| names);
                 self.gateway
                     .start(launcher, &self.networks().await?)
