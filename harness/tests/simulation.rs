@@ -168,9 +168,11 @@ fn a_run_that_was_stored_without_members_is_replayed_without() {
     };
     let (history, summary) = (read(&first, "history.jsonl"), read(&first, "run.json"));
     // Imitate a run stored by a harness without that flag.
-    let older = summary.replace("--members=0", "--consumers=2");
-    std::fs::write(format!("{first}/run.json"), older).expect("writable");
-    let older = read(&first, "schedule.toml").replace("members = 0", "consumers = 2");
+    let mut older: serde_json::Value = serde_json::from_str(&summary).expect("JSON");
+    let flags = older["flags"].as_array_mut().expect("flags");
+    flags.retain(|flag| flag != "--members=0");
+    std::fs::write(format!("{first}/run.json"), older.to_string()).expect("writable");
+    let older = read(&first, "schedule.toml").replace("members = 0\n", "");
     std::fs::write(format!("{first}/schedule.toml"), older).expect("writable");
     assert!(history == read(&stored(&format!("replay {first}")), "history.jsonl"));
 }

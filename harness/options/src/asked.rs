@@ -6,13 +6,14 @@ use std::time::Duration;
 use checker_history::note::Asked;
 use harness_base::flag::{Scope, Settings};
 
-use super::flags::{NEMESIS, OPTIONAL, SCHEDULE, TIME};
+use super::flags::{MEMBERS, NEMESIS, OPTIONAL, PARTITIONS, SCHEDULE, TIME};
 use super::{Choice, RunOptions, schedule_spec};
 
 impl RunOptions {
     pub(super) fn asked(&self) -> Asked {
         let mut optional = self.get(&OPTIONAL).unwrap_or_default();
-        optional.insert(OPTIONAL.name);
+        // A replay spells these differently, and must have the same history.
+        optional.extend([OPTIONAL.name, SCHEDULE.name, PARTITIONS.name, MEMBERS.name]);
         // A replay has named kinds in force, even if `all` has drawn them.
         let given: Settings = self.iter().cloned().collect();
         if given

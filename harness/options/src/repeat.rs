@@ -110,7 +110,9 @@ pub fn to_toml(args: &RunOptions, schedule: &Schedule) -> String {
     schedules::to_toml(schedule, &chains_of(args, schedule.seed), &settings)
 }
 
-fn is_for_file(flag: &str) -> bool {
+/// Whether the table `[run]` of a schedule has this flag, if the run was given it.
+#[must_use]
+pub fn is_for_file(flag: &str) -> bool {
     !OF_FAULTS.contains(&flag) && !flags::is_allowance(flag)
 }
 

@@ -90,7 +90,7 @@ impl RunOptions {
         if let Some(setting) = self.iter().find(is_masked) {
             return Err(format!(
                 "{setting}: the asterisks stand for a secret that was not stored; put it back in \
-                 the run's run.json and schedule.toml"
+                 the run's schedule.toml"
             ));
         }
         let mut clients = self.clients();

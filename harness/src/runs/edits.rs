@@ -7,7 +7,7 @@ use anyhow::bail;
 use clap::CommandFactory as _;
 use harness_base::flag::Scope;
 use harness_options::settings::{self, Origin, Setting};
-use harness_options::{RunOptions, defaults_of_programs, flags};
+use harness_options::{RunOptions, defaults_of_programs, flags, repeat};
 use harness_results::stored::RunFile;
 use serde_json::Value as Json;
 
@@ -15,8 +15,6 @@ use crate::commands::Cli;
 
 /// The table has these even if the run was not given them.
 const ALWAYS_WRITTEN: [&str; 4] = ["seed", "brokers", "partitions", "time"];
-/// It never has these, since the file lists its faults.
-const NEVER_WRITTEN: [&str; 3] = ["nemesis", "overlap", "schedule"];
 
 #[derive(Default)]
 pub(super) struct Edits {
@@ -41,10 +39,17 @@ impl Edits {
         }
         let words = stored.flags.as_deref().unwrap_or_default();
         let written = words.iter().map(|word| flag_of(word)).chain(ALWAYS_WRITTEN);
-        let written = written.filter(|flag| !NEVER_WRITTEN.contains(flag));
+        let written = written.filter(|flag| repeat::is_for_file(flag));
         edits.removed = written.map(str::to_owned).collect();
         for ((_, flag), setting) in layer {
             edits.removed.remove(&flag);
+            if flags::is_allowance(&flag) {
+                bail!(
+                    "{}: `{flag}` holds for one command only; remove it there, and give --{flag} \
+                     on the command line",
+                    setting.origin
+                );
+            }
             let given = words.iter().filter(|word| flag_of(word) == flag);
             if given.eq(&setting.words(&flag)) || is_as_derived(&flag, &setting, stored, schedule) {
                 continue;

@@ -106,7 +106,9 @@ pub(crate) fn again(args: &ReplayArgs) -> anyhow::Result<Again> {
     let mut edits = edits.described();
     let generated = Vec::<Fault>::deserialize(&schedule["generated"]["faults"]);
     let chains = Vec::<Chain>::deserialize(&schedule["chains"]).unwrap_or_default();
-    if generated.is_ok_and(|faults| faults != file.faults() || chains != file.chains()) {
+    let has_other_faults =
+        generated.is_ok_and(|faults| faults != file.faults() || chains != file.chains());
+    if has_other_faults {
         edits.push("has other faults".to_owned());
     }
     let (mut faults, mut chains) = (file.faults(), file.chains().to_vec());
@@ -132,7 +134,7 @@ pub(crate) fn again(args: &ReplayArgs) -> anyhow::Result<Again> {
     let (platform, kinds) = (run.platform(), run.nemesis());
     let same = stored.config["nemesis"] == kinds.to_string().as_str();
     let offered = kinds.0.iter().all(|kind| kind.fidelity(platform).is_some());
-    if same && offered {
+    if same && offered && !has_other_faults {
         run.faults = Some(faults);
     } else {
         run.derive(&flags::OVERLAP, false);
@@ -229,7 +231,7 @@ fn settings(
     // The default length depends on the release that has drawn the faults.
     let seconds = config["time-seconds"].as_f64();
     let time = seconds.and_then(|seconds| std::time::Duration::try_from_secs_f64(seconds).ok());
-    if let Some(time) = time.filter(|_| !run.is_given(&flags::TIME)) {
+    if let Some(time) = time.filter(|_| !run.is_given(&flags::TIME) && !edits.has("time")) {
         run.derive(&flags::TIME, time);
     }
     if was_drawn_by_older_release(stored) {

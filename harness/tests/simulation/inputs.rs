@@ -52,7 +52,12 @@ fn a_replay_of_edited_settings_is_the_run_of_that_schedule() {
     ends(dir, &format!("run --schedule {SCHEDULE} --out same"), 1, "");
     assert!(read(dir, "again/latest/history.jsonl") == read(dir, "same/latest/history.jsonl"));
 
-    for setting in ["seeds = 3", "prefix = 'mine'", "produsers = 2"] {
+    for setting in [
+        "seeds = 3",
+        "prefix = 'mine'",
+        "produsers = 2",
+        "allow-data-loss = true",
+    ] {
         edit(dir, SCHEDULE, "[run]", &format!("[run]\n{setting}"));
         ends(dir, "replay out/latest", 64, "schedule.toml:");
         edit(dir, SCHEDULE, &format!("\n{setting}"), "");
@@ -60,10 +65,28 @@ fn a_replay_of_edited_settings_is_the_run_of_that_schedule() {
 }
 
 #[test]
+fn a_kind_of_fault_that_was_removed_from_the_schedule_is_not_missed() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let dir = dir.path();
+    let run = RUN
+        .replace("none", "pause")
+        .replace("--time 1", "--time 12");
+    step(dir, &format!("{run} --out out"));
+    let schedule = read(dir, SCHEDULE);
+    let (settings, _) = schedule.split_once("[[fault]]").expect("a fault");
+    fs::write(dir.join(SCHEDULE), settings).expect("writable");
+    ends(dir, "replay out/latest --out again", 0, "has other faults");
+}
+
+#[test]
 fn an_edit_of_a_shrunk_run_is_applied_and_a_later_one_of_its_original_is_refused() {
     let dir = stored(BUG, 1);
     let dir = dir.path();
-    ends(dir, "shrink out/latest --for 2s", 0, "");
+    let pause = "[[fault]]\nat-ms = 300\nfor-ms = 200\nkind = 'pause'\n\
+                 target = { role = 'node', node = 1 }\n[run]";
+    edit(dir, SCHEDULE, "[run]", pause);
+    let shrunk = ends(dir, "shrink out/latest --for 1h", 0, "has other faults");
+    assert_eq!(shrunk["faults-before"], 1);
     let bug = "seeded-bug = \"hw-sync-5s\"\n";
     edit(dir, "out/latest/shrunk/schedule.toml", bug, "");
     let (code, result, errors) = step(dir, "replay out/latest/shrunk --out again");
@@ -124,6 +147,7 @@ fn every_command_follows_a_history_that_has_changed_since_its_verdict() {
     let difference = ends(dir, "diff out/latest out/latest", 0, "");
     assert_eq!(difference["a"]["verdict"], "invalid");
     ends(dir, "index out --fail-on any", 1, "");
+    assert!(read(dir, "out/latest/junit.xml").contains("<failure"));
     ends(dir, "shrink out/latest --dry-run", 0, "");
     ends(
         dir,
@@ -131,8 +155,6 @@ fn every_command_follows_a_history_that_has_changed_since_its_verdict() {
         0,
         "the stored verdict.json differs",
     );
-    ends(dir, "report out/latest", 0, "");
-    assert!(read(dir, "out/latest/junit.xml").contains("<failure"));
 
     for command in ["diff out/latest out/latest", "bundle out/latest"] {
         for input in [history, SCHEDULE, "out/latest/run.json"] {

@@ -10,7 +10,8 @@ use checker_history::read::history_file;
 use serde::{Deserialize, Serialize};
 
 use super::{Digest, FILE, SCHEMA};
-use crate::{RenderError, folder, stored};
+use crate::ci::junit;
+use crate::{RenderError, folder, overwrite, stored, view};
 
 const RELEASE: &str = env!("CARGO_PKG_VERSION");
 
@@ -82,7 +83,8 @@ impl Digest {
     }
 
     /// The digest of a run's folder. Its history is checked again unless the stored digest was made
-    /// from it. Returns `None` if the run has not ended, or has neither a digest nor a history.
+    /// from it, and its report is drawn again if the verdict has changed. Returns `None` if the run
+    /// has not ended, or has neither a digest nor a history.
     #[must_use]
     pub fn current(dir: &Path) -> Option<Self> {
         let path = dir.join(FILE);
@@ -91,15 +93,20 @@ impl Digest {
         let Ok(history) = history_file(dir) else {
             return cached;
         };
-        match cached {
+        let earlier = match cached {
             Some(cached) if is_made_from(&path, &history) => return Some(cached),
             None if !dir.join(stored::VERDICT_FILE).exists() => return None,
-            _ => {}
-        }
-        let digest = folder::read(dir).unwrap_or_default().digest();
+            cached => cached.map(|cached| cached.verdict),
+        };
+        let folder = folder::read(dir).unwrap_or_default();
+        let digest = folder.digest();
+        let is_report_wrong = earlier != Some(digest.verdict) && dir.join(junit::FILE).exists();
         // A folder that cannot be written is merely checked again next time.
-        if crate::overwrite::refuse(&path, &[dir]).is_ok() {
-            let _ = digest.store(dir);
+        if overwrite::refuse_report(dir, dir).is_ok() {
+            let _ = match is_report_wrong {
+                true => crate::write_report(&folder, dir, view::MOST_BYTES).map(drop),
+                false => digest.store(dir),
+            };
         }
         Some(digest)
     }
