@@ -18,7 +18,6 @@ mod compat;
 mod dry_run;
 mod hunt;
 mod in_pod;
-mod machine;
 pub mod matrix;
 mod pods;
 mod runs;

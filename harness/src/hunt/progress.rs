@@ -6,12 +6,13 @@ use std::time::{Duration, Instant};
 
 use checker_base::text::plural;
 use checker_verdict::{Conclusion, Verdict};
+use harness_base::program::quoted;
 use harness_base::threads::lock;
 use harness_hunt::draw::Capabilities;
 use harness_hunt::{Estimate, Event, Observer, Progress};
+use harness_kafka::secure::concealed;
 use harness_options::flags::COORDINATORS_ON_DISK;
 
-use crate::machine;
 use crate::runs::console;
 
 /// Simulations are too many for a line each, so at least this long passes between two lines.
@@ -196,11 +197,15 @@ impl Terminal {
                  (--coordinators-on-disk)",
             );
         }
-        if self.is_simulated
-            && !self.has_application
-            && let Some(warning) = machine::unoptimised()
-        {
-            self.say(&warning);
+        if self.is_simulated && !self.has_application && cfg!(debug_assertions) {
+            let words = concealed::arguments().into_iter().skip(1);
+            let words: Vec<_> = words.map(|word| quoted(&word)).collect();
+            warning!(
+                Advice,
+                "this build is not optimised, and simulates about ten times slower; use: cargo run \
+                 --release -p harness -- {}",
+                words.join(" ")
+            );
         }
     }
 

@@ -1,7 +1,7 @@
 //! Finds out from the scheduler's statistics whether watched processes get almost no CPU.
 //!
 //! A process that is frozen or deadlocked does not wait for a CPU, and one that spins gets one. So
-//! neither is starved.
+//! neither is starved. Nor is a container that has used up its own quota.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -39,16 +39,42 @@ pub enum Subject {
     Remote,
 }
 
+/// The counters of a subject at one moment.
+#[derive(Default)]
+struct Reading {
+    threads: Threads,
+    /// How often its container has used up its quota.
+    throttles: Option<u64>,
+}
+
 impl Subject {
-    fn read(&self) -> Option<Threads> {
+    fn read(&self) -> Option<Reading> {
         let pids = match self {
             Self::Own(pid) => vec![*pid],
             Self::Node(pid) => [vec![*pid], descendant_ids(*pid)].concat(),
             Self::Container(id) => processes_in(id),
             Self::Remote => return None,
         };
-        Some(pids.into_iter().flat_map(threads_of).collect())
+        let in_container = pids.first().filter(|_| matches!(self, Self::Container(_)));
+        Some(Reading {
+            throttles: in_container.and_then(|pid| throttles_of(*pid)),
+            threads: pids.into_iter().flat_map(threads_of).collect(),
+        })
     }
+}
+
+/// Reads `nr_throttled` of a process's cgroup, in either version of cgroups.
+fn throttles_of(pid: u32) -> Option<u64> {
+    let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?;
+    groups.lines().find_map(|line| {
+        let (_, group) = line.split_once(':')?;
+        let (controllers, path) = group.split_once(':')?;
+        let file = format!("/sys/fs/cgroup/{controllers}{path}/cpu.stat");
+        let counters = fs::read_to_string(file).ok()?;
+        let mut lines = counters.lines();
+        let count = lines.find_map(|line| line.strip_prefix("nr_throttled "))?;
+        count.parse().ok()
+    })
 }
 
 /// Every engine names a container's cgroup after its id.
@@ -67,7 +93,7 @@ pub fn watch(subject: Subject) -> Watched {
     let key = NEXT_KEY.fetch_add(1, Ordering::Relaxed);
     let watch = Watch {
         subject,
-        threads: Threads::new(),
+        reading: Reading::default(),
         read_at: Instant::now(),
         usage: None,
     };
@@ -85,7 +111,8 @@ pub struct Watched {
 impl Watched {
     /// Takes a new reading of a [`Subject::Remote`].
     pub fn report(&self, threads: Threads) {
-        update(self.key, threads);
+        let throttles = None;
+        update(self.key, Reading { threads, throttles });
     }
 }
 
@@ -97,18 +124,19 @@ impl Drop for Watched {
 
 struct Watch {
     subject: Subject,
-    threads: Threads,
+    reading: Reading,
     read_at: Instant,
     /// Between its last two readings.
     usage: Option<Usage>,
 }
 
-fn update(key: u64, threads: Threads) {
+fn update(key: u64, reading: Reading) {
     if let Some(watch) = lock(&WATCHED).get_mut(&key) {
         let is_node = !matches!(watch.subject, Subject::Own(_));
         let length = watch.read_at.elapsed();
-        watch.usage = Some(Usage::between(&watch.threads, &threads, length, is_node));
-        watch.threads = threads;
+        let usage = Usage::between(&watch.reading.threads, &reading.threads, length, is_node);
+        watch.usage = (reading.throttles == watch.reading.throttles).then_some(usage);
+        watch.reading = reading;
         watch.read_at = Instant::now();
     }
 }
@@ -155,8 +183,8 @@ pub(super) fn starved_share() -> f64 {
     let subject = |(key, watch): (&u64, &Watch)| (*key, watch.subject.clone());
     let subjects: Vec<_> = lock(&WATCHED).iter().map(subject).collect();
     for (key, subject) in subjects {
-        if let Some(threads) = subject.read() {
-            update(key, threads);
+        if let Some(reading) = subject.read() {
+            update(key, reading);
         }
     }
     let watched = lock(&WATCHED);

@@ -33,7 +33,6 @@ const FAILED_ROUNDS: u32 = 3;
 const ALL_PRODUCERS_WITHIN: Duration = Duration::from_secs(60);
 /// The check of the recovery waits no longer than this for the stopped clients to end.
 const CLIENTS_END_WITHIN: Duration = Duration::from_secs(1);
-const METADATA_WITHIN: Duration = Duration::from_secs(2);
 
 /// What the producers have achieved while the faults wait for them.
 #[derive(Clone, Copy)]
@@ -154,11 +153,6 @@ impl<'a> Run<'a> {
         })
     }
 
-    async fn is_any_broker_silent(&self) -> bool {
-        let views = self.testbed.brokers.views(None, METADATA_WITHIN).await;
-        !self.testbed.silent(&views).is_empty()
-    }
-
     /// Whether no message was acknowledged, so that faults and final reads could prove nothing.
     fn is_fruitless(&self) -> bool {
         let none = |clients: &Clients| count(&clients.stats.acknowledged) == 0;
@@ -202,7 +196,7 @@ impl<'a> Run<'a> {
     /// until there is no hope of that. If producers have been waiting since the last fault or
     /// later, it returns the recovery limit that has run since then.
     async fn await_end_of_main(
-        &self,
+        &mut self,
         workload: &Context,
         nemesis: &Nemesis,
         start: Instant,
@@ -297,7 +291,15 @@ impl<'a> Run<'a> {
             let must_recover = healed && faults_end_with_schedule && faults > 0 && has_own_clients;
             let is_overdue =
                 outstanding && !self.is_interrupted() && next_acknowledgement.is_over();
-            if is_overdue && (is_due || must_recover && self.is_any_broker_silent().await) {
+            if is_overdue && must_recover && !is_due {
+                // The clients may be idle or stuck, so only a check shows who is to blame.
+                let mut due = self.recovery_is_due();
+                due.wait = next_acknowledgement.clone();
+                if !self.recover_when(0, due).await {
+                    return None;
+                }
+                next_acknowledgement.restart();
+            } else if is_overdue && is_due {
                 let seconds = next_acknowledgement.limit().time().as_secs();
                 let what =
                     format!("nothing was acknowledged for {seconds} s; ending the main phase");

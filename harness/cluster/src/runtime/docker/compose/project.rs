@@ -44,7 +44,7 @@ impl Project {
         !self.is_broker(container) && proxies.any(|name| *name == container.name)
     }
 
-    fn is_supporting(&self, container: &Container) -> bool {
+    pub fn is_supporting(&self, container: &Container) -> bool {
         let roles = self.roles.as_ref();
         roles.is_some_and(|it| it.supporting.contains(&container.service))
     }

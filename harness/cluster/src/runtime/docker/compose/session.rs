@@ -58,7 +58,11 @@ impl Session {
             Some((id, name, project.address(index)?))
         };
         let nodes = project.nodes().into_iter().filter_map(node).collect();
-        let ids = project.containers.iter().map(|container| container.id.clone());
+        let ids = project
+            .containers
+            .iter()
+            .filter(|container| project.is_broker(container) || project.is_supporting(container))
+            .map(|container| container.id.clone());
         Self {
             agents: Agents::new(launcher, nodes),
             _watched: ids.map(Subject::Container).map(starvation::watch).collect(),
