@@ -39,7 +39,7 @@ printf '%s\n' "$@" >arguments
 echo "arguments: $*"
 env | grep -E 'PLANTED|^A_' >&2
 printf 'login failed for %s, last words %.9s' "$SHOP_TOKEN" "$DB_PASSWORD"
-[ -n "$STAYS" ] && sleep 600
+[ -n "$STAYS" ] && sleep 180
 echo "${DB_PASSWORD#?????????}"
 exit 1
 "#;
@@ -193,7 +193,7 @@ fn no_output_has_a_secret_and_a_replay_gets_them_back() {
 #[test]
 fn a_killed_run_leaves_last_words_and_no_secret() {
     let job = Job::with_application();
-    let mut command = job.command(&format!("exec {FLAGS} --time 600"));
+    let mut command = job.command(&format!("exec {FLAGS} --time 180"));
     let mut run = command.args(COMMAND).env("STAYS", "1").spawn().unwrap();
     until("the application's last words", || {
         assert_eq!(

@@ -1,7 +1,6 @@
 //! Finds a secret in another program's output, which may have escaped it.
 
 use std::collections::BTreeSet;
-use std::iter;
 use std::ops::{Range, RangeInclusive};
 
 use memchr::memmem;
@@ -74,23 +73,27 @@ impl Pattern {
 
     /// The first place at which a match may begin that the end of `text` has cut short.
     pub(super) fn open_from(&self, text: &[u8]) -> Option<usize> {
-        let (beginning, reach) = match self {
-            Self::Literal(bytes) => (&bytes[..], bytes.len() - 1),
-            Self::Word(word) => (word.as_bytes(), word.len()),
-            Self::Assigned { name, value } => {
-                let reach = name.len() + SEPARATOR_BYTES_MAX + value.len();
-                (name.as_bytes(), reach)
-            }
-            Self::Escaped(secret) => {
-                let first = words(secret).into_iter().next()?;
-                (&secret.as_bytes()[first], secret.len() * ESCAPE_BYTES_MAX)
-            }
+        let reach = match self {
+            Self::Literal(bytes) => bytes.len() - 1,
+            Self::Word(word) => word.len(),
+            Self::Assigned { name, value } => name.len() + SEPARATOR_BYTES_MAX + value.len(),
+            Self::Escaped(secret) => secret.len() * ESCAPE_BYTES_MAX,
         };
-        let mut from = text.len().saturating_sub(reach);
-        if !matches!(self, Self::Literal(_)) {
-            from += memchr::memrchr(b'\n', &text[from..]).map_or(0, |newline| newline + 1);
+        let mut starts = text.len().saturating_sub(reach)..text.len();
+        match self {
+            Self::Literal(bytes) => starts.find(|at| bytes.starts_with(&text[*at..])),
+            Self::Word(word) => starts.find(|at| word.as_bytes().starts_with(&text[*at..])),
+            Self::Assigned { name, value } => starts.find(|at| {
+                let Some(rest) = text[*at..].strip_prefix(name.as_bytes()) else {
+                    return name.as_bytes().starts_with(&text[*at..]);
+                };
+                (0..=separator_length(rest)).any(|end| value.as_bytes().starts_with(&rest[end..]))
+            }),
+            Self::Escaped(secret) => {
+                let words = words(secret);
+                starts.find(|at| begins_escaped(&text[*at..], secret, &words))
+            }
         }
-        (from..text.len()).find(|at| iter::zip(&text[*at..], beginning).all(|(a, b)| a == b))
     }
 }
 
@@ -141,10 +144,15 @@ fn is_whole_word(text: &[u8], place: &Range<usize>) -> bool {
 /// After its name, a value of this length is masked whatever follows it.
 const UNBOUNDED_BYTES_MIN: usize = 4;
 
+fn separator_length(text: &[u8]) -> usize {
+    let separator = text.iter().take(SEPARATOR_BYTES_MAX);
+    separator
+        .take_while(|byte| b" \t=:\"'\\[".contains(byte))
+        .count()
+}
+
 fn value_after(text: &[u8], name_end: usize, value: &[u8]) -> Option<Range<usize>> {
-    let separator = text[name_end..].iter().take(SEPARATOR_BYTES_MAX);
-    let separator = separator.take_while(|byte| b" \t=:\"'\\[".contains(byte));
-    let starts = name_end + 1..=name_end + separator.count();
+    let starts = name_end + 1..=name_end + separator_length(&text[name_end..]);
     let mut places = starts.map(|start| start..start + value.len());
     // A file without a final line break runs into the next line of a log.
     let is_distinct =
@@ -192,6 +200,19 @@ fn find_escaped(text: &[u8], secret: &str) -> Vec<Range<usize>> {
     };
     let firsts = occurrences(text, bytes_of(&words[0]));
     firsts.filter_map(whole_secret).collect()
+}
+
+/// Whether `text` is the beginning of a spelling of `secret`, which has these `words`.
+fn begins_escaped(text: &[u8], secret: &str, words: &[Range<usize>]) -> bool {
+    let [first, later @ ..] = words else {
+        return false;
+    };
+    let word = &secret.as_bytes()[first.clone()];
+    let Some((rest, next)) = text.strip_prefix(word).zip(later.first()) else {
+        return text.len() < word.len() && word.starts_with(text);
+    };
+    let mut starts = ends_of_escapes(rest, 0, &secret[first.end..next.start]);
+    starts.any(|start| begins_escaped(&rest[start..], secret, later))
 }
 
 /// Each place at which a spelling of `punctuation` could end, if it begins at `start`. It may have

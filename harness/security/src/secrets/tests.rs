@@ -237,12 +237,15 @@ fn a_stream_is_masked_wherever_it_is_split() {
 #[test]
 fn a_stream_holds_back_only_what_may_begin_a_secret() {
     remember_variable("M_TOKEN", "Numbat55");
+    remember("Numbat/66");
     let mut written = Vec::new();
     let mut stream = Masking::new(&mut written);
-    stream.write_all(b"last words: Numb").unwrap();
+    stream
+        .write_all(b"M_TOKEN=Numbat55 Numbat/66 bye: Numb")
+        .unwrap();
     // As if the process were killed.
     std::mem::forget(stream);
-    assert_eq!(written, b"last words: ");
+    assert_eq!(written, b"M_TOKEN=******** ********* bye: ");
 }
 
 #[test]
