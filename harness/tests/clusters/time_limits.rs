@@ -2,15 +2,13 @@
 //! frozen, spins, or gets no CPU.
 
 use std::fs;
-use std::io::{BufRead as _, BufReader};
-use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
 use serde_json::Value as Json;
 use tempfile::TempDir;
 use test_needs::needs;
 
-use crate::support::{HARNESS, assert_exit, harness, stored_text};
+use crate::support::{HARNESS, assert_exit, harness, stored_text, until};
 
 const STALLED: i32 = 4;
 const FLAGS: &str = "--runtime namespaces --batch 1 --rate 20 --size 100..200 --partitions 1 \
@@ -24,12 +22,13 @@ target = { role = 'node', node = 1 }
 ";
 const FREEZE: &str = "kill -STOP $$; sleep 14; kill -CONT $$";
 
-/// Runs one broker. Beside it, `script` begins a second after the fault, with its id in `$$`.
-fn run_with(script: &str, flags: &str, at_start: impl FnOnce(&Path)) -> (TempDir, Output) {
+/// Runs one broker. Beside it, `script` begins after the fault, with its id in `$$`.
+fn run_with(script: &str, flags: &str, meanwhile: impl FnOnce()) -> (TempDir, Output) {
     let dir = tempfile::tempdir().unwrap();
     let at = |name: &str| dir.path().join(name);
     let start = format!(
-        "(until test -e healed; do sleep 0.1; done; sleep 1; {script}) &
+        "(until grep -qs '\"step\":\"verified\"' results/*/history.jsonl; do sleep 0.1; done
+          touch begun; {script}) &
          exec {HARNESS} broker \"$@\""
     );
     let target = "
@@ -45,19 +44,10 @@ fn run_with(script: &str, flags: &str, at_start: impl FnOnce(&Path)) -> (TempDir
     let mut command = harness(&format!("{FLAGS} {files} {flags}"));
     command.current_dir(dir.path());
     command.stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut run = command.spawn().unwrap();
-    let mut printed = String::new();
-    let mut at_start = Some(at_start);
-    for line in BufReader::new(run.stderr.take().unwrap()).lines() {
-        let line = line.unwrap();
-        if let Some(at_start) = at_start.take_if(|_| line.contains("healed")) {
-            fs::write(at("healed"), "").unwrap();
-            at_start(dir.path());
-        }
-        printed += &format!("{line}\n");
-    }
-    let mut output = run.wait_with_output().unwrap();
-    output.stderr = printed.into_bytes();
+    let run = command.spawn().unwrap();
+    until("the end of the fault", || at("begun").exists());
+    meanwhile();
+    let output = run.wait_with_output().unwrap();
     (dir, output)
 }
 
@@ -72,11 +62,11 @@ fn history(dir: &TempDir) -> Vec<Json> {
 #[test]
 fn a_frozen_broker_gains_no_time_from_its_clients_or_from_the_main_phase() {
     for length in [
-        "--time 4 --messages 1 --recovery-limit 4s",
-        "--time 4 --messages 200 --recovery-limit 8s",
+        "--time 6 --messages 1 --recovery-limit 8s",
+        "--time 6 --messages 5000 --recovery-limit 8s",
         "--time 25 --messages 1 --recovery-limit 4s",
     ] {
-        let (_, output) = run_with(FREEZE, length, |_| {});
+        let (_, output) = run_with(FREEZE, length, || {});
         assert_exit(&output, STALLED, "--recovery-limit");
     }
 }
@@ -84,7 +74,7 @@ fn a_frozen_broker_gains_no_time_from_its_clients_or_from_the_main_phase() {
 #[needs(namespaces)]
 #[test]
 fn the_recorded_recovery_counts_from_the_healing() {
-    let (dir, output) = run_with(FREEZE, "--time 4 --messages 1", |_| {});
+    let (dir, output) = run_with(FREEZE, "--time 6 --messages 1", || {});
     assert_exit(&output, 0, "Valid");
     let history = history(&dir);
     let first = |key: &str, value: &str| history.iter().find(|event| event[key] == value).unwrap();
@@ -104,7 +94,7 @@ fn a_broker_that_spins_in_more_processes_than_there_are_cores_is_stalled() {
     let spin =
         "for _ in $(seq $(($(nproc) * 2))); do timeout 14 sh -c 'while :; do :; done' & done";
     let script = format!("{spin}; {FREEZE}");
-    let (_, output) = run_with(&script, "--time 4 --messages 1 --recovery-limit 4s", |_| {});
+    let (_, output) = run_with(&script, "--time 6 --messages 1 --recovery-limit 4s", || {});
     assert_exit(&output, STALLED, "--recovery-limit");
 }
 
@@ -112,14 +102,14 @@ fn a_broker_that_spins_in_more_processes_than_there_are_cores_is_stalled() {
 #[test]
 fn a_starved_broker_is_not_stalled() {
     let yield_cpu = "taskset -a -p 1 $$; chrt -a -i -p 0 $$";
-    // Each busy loop weighs 340 times as much as a thread of the broker, in the same session.
+    // Each busy loop weighs 340 times as much as a thread of the broker.
     let loops = "for _ in $(seq 12); do timeout 14 sh -c 'while :; do :; done' & done; wait";
     let mut load = None;
-    let start_load = |_: &Path| {
+    let start_load = || {
         let mut command = Command::new("taskset");
         load = Some(command.args(["1", "sh", "-c", loops]).spawn().unwrap());
     };
-    let flags = "--time 4 --messages 1 --recovery-limit 5s";
+    let flags = "--time 6 --messages 1 --recovery-limit 5s";
     let (dir, output) = run_with(yield_cpu, flags, start_load);
     load.unwrap().wait().unwrap();
     assert_exit(&output, 0, "Valid");
