@@ -60,8 +60,8 @@ pub fn collect(args: &CollectArgs) -> Result<Exit, Refusal> {
     let job = Job::attach(kubectl, &name, &args.out).map_err(infrastructure)?;
     match &job.assignment.hunt {
         Some(hunt) => spread::follow(&job, hunt, args.stop, args.json),
-        None if args.stop => forward::follow(&job, Manner::Stopping),
-        None => forward::follow(&job, Manner::Watching),
+        None if args.stop => forward::collect(&job, Manner::Stopping),
+        None => forward::collect(&job, Manner::Watching),
     }
 }
 

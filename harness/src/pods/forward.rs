@@ -13,7 +13,7 @@ use harness_base::threads::block_on;
 use harness_cluster::kubernetes::{Kubectl, Namespace, Right};
 use harness_cluster::runtime::driver::pods as driver;
 use harness_hunt::Refusal;
-use harness_index::Results;
+use harness_index::{Publisher, Results};
 use harness_options::settings::Origins;
 use harness_options::{RunOptions, flags};
 use harness_results::stored::series::Ending;
@@ -23,7 +23,7 @@ use serde_json::{Value as Json, json};
 
 use super::inputs::{Inputs, refuse_programs};
 use super::job::{self, Blueprint, Confinement, Entry, Follower, Job, Pod};
-use super::protocol::{Assignment, Message, RELEASE, RESULTS};
+use super::protocol::{Assignment, Message, Publication, RELEASE, RESULTS};
 use super::{archive, infrastructure};
 use crate::runs::publish;
 
@@ -55,15 +55,46 @@ pub fn forward(command: &Forwarded<'_>, origins: &Origins) -> Result<Exit, Refus
         return run_in_pod(command, origins);
     }
     publish::around(&command.options, |_| {
-        let mut results = Results::none();
-        results.delegated = run_in_pod(command, origins)?;
+        results_of(run_in_pod(command, origins)?)
+    })
+}
+
+/// Follows a Job that another launcher has created, and publishes its result in that one's place.
+pub fn collect(job: &Job, manner: Manner) -> Result<Exit, Refusal> {
+    let Some(publication) = &job.assignment.publication else {
+        return follow(job, manner);
+    };
+    let fail_on = publication
+        .fail_on
+        .as_ref()
+        .and_then(|list| list.parse().ok());
+    let name = publication.name.clone();
+    Publisher::around(
+        Some(job.out.clone()),
+        fail_on.unwrap_or_default(),
+        name,
+        |_| results_of(follow(job, manner)?),
+    )
+}
+
+fn results_of(exit: Exit) -> Result<Results, Refusal> {
+    let mut results = Results::none();
+    results.delegated = exit;
+    match exit.verdict() {
+        None => {
+            return Err((
+                exit,
+                format!("the command in the pod failed ({})", exit.meaning()),
+            ));
+        }
         // A pod that was stopped may have sent nothing that says so.
-        if results.delegated == Exit::Unknown {
+        Some(Conclusion::Unknown) => {
             let sentence = "The command in the pod did not reach a verdict.";
             results.ending = Ending::cut_short(Conclusion::Unknown, sentence);
         }
-        Ok(results)
-    })
+        Some(_) => {}
+    }
+    Ok(results)
 }
 
 fn run_in_pod(command: &Forwarded<'_>, origins: &Origins) -> Result<Exit, Refusal> {
@@ -117,6 +148,11 @@ fn blueprint(
     Ok(Blueprint {
         name: Blueprint::new_name(command.name),
         assignment: Assignment {
+            publication: command.has_out.then(|| Publication {
+                name: publish::name_of_command(&command.options),
+                fail_on: (command.options.in_force(&flags::FAIL_ON).pop())
+                    .map(|list| list.text.clone()),
+            }),
             release: RELEASE.to_owned(),
             began_unix_ms: unix_ms(),
             time: command.time.unwrap_or(LONGEST_TIME),
@@ -242,7 +278,7 @@ pub fn follow(job: &Job, manner: Manner) -> Result<Exit, Refusal> {
     };
     let mut endings = job.follow(&mut relay, manner != Manner::Watching)?;
     job.finish(&endings);
-    if relay.has_stored {
+    if relay.has_stored && harness_index::is_in(&job.out) {
         harness_index::refresh(&job.out);
     }
     let failed = |why: &str| Err((Exit::Infrastructure, why.to_owned()));

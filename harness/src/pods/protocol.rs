@@ -56,6 +56,17 @@ pub struct Assignment {
     pub relocation: Relocation,
     /// `None` for a command that runs unchanged in one pod.
     pub hunt: Option<DividedHunt>,
+    /// `None` for a divided hunt, and for a command without `--out`.
+    pub publication: Option<Publication>,
+}
+
+/// What `harness collect` needs to finish the index for a forwarded command.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct Publication {
+    /// That of the launcher's placeholder.
+    pub name: String,
+    pub fail_on: Option<String>,
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]

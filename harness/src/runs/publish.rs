@@ -32,7 +32,7 @@ pub fn around(
 }
 
 /// It outlasts entering namespaces, which starts the program again, and differs between shards.
-fn name_of_command(given: &Settings) -> String {
+pub fn name_of_command(given: &Settings) -> String {
     let words = std::env::args_os().skip(1);
     // An application's command may have a password, which even a checksum helps to guess.
     let words = words.take_while(|word| word != "--" && word != "--exec");

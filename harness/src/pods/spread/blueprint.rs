@@ -90,6 +90,7 @@ pub fn of(
     Ok(Blueprint {
         name: Blueprint::new_name("hunt"),
         assignment: Assignment {
+            publication: None,
             release: RELEASE.to_owned(),
             began_unix_ms: unix_ms(),
             time: args.time,
