@@ -114,6 +114,13 @@ pub fn refresh(dir: &Path) {
     refresh_under(dir, &FailOn::default(), None);
 }
 
+/// Whether a folder has an index, and no file of the user's in its place.
+#[must_use]
+pub fn is_in(dir: &Path) -> bool {
+    let is_ours = |name: &&str| ensure_ours(&dir.join(name)).is_ok();
+    dir.join(PAGE).exists() && FILES.iter().all(is_ours)
+}
+
 /// `worst` is the worst result of the running command. A full disk may have kept it out of the
 /// folder, but the files must not be greener than the exit code.
 fn refresh_under(dir: &Path, fail_on: &FailOn, worst: Option<&Digest>) {
@@ -127,6 +134,10 @@ fn refresh_under(dir: &Path, fail_on: &FailOn, worst: Option<&Digest>) {
         }
         write(dir, &all, &found.coverage)
     });
+    report_failure(refreshed);
+}
+
+fn report_failure(refreshed: anyhow::Result<()>) {
     if let Err(error) = refreshed {
         output::report_unwritten(format!("the index is not up to date: {error:#}"));
     }
@@ -160,19 +171,20 @@ fn write(dir: &Path, all: &Overview<'_>, hunts: &[Coverage]) -> anyhow::Result<(
     written.into_iter().collect()
 }
 
-fn is_foreign(path: &Path) -> bool {
+fn ensure_ours(path: &Path) -> anyhow::Result<()> {
     let mut head = Vec::new();
     let read = File::open(path).and_then(|file| file.take(200).read_to_end(&mut head));
-    read.is_ok_and(|bytes| bytes > 0) && !String::from_utf8_lossy(&head).contains(MARK)
+    ensure!(
+        !read.is_ok_and(|bytes| bytes > 0) || String::from_utf8_lossy(&head).contains(MARK),
+        "{} was not written by the harness; move it, or keep runs in another folder",
+        path.display()
+    );
+    Ok(())
 }
 
 /// If it cannot be written, the earlier version does not stay either, because that may be green.
 fn write_file(path: &Path, text: &str) -> anyhow::Result<()> {
-    ensure!(
-        !is_foreign(path),
-        "{} was not written by the harness; move it, or keep runs in another folder",
-        path.display()
-    );
+    ensure_ours(path)?;
     let text = &harness_base::output::without_secrets(text);
     let replaced = replace(path, text);
     // Overwriting needs neither room for two versions nor the right to create a file.

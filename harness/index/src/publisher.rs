@@ -24,7 +24,9 @@ use harness_results::stored::series::{self, Ending, Plan};
 use serde_json::json;
 
 use crate::overview::Overview;
-use crate::{FILES, is_foreign, refresh_under, replace, summary, unwritten};
+use crate::{
+    FILES, ensure_ours, refresh_under, replace, report_failure, summary, turn, unwritten, write,
+};
 
 /// Between two refreshes, this many times as much time passes as one takes.
 const PAUSE_PER_REFRESH: u32 = 50;
@@ -74,6 +76,9 @@ impl Publisher {
         name: String,
         work: impl FnOnce(&Arc<Self>) -> Result<Results, Refusal>,
     ) -> Result<Exit, Refusal> {
+        for path in out.iter().flat_map(|out| FILES.map(|name| out.join(name))) {
+            ensure_ours(&path).map_err(|error| (Exit::Usage, error.to_string()))?;
+        }
         let had_folder = out.as_ref().is_some_and(|out| out.exists());
         let has_index = |out: &PathBuf| FILES.iter().any(|name| out.join(name).exists());
         let had_index = out.as_ref().is_some_and(has_index);
@@ -84,8 +89,7 @@ impl Publisher {
             has_own_record: AtomicBool::new(false),
             next_refresh: Mutex::new(Instant::now()),
         });
-        let sentence = "A command did not finish: it was cut short, or is still running.";
-        publisher.settle(&Ending::cut_short(Conclusion::Unknown, sentence), &[]);
+        publisher.begin();
 
         let (exit, why) = match work(&publisher) {
             Ok(results) => return Ok(publisher.end(results)),
@@ -107,6 +111,18 @@ impl Publisher {
         Err((exit, why))
     }
 
+    /// Reads no earlier run, because checking those again may take long.
+    fn begin(&self) {
+        let Some(out) = &self.out else {
+            return;
+        };
+        let sentence = "A command did not finish: it was cut short, or is still running.";
+        let ending = Ending::cut_short(Conclusion::Unknown, sentence);
+        self.record(&ending);
+        let all = Overview::new(&[], Vec::from_iter(ending.gap(None)), Vec::new());
+        report_failure(turn(out).and_then(|_turn| write(out, &all, &[])));
+    }
+
     #[must_use]
     pub fn fail_on(&self) -> &FailOn {
         &self.fail_on
@@ -115,7 +131,7 @@ impl Publisher {
     /// From now on the command's own record says whether it has finished.
     pub fn hand_over_to_record(&self) {
         self.has_own_record.store(true, Ordering::SeqCst);
-        self.settle(&Ending::Finished, &[]);
+        self.record(&Ending::Finished);
     }
 
     /// Whether enough time has passed since the index was written.
@@ -208,9 +224,8 @@ impl Publisher {
         let Some(out) = &self.out else {
             return;
         };
-        let files = FILES.iter().map(|name| out.join(name));
-        for file in files.filter(|file| !is_foreign(file)) {
-            let _ = fs::remove_file(file);
+        for name in FILES {
+            let _ = fs::remove_file(out.join(name));
         }
         let _ = fs::remove_dir(out.join(series::FOLDER));
         if !had_folder {

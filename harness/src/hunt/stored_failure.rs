@@ -102,7 +102,7 @@ fn shrink_stored_run(args: &OnRunArgs, observer: &Observer) -> Result<ShrinkFile
 fn refresh_index_above(run: &Path) {
     let absolute = run.canonicalize().unwrap_or_default();
     if let Some(out) = absolute.parent()
-        && out.join("index.html").exists()
+        && harness_index::is_in(out)
     {
         harness_index::refresh(out);
     }

@@ -289,3 +289,15 @@ fn a_file_of_the_index_that_cannot_be_written_turns_the_others_yellow() {
     assert_exit(&run(SHORT, out.path()), 5, "summary.md cannot be written");
     assert_eq!(colours(out.path()), [Yellow, Absent, Yellow]);
 }
+
+#[test]
+fn a_folder_with_a_page_of_the_user_is_refused_at_the_start() {
+    let out = tempfile::tempdir().expect("a folder");
+    fs::write(out.path().join("index.html"), "mine").expect("written");
+    assert_exit(
+        &run(&hunt(""), out.path()),
+        64,
+        "not written by the harness",
+    );
+    assert_eq!(out.path().read_dir().expect("a folder").count(), 1);
+}

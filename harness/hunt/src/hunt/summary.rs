@@ -206,6 +206,7 @@ impl Summary {
             sentence: sentence.to_owned(),
         };
         let has_testbed_mostly_failed = self.of(Infrastructure) * 2 > self.runs;
+        let conclusive = self.tally().judged - self.of(Unknown) - self.of(Vacuous);
         if let Some(error) = &self.error {
             let verdict = self.hopeless.unwrap_or(Infrastructure);
             Ending::cut_short(verdict, &format!("The hunt ended early: {error}"))
@@ -219,14 +220,12 @@ impl Summary {
             };
             let why = "Inconclusive: no drawn plan ran to a verdict, so nothing was searched.";
             Ending::cut_short(verdict, why)
-        } else if !self.groups.is_empty() {
-            Ending::Finished
         } else if has_testbed_mostly_failed {
             let why = "Infrastructure: the test bed failed in most runs.";
             inconclusive(Infrastructure, why)
-        } else if self.of(Unknown) > self.tally().passed {
-            inconclusive(Unknown, "Unknown: more runs were unknown than valid.")
-        } else if !self.has_drawn_plan_passed {
+        } else if self.of(Unknown) > conclusive {
+            inconclusive(Unknown, "Unknown: more runs were unknown than conclusive.")
+        } else if !self.has_drawn_plan_passed && self.groups.is_empty() {
             let why = "Vacuous: no drawn plan exercised the cluster enough to be valid.";
             inconclusive(Vacuous, why)
         } else if let Some(kind) = self.missed_kind() {

@@ -8,9 +8,6 @@ pub mod series;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use checker_report::digest::Digest;
-use checker_verdict::Conclusion;
-
 pub use run::{DRAWN, Run, Setup, Setups, is_drawn, night};
 pub use run_file::{RunFile, Suspicion};
 
@@ -70,9 +67,8 @@ impl Found {
             };
             run.folder = own.folder;
             // Its history, or the rules, may have changed since it was recorded.
-            let is_clean =
-                |digest: &Digest| digest.verdict == Conclusion::Valid && digest.known.is_empty();
-            if is_clean(&run.digest) && own.digest.checked && !is_clean(&own.digest) {
+            let is_worse = own.digest.checked && own.digest.verdict < run.digest.verdict;
+            if is_worse && run.digest.known.is_empty() {
                 run.digest = own.digest;
             }
         }

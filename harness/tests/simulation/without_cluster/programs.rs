@@ -42,6 +42,8 @@ fn an_unfit_adapter_is_refused_before_a_cluster_starts() {
         let mut command = harness(LOCAL);
         command.args(["--transactions", "--client-command", adapter]);
         assert_runs(command.arg("--out").arg(dir.path()), code, text);
-        assert_eq!(dir.path().read_dir().unwrap().count(), 0);
+        assert!(!dir.path().join("latest").exists());
+        // Only a failure of the test bed is a result.
+        assert_eq!(dir.path().join("junit.xml").exists(), code == 5);
     }
 }
