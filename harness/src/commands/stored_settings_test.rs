@@ -46,6 +46,7 @@ fn sample(flag: &'static dyn AnyFlag) -> String {
         "gzip",
         "exactly-once",
         "invalid",
+        "processors",
         "produce",
     ];
     let mut values = choices.chain(others);
