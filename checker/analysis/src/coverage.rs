@@ -131,7 +131,9 @@ pub fn not_checked(
     let mut reasons = BTreeMap::new();
     let excerpt = facts.history.excerpt_for().and_then(Kind::named);
     for anomaly in anomalies::ALL {
-        let logs = anomaly.logs.filter(|logs| logs.guarantee.is_some());
+        let logs = anomaly
+            .logs
+            .filter(|logs| logs.guarantee.is_some() || !logs.needs.is_empty());
         let Some((logs, kind)) = logs.zip(Kind::named(anomaly.name)) else {
             continue;
         };
