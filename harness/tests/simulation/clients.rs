@@ -169,7 +169,8 @@ fn they_show_bugs_without_any_fault() {
 
 #[test]
 fn a_change_of_settings_that_the_topic_does_not_use_is_noted() {
-    let all = events("--change-settings retention,segments --nemesis none --time 3");
+    let flags = "--change-settings retention,segments --optional change-settings";
+    let all = events(&format!("{flags} --nemesis none --time 3"));
     let notes = all.iter().filter(|event| event["value"]["kind"] == "note");
     let notes = Vec::from_iter(notes.map(|event| event["value"].to_string())).join("\n");
     assert!(notes.contains("retention was not tested"), "{notes}");

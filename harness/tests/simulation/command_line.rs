@@ -145,12 +145,8 @@ fn a_hunt_does_not_silently_leave_out_what_was_asked_for() {
             64,
             "needs at least two brokers",
         ),
-        (
-            "--brokers 1 --nemesis partition,kill",
-            0,
-            "so it is not drawn",
-        ),
-        ("--ambush blips", 0, "left out of most runs"),
+        ("--brokers 1 --nemesis partition,kill", 64, "leave it out"),
+        ("--ambush blips", 64, "would be left out of a hunt"),
         (
             "--processors 2 --transactions=false",
             64,
@@ -211,7 +207,8 @@ fn a_hunt_whose_time_is_up_still_runs_one_drawn_plan() {
 fn a_duration_with_a_unit_gives_the_same_history_as_its_bare_number() {
     let history = |durations: &str| {
         let dir = tempfile::tempdir().expect("a folder");
-        let run = "--runtime sim --seed 1 --nemesis none --messages 50 --transactions";
+        let run = "--runtime sim --seed 1 --nemesis none --messages 50 --transactions \
+                   --optional failover-limit";
         let printed = harness_in(dir.path(), &format!("{run} {durations}"));
         assert_eq!(printed.code, 0, "{}", printed.stderr);
         assert!(!printed.stderr.contains("warning"), "{}", printed.stderr);

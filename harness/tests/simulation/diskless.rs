@@ -42,7 +42,9 @@ fn each_shape_without_leaders_is_valid_once_it_is_declared() {
 
 #[test]
 fn a_leaderless_run_with_faults_is_valid_and_repeats_itself() {
-    let flags = format!("{LIGHT} --odd leaderless --leaderless --nemesis partition,kill");
+    let flags = format!(
+        "{LIGHT} --odd leaderless --leaderless --nemesis partition,kill --optional nemesis"
+    );
     let history = || {
         let outcome = run(&arguments(&flags), 1);
         let verdict = outcome.verdict;

@@ -204,7 +204,8 @@ fn a_refusal_says_where_its_settings_come_from() {
 #[test]
 fn a_flag_that_has_nothing_to_act_on_draws_a_warning() {
     let dir = tempfile::tempdir().expect("a folder");
-    let flags = "--runtime sim --dry-run=json --keep-going --cut-clients";
+    let flags = "--runtime sim --dry-run=json --keep-going";
+    std::fs::write(dir.path().join("harness.toml"), "cut-clients = true").expect("a file");
     for (more, warnings) in [("--nemesis kill", 2), ("--nemesis partition --seeds 2", 0)] {
         let (code, _, errors) = crate::ci::step(dir.path(), &format!("{flags} {more}"));
         assert_eq!(code, 0, "{errors}");
