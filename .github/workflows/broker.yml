@@ -36,7 +36,7 @@ on:
         type: number
         default: 20
       shards:
-        description: Machines that share the runs.
+        description: Machines that share the runs. With `driver` or `kubeconfig`, there is only one.
         type: number
         default: 4
       fail-on:
@@ -76,6 +76,7 @@ jobs:
     outputs:
       seed: ${{ steps.plan.outputs.seed }}
       shards: ${{ steps.plan.outputs.shards }}
+      shard-count: ${{ steps.plan.outputs.shard-count }}
     steps:
       - name: Check the inputs of a hunt
         if: inputs.hunt != '' || inputs.accepted != ''
@@ -132,10 +133,12 @@ jobs:
         env:
           # A hunt's number of runs is not known in advance, but is far below a billion.
           SEEDS: ${{ inputs.hunt != '' && '1000000000' || inputs.seeds }}
-          SHARDS: ${{ inputs.shards }}
+          # On a shared cluster, each shard would suffer faults that its history does not record.
+          SHARDS: ${{ (inputs.driver != '' || secrets.kubeconfig != '') && 1 || inputs.shards }}
         run: |
           echo "seed=$((GITHUB_RUN_NUMBER * SEEDS))" >> "$GITHUB_OUTPUT"
           echo "shards=[$(seq -s, "$SHARDS")]" >> "$GITHUB_OUTPUT"
+          echo "shard-count=$SHARDS" >> "$GITHUB_OUTPUT"
   shard:
     needs: build
     runs-on: ubuntu-latest
@@ -195,7 +198,7 @@ jobs:
           ACCEPTED: ${{ inputs.accepted }}
           SEED: ${{ needs.build.outputs.seed }}
           SEEDS: ${{ inputs.seeds }}
-          SHARD: ${{ matrix.shard }}/${{ inputs.shards }}
+          SHARD: ${{ matrix.shard }}/${{ needs.build.outputs.shard-count }}
           # Its place in the final artifact, so that printed commands work where that is unpacked.
           OUT: results/${{ inputs.name }}.shard-${{ matrix.shard }}
         # The next job tells of all shards at once, and is the one that turns red.
