@@ -13,6 +13,7 @@ use harness_security::Connector;
 use harness_workload::traffic::{Clients, members, transactions};
 
 use crate::config::Config;
+use crate::safety::Restarts;
 
 const WITHIN: Duration = Duration::from_millis(1000);
 
@@ -36,6 +37,8 @@ pub struct MetadataRoles {
     aliases: BTreeMap<String, String>,
     is_leaderless: bool,
     has_shared_storage: bool,
+    /// The services that the id of a controller must not lead to.
+    spared: Vec<NodeId>,
 }
 
 impl MetadataRoles {
@@ -54,6 +57,7 @@ impl MetadataRoles {
             aliases: BTreeMap::new(),
             is_leaderless: false,
             has_shared_storage: false,
+            spared: Vec::new(),
         }
     }
 
@@ -100,6 +104,10 @@ impl MetadataRoles {
         Self {
             is_leaderless: config.is_leaderless(),
             has_shared_storage: config.has_shared_storage(),
+            spared: Restarts::of(config)
+                .iter()
+                .flat_map(Restarts::spared_nodes)
+                .collect(),
             ..self
         }
     }
@@ -128,6 +136,7 @@ impl MetadataRoles {
             others,
             is_leaderless: self.is_leaderless,
             has_shared_storage: self.has_shared_storage,
+            spared: self.spared.clone(),
             ..Self::new(self.brokers.clone(), topic.into())
         }
     }
@@ -258,12 +267,13 @@ impl Roles for MetadataRoles {
         if let Some(shared) = self.ask_driver("controller", None).await {
             return Some(shared);
         }
+        let unless_spared = |id| node(id).filter(|node| !self.spared.contains(node));
         if let Ok(leader) = self.brokers.quorum_leader(WITHIN).await {
-            return node(leader?.id);
+            return unless_spared(leader?.id);
         }
         let views = self.brokers.views(None, WITHIN).await;
         // An isolated broker may still report a stale controller, so the majority decides.
-        node(most(
+        unless_spared(most(
             views.values().filter_map(|view| view.controller).collect(),
         )?)
     }

@@ -12,7 +12,7 @@ use harness_base::threads::block_on;
 use harness_cluster::runtime::driver::{Holder, Survival};
 use harness_cluster::target::DurabilityName;
 use harness_kafka::kafka::Brokers;
-use nemesis_core::{Capability, Fault, FaultKind, Target};
+use nemesis_core::{Capability, Fault, FaultKind, NodeId, Target};
 
 use crate::config::{CONFORM, Config, NO_RESTART};
 use crate::driver::OpenDriver;
@@ -86,9 +86,10 @@ impl<'a> Restarts<'a> {
     pub fn check_run(&self, faults: &[Fault]) -> Result<(), String> {
         for fault in faults {
             let kind = fault.action.kind();
-            match fault.action.target() {
-                Some(Target::Service { name, .. }) => self.check_service(kind, name)?,
-                _ => self.check_kind(kind)?,
+            let target = fault.action.target();
+            match target.and_then(|target| self.service_at(target)) {
+                Some(name) => self.check_service(kind, &name)?,
+                None => self.check_kind(kind)?,
             }
         }
         let flags = &self.config.workload.flags;
@@ -116,6 +117,29 @@ impl<'a> Restarts<'a> {
     #[must_use]
     pub fn loses_data(&self, kind: FaultKind) -> bool {
         matches!(self.of_kind(kind), Survival::Lost(_))
+    }
+
+    /// The nodes of the services that must not be killed. A role that is resolved during the run
+    /// must not lead to them.
+    pub(crate) fn spared_nodes(&self) -> Vec<NodeId> {
+        if self.config.workload.flags.get(&ALLOW_DATA_LOSS) {
+            return Vec::new();
+        }
+        let mut services = self.open.driver.services();
+        services.retain(|service| self.of_service(&service.name) != Survival::Survives);
+        services.iter().map(|service| service.node).collect()
+    }
+
+    /// The service that a target names, also by the number of its node.
+    fn service_at(&self, target: &Target) -> Option<String> {
+        let node = match target {
+            Target::Service { name, .. } => return Some(name.clone()),
+            Target::Broker { id } => NodeId(*id),
+            Target::Node { node } => *node,
+            _ => return None,
+        };
+        let mut services = self.open.driver.services().into_iter();
+        Some(services.find(|service| service.node == node)?.name)
     }
 
     fn check_service(&self, kind: FaultKind, name: &str) -> Result<(), String> {
