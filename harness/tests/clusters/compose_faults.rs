@@ -239,6 +239,23 @@ async fn an_http_fault_reaches_a_service_that_a_brokers_settings_name() {
 
 #[needs(docker, compose)]
 #[tokio::test]
+async fn a_closed_file_on_a_tmpfs_keeps_a_broker_from_being_killed() {
+    let project = ComposeProject::new("").await;
+    let dir = project.dir.path();
+    let spool = "services: {two: {tmpfs: ['/spool:mode=777'], \
+                 volumes: ['/usr:/usr:ro', '/lib:/lib:ro']}}";
+    std::fs::write(dir.join("compose.override.yaml"), spool).expect("written");
+    project.compose("up --detach");
+    let flags = format!("--compose {} --dry-run", project.file().display());
+    let dry_run = || run(&flags, &dir.join("results"));
+    assert_exit(&dry_run(), 0, "KILL ALL");
+    let container = project.compose("ps --quiet two");
+    engine(&["exec", &container, "/usr/bin/touch", "/spool/records"]);
+    assert_exit(&dry_run(), 64, "/spool/records of container");
+}
+
+#[needs(docker, compose)]
+#[tokio::test]
 async fn containers_whose_data_may_not_survive_are_not_killed() {
     let project = ComposeProject::new("").await;
     let (dir, file) = (project.dir.path(), project.file());
@@ -265,4 +282,7 @@ async fn containers_whose_data_may_not_survive_are_not_killed() {
     );
     let listed = format!("{on_store} --durable-services store --dry-run");
     assert_exit(&run_with(&listed), 0, "inject `kill`");
+    let by_id = kill.replace("'service', name = 'store'", "'broker', id = 9001");
+    std::fs::write(dir.join("kill.toml"), by_id).expect("written");
+    assert_exit(&run_with(&on_store), 64, "does not list store");
 }

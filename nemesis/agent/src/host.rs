@@ -1,11 +1,12 @@
 //! What a resident agent finds out about its node: its addresses, the port through which the
 //! agent was started, and the broker's process.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::net::Ipv4Addr;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use nix::ifaddrs::getifaddrs;
 use nix::sys::signal::{Signal, kill};
@@ -16,6 +17,8 @@ use crate::sidecar::WrittenFile;
 
 /// `TCP_LISTEN`
 const LISTEN: &str = "0A";
+/// So many files on a tmpfs show well enough what it is used for.
+const FILES_MAX: usize = 10_000;
 const RAMFS_MAGIC: FsType = FsType(0x8584_58f6);
 
 /// The IPv4 addresses of this network namespace, without loopback.
@@ -90,9 +93,68 @@ pub fn written_files(pid: i32) -> impl Iterator<Item = WrittenFile> {
         (is_writable && is_stored).then(|| WrittenFile {
             path: path.to_string_lossy().into_owned().into(),
             is_in_memory: [TMPFS_MAGIC, RAMFS_MAGIC].contains(&file_system),
+            is_open: true,
         })
     };
     descriptors.flatten().flatten().filter_map(written)
+}
+
+/// The regular files on each writable tmpfs of the other processes, open or not.
+pub fn files_in_memory() -> Vec<WrittenFile> {
+    let others = processes().filter(|pid| pid.cast_unsigned() != std::process::id());
+    let with_table = |pid| Some((fs::read_to_string(format!("/proc/{pid}/mounts")).ok()?, pid));
+    let mut files = Vec::new();
+    for (table, pid) in BTreeMap::from_iter(others.filter_map(with_table)) {
+        let root = PathBuf::from(format!("/proc/{pid}/root"));
+        for mount in table.lines().filter_map(memory_mount) {
+            files.extend(files_below(&root, mount));
+        }
+    }
+    files
+}
+
+/// The folder of a line of `/proc/PID/mounts`, if it is a tmpfs that a user may have declared.
+fn memory_mount(line: &str) -> Option<PathBuf> {
+    let [_, folder, kind, options, ..] = Vec::from_iter(line.split(' '))[..] else {
+        return None;
+    };
+    let folder = PathBuf::from(folder.replace("\\040", " "));
+    let is_of_engine = ["/dev", "/proc", "/sys"]
+        .iter()
+        .any(|top| folder.starts_with(top));
+    let is_in_memory = ["tmpfs", "ramfs"].contains(&kind);
+    (is_in_memory && options.starts_with("rw") && !is_of_engine).then_some(folder)
+}
+
+/// The regular files below `mount`, a path in `root`, that are on its file system.
+fn files_below(root: &Path, mount: PathBuf) -> Vec<WrittenFile> {
+    let outside = |path: &Path| root.join(path.strip_prefix("/").unwrap_or(path));
+    let device = fs::metadata(outside(&mount)).map(|top| top.dev()).ok();
+    let mut files = Vec::new();
+    let mut folders = vec![mount];
+    while let Some(folder) = folders.pop().filter(|_| files.len() < FILES_MAX) {
+        for entry in fs::read_dir(outside(&folder))
+            .into_iter()
+            .flatten()
+            .flatten()
+        {
+            let path = folder.join(&*entry.file_name().to_string_lossy());
+            match entry
+                .metadata()
+                .ok()
+                .filter(|found| Some(found.dev()) == device)
+            {
+                Some(found) if found.is_dir() => folders.push(path),
+                Some(found) if found.is_file() => files.push(WrittenFile {
+                    path,
+                    is_in_memory: true,
+                    is_open: false,
+                }),
+                _ => {}
+            }
+        }
+    }
+    files
 }
 
 pub struct Socket {

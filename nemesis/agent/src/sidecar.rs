@@ -36,7 +36,7 @@ pub struct Survey {
     pub connections: Vec<(SocketAddrV4, SocketAddrV4)>,
 }
 
-/// A regular file that a process has open for writing.
+/// A regular file that a process has open for writing, or that is on a tmpfs of that process.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct WrittenFile {
@@ -44,6 +44,8 @@ pub struct WrittenFile {
     pub path: PathBuf,
     /// Whether its file system is a tmpfs or a ramfs.
     pub is_in_memory: bool,
+    /// Whether it was found among the files that are open for writing.
+    pub is_open: bool,
 }
 
 /// Runs one of this module's commands; `None` if `arguments` name another.
@@ -53,7 +55,8 @@ pub(crate) fn main(arguments: &[OsString]) -> Option<ExitCode> {
         "survey" => print_survey(false),
         "survey-kafka" => print_survey(true),
         "written-files" => {
-            let files = Vec::from_iter(host::processes().flat_map(host::written_files));
+            let mut files = Vec::from_iter(host::processes().flat_map(host::written_files));
+            files.extend(host::files_in_memory());
             writeln!(io::stdout(), "{}", serde_json::json!(files))
         }
         _ => return None,

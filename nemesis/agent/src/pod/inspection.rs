@@ -1,9 +1,8 @@
-//! Finds the servers among the processes of a container, with their ports and files.
+//! Finds the servers among the processes of a container, with their ports.
 
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::os::unix::fs::MetadataExt as _;
-use std::path::PathBuf;
 use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
@@ -41,8 +40,6 @@ pub struct Process {
     pub ports: BTreeSet<u16>,
     /// A hash of its command line, which may contain secrets.
     pub command: u64,
-    /// The regular files that it has open for writing.
-    pub written_files: Vec<PathBuf>,
     /// Why it cannot be paused, as a trial has shown.
     pub pause_error: Option<String>,
     /// Why it cannot be killed, as a trial has shown.
@@ -75,7 +72,6 @@ pub(super) fn inspect() -> io::Result<Inspection> {
             servers.push(Process {
                 ports,
                 command: command_of(pid).unwrap_or_default(),
-                written_files: host::written_files(pid).map(|file| file.path).collect(),
                 pause_error: control::try_pause(pid).err().map(|why| why.to_string()),
                 kill_error: control::try_kill(pid).err().map(|why| why.to_string()),
             });

@@ -45,14 +45,14 @@ use self::copy::Definition;
 use self::discovery::Member;
 use self::project::Project;
 use self::published::PublishedPorts;
-use self::restarts::Restarts;
+use self::restarts::{Restarts, Started};
 use self::session::{Session, Template};
 use self::survival::Evidence;
 use super::engine::{self, Engine};
 use super::launcher::{AgentImage, Launcher, Network};
 use crate::artifacts::{Executable, Role};
 use crate::runtime::driver::file::NodeEntry;
-use crate::runtime::driver::{Driver, DriverRun, Holder, NodeNetwork, Survival};
+use crate::runtime::driver::{Driver, DriverRun, Holder, NodeEvent, NodeNetwork, Survival};
 use crate::runtime::{lock, refused};
 
 /// How much is fetched of the log of a container, which may have run for months.
@@ -179,9 +179,10 @@ impl ComposeDriver {
         }
         let definition = Definition::read(std::slice::from_ref(&file), &containers);
         let (definition, image) = tokio::join!(definition, AgentImage::of(docker, harness));
-        let definition = definition.map(|mut definition| {
+        let definition = definition.and_then(|mut definition| {
+            isolation::check_engine(engine.is_podman, options.may_reach_outside)?;
             definition.may_reach_outside = options.may_reach_outside;
-            definition
+            Ok(definition)
         });
         let examine = async |containers| {
             let mut driver = Self::discover(&file, docker, containers, secured, limits).await?;
@@ -352,7 +353,15 @@ impl ComposeDriver {
             _ => containers::act(&engine::connect().await?, name, action).await?,
         }
         if matches!(action, ProcessCommand::Start) {
-            self.restarts.watch(node, name, agents).await;
+            let project = self.project();
+            let located = |Service { node, .. }| Some((node, self.container_of(node).ok()?));
+            let started = Started {
+                node,
+                container: name.clone(),
+                services: project.services().into_iter().filter_map(located).collect(),
+                agents,
+            };
+            self.restarts.watch(started).await;
         }
         Ok(())
     }
@@ -498,6 +507,7 @@ impl Driver for ComposeDriver {
     }
 
     async fn set_up(&self, run: &DriverRun) -> Result<(), String> {
+        self.restarts.begin_run();
         let (Ok(image), Some(agent)) = (&self.image, &self.agent) else {
             return Ok(());
         };
@@ -592,6 +602,10 @@ impl Driver for ComposeDriver {
         }
     }
 
+    async fn settle(&self) -> Vec<NodeEvent> {
+        self.restarts.take_crashes()
+    }
+
     fn reaches_brokers(&self) -> bool {
         self.doubts.is_empty()
     }
@@ -672,6 +686,9 @@ impl Driver for ComposeDriver {
         if restarts::may_stop_broker(&order) {
             self.restarts.forget(node).await;
         }
+        if restarts::may_prevent_start(&order) {
+            self.restarts.excuse(node);
+        }
         if matches!(order, DiskOrder::LosePower { .. }) {
             // A disk that has stopped at a point changes no more, and its threads cannot be frozen.
             let points = session.disks.points(node, &PointRequest::List).await;
@@ -690,6 +707,7 @@ impl Driver for ComposeDriver {
         request: &PointRequest,
     ) -> Result<PointReport, ClusterError> {
         if matches!(request, PointRequest::Fail { .. }) {
+            self.restarts.excuse(node);
             self.restarts.forget(node).await;
         }
         self.disks(node)?.disks.points(node, request).await

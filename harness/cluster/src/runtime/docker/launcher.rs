@@ -99,7 +99,7 @@ impl Launcher {
         serde_json::from_str(&line).map_err(|_| format!("the agent printed {line:?}"))
     }
 
-    /// Lists the files that the processes of a container have open for writing.
+    /// Lists the files that the processes of a container have open for writing, or on a tmpfs.
     pub async fn written_files(&self, container: &str) -> Result<Vec<WrittenFile>, String> {
         let command = vec!["written-files".to_owned()];
         let network = Network::WithProcessesOf(container);

@@ -90,6 +90,16 @@ impl Agents {
         try_join_all(all).await.map(drop)
     }
 
+    /// Whether a fault is in effect on any node.
+    pub async fn have_rules(&self) -> bool {
+        for node in &self.nodes {
+            if !node.state.lock().await.rules.is_empty() {
+                return true;
+            }
+        }
+        false
+    }
+
     fn node(&self, id: NodeId) -> Result<&Node, String> {
         let found = self.nodes.iter().find(|node| node.id == id);
         found.ok_or(format!("{id:#} has no network of its own"))

@@ -102,7 +102,11 @@ impl Definition {
                 remember_secrets(&config);
                 let profiles = selection::variable("COMPOSE_PROFILES", &given[0])?;
                 rewrite::activate(&mut config, &profiles.unwrap_or_default());
-                return Ok(Self { program, config, may_reach_outside: false });
+                return Ok(Self {
+                    program,
+                    config,
+                    may_reach_outside: false,
+                });
             }
         }
         Err("neither `docker compose` nor `docker-compose` is installed".to_owned())
@@ -116,6 +120,7 @@ impl Definition {
                 .iter()
                 .map(|it| it.service.clone())
                 .collect(),
+            may_reach_outside: self.may_reach_outside,
             ..Changes::default()
         };
         rewrite::copy(self.config.clone(), &changes)?;
@@ -247,7 +252,9 @@ fn remember_secrets(config: &serde_json::Value) {
     secrets::remember_document(config);
     let declared = config["secrets"].as_object().into_iter().flatten();
     for (_, secret) in declared {
-        let of_file = secret["file"].as_str().map(|path| source::read(path.as_ref()).ok());
+        let of_file = secret["file"]
+            .as_str()
+            .map(|path| source::read(path.as_ref()).ok());
         let of_variable = || std::env::var(secret["environment"].as_str()?).ok();
         if let Some(text) = of_file.unwrap_or_else(of_variable) {
             secrets::remember(text.trim());

@@ -2,6 +2,7 @@
 //!
 //! An `internal` network would publish no port to the harness's clients, and older engines let it
 //! reach the host. So the default route of each network leads to an address that nobody has.
+//! The host keeps its own address on each network, so a setting that names it is refused.
 
 use std::net::Ipv4Addr;
 
@@ -56,8 +57,37 @@ pub fn isolate(config: &mut Json, labels: &Json, mut taken: Vec<Subnet>) -> Resu
         }
         network["ipam"] = json!({"config": ranges});
     }
-    for (_, service) in entries(&mut config["services"]) {
+    for (name, service) in entries(&mut config["services"]) {
+        check_avoids_host(name, service, &gateways)?;
         service["labels"][GATEWAYS] = json!(gateways.join(","));
+    }
+    Ok(())
+}
+
+fn check_avoids_host(name: &str, service: &Json, gateways: &[String]) -> Result<(), String> {
+    for key in rewrite::TEXTS.into_iter().chain(["extra_hosts", "dns"]) {
+        let text = service[key].to_string();
+        let mut words = text.split(|letter: char| !letter.is_ascii_digit() && letter != '.');
+        if words.any(|word| gateways.iter().any(|host| host == word.trim_matches('.'))) {
+            return Err(refusal!(
+                OutsideStorage,
+                "`{key}` of service {name} names the gateway of its network, which is the host, \
+                 where a copy could destroy data; if that data is expendable, add \
+                 --allow-outside-access"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Fails if the engine would ignore [`DEFAULT_GATEWAY`].
+pub fn check_engine(is_podman: bool, may_reach_outside: bool) -> Result<(), String> {
+    if is_podman && !may_reach_outside {
+        return Err(refusal!(
+            OutsideStorage,
+            "Podman cannot keep a copy of the project from outside buckets and databases; use \
+             Docker, or add --allow-outside-access if their data is expendable"
+        ));
     }
     Ok(())
 }
@@ -107,5 +137,32 @@ mod tests {
         assert!(ui["network_mode"].is_null() && ui["networks"].get("default").is_some());
         assert!(ui["labels"][GATEWAYS].to_string().contains("10.5.0.1"));
         assert_eq!(config["services"]["job"]["network_mode"], "none");
+    }
+
+    #[test]
+    fn a_setting_that_names_the_host_is_refused() {
+        let isolated = |key: &str, value: Json| {
+            let mut config = json!({
+                "services": {"a": {key: value}},
+                "networks": {"net": {"ipam": {"config": [{"subnet": "172.28.0.0/24"}]}}},
+            });
+            isolate(&mut config, &json!({}), Vec::new())
+        };
+        for (key, value) in [
+            ("environment", json!({"DB_HOST": "172.28.0.1"})),
+            ("command", json!(["--store=http://172.28.0.1:9000/bucket"])),
+            ("extra_hosts", json!(["db=172.28.0.1"])),
+        ] {
+            let why = isolated(key, value).unwrap_err();
+            assert!(why.contains(&format!("`{key}` of service a")), "{why}");
+        }
+        assert_eq!(isolated("command", json!(["172.28.0.10"])), Ok(()));
+    }
+
+    #[test]
+    fn podman_needs_the_allowance() {
+        assert!(check_engine(true, false).is_err());
+        assert_eq!(check_engine(true, true), Ok(()));
+        assert_eq!(check_engine(false, false), Ok(()));
     }
 }

@@ -1,20 +1,22 @@
 //! Starts a container again if it exits soon after the harness has started it.
 //!
-//! A correct broker may do so: Apache Kafka exits while ZooKeeper still has the session of its
-//! previous process. In production a supervisor would start it again.
+//! A correct broker may do so while it lacks a service, or while ZooKeeper still has the session of
+//! its previous process. In production a supervisor would start it again. Any other exit of a
+//! broker is reported, so that the restart does not hide a crash in its recovery.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use nemesis_core::cluster::ProcessCommand;
-use nemesis_core::{DiskOrder, NodeId};
+use nemesis_core::{DiskOrder, NodeId, NodeState};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::agents::Agents;
 use super::containers;
 use crate::runtime::docker::engine;
+use crate::runtime::driver::NodeEvent;
 use crate::runtime::lock;
 
 /// A later exit is not a failure to start.
@@ -22,37 +24,144 @@ const WINDOW: Duration = Duration::from_secs(60);
 /// With [`RESTARTS_MAX`], this outlasts ZooKeeper's default session timeout of 18 s.
 const INTERVAL: Duration = Duration::from_secs(4);
 const RESTARTS_MAX: u32 = 6;
+/// Apache Kafka logs this when its id is still registered in ZooKeeper.
+const OLD_SESSION: &str = "NodeExistsException";
+/// Enough for Apache Kafka's shutdown, and too few to reach back over its start.
+const LOG_LINES: &str = "200";
+
+/// A container that has just been started.
+pub struct Started {
+    pub node: NodeId,
+    pub container: String,
+    /// The containers of the project's services.
+    pub services: BTreeMap<NodeId, String>,
+    pub agents: Option<Arc<Agents>>,
+}
 
 /// The containers that have been started lately.
 #[derive(Default)]
 pub struct Restarts {
     /// When each was started. It is held during a restart, so that no kill can overlap one.
     watched: Mutex<BTreeMap<NodeId, Instant>>,
+    of_run: std::sync::Mutex<OfRun>,
+}
+
+#[derive(Default)]
+struct OfRun {
     /// The number of restarts, by container.
-    counts: std::sync::Mutex<BTreeMap<String, u32>>,
+    counts: BTreeMap<String, u32>,
+    /// The brokers whose disk may keep them from starting.
+    excused: BTreeSet<NodeId>,
+    /// What is said of the first crash of each broker.
+    crashes: BTreeMap<NodeId, String>,
 }
 
 impl Restarts {
-    /// Watches a container that has just been started.
-    pub async fn watch(self: &Arc<Self>, node: NodeId, name: &str, agents: Option<Arc<Agents>>) {
+    pub fn begin_run(&self) {
+        *lock(&self.of_run) = OfRun::default();
+    }
+
+    pub async fn watch(self: &Arc<Self>, started: Started) {
         let since = Instant::now();
-        self.watched.lock().await.insert(node, since);
-        let (this, name) = (self.clone(), name.to_owned());
+        self.watched.lock().await.insert(started.node, since);
+        let this = self.clone();
         tokio::spawn(async move {
             let mut restarts = 0;
+            let mut has_lacked_service = this.lacks_service(&started).await;
             while restarts < RESTARTS_MAX && since.elapsed() < WINDOW {
                 sleep(INTERVAL).await;
+                let lacks_service = this.lacks_service(&started).await;
+                has_lacked_service |= lacks_service;
                 let watched = this.watched.lock().await;
-                if watched.get(&node) != Some(&since) {
+                if watched.get(&started.node) != Some(&since) {
                     return;
                 }
                 // After an error the node stays down, which healing reports.
-                if restart(node, &name, agents.as_deref()).await == Ok(true) {
+                if this.restart(&started, has_lacked_service).await == Ok(true) {
                     restarts += 1;
-                    *lock(&this.counts).entry(name.clone()).or_default() += 1;
+                    has_lacked_service = lacks_service;
                 }
             }
         });
+    }
+
+    /// Whether a service is down, may still be starting, or may be cut off by a fault.
+    async fn lacks_service(&self, started: &Started) -> bool {
+        if started.services.is_empty() {
+            return false;
+        }
+        let Ok(docker) = engine::connect().await else {
+            return true;
+        };
+        for (node, name) in &started.services {
+            let since = self.watched.lock().await.get(node).copied();
+            let is_starting = since.is_some_and(|since| since.elapsed() < WINDOW);
+            if is_starting || containers::state(&docker, name).await != Ok(NodeState::Running) {
+                return true;
+            }
+        }
+        match &started.agents {
+            Some(agents) => agents.have_rules().await,
+            None => false,
+        }
+    }
+
+    /// Starts a container if it has exited and no restart policy starts it. Returns whether it did.
+    async fn restart(&self, started: &Started, has_lacked_service: bool) -> Result<bool, String> {
+        let name = &started.container;
+        let docker = engine::connect().await?;
+        let found = containers::inspect(&docker, name).await?;
+        let state = found.state.unwrap_or_default();
+        if state.running != Some(false) || state.restarting == Some(true) {
+            return Ok(false);
+        }
+        let log = containers::log(&docker, name, LOG_LINES)
+            .await
+            .unwrap_or_default();
+        let code = state.exit_code.unwrap_or_default();
+        self.record_exit(
+            started,
+            code,
+            &String::from_utf8_lossy(&log),
+            has_lacked_service,
+        );
+        match &started.agents {
+            Some(agents) => agents.start(started.node, name).await?,
+            None => containers::act(&docker, name, ProcessCommand::Start).await?,
+        }
+        Ok(true)
+    }
+
+    fn record_exit(&self, started: &Started, code: i64, log: &str, has_lacked_service: bool) {
+        let Started {
+            node,
+            container,
+            services,
+            ..
+        } = started;
+        let mut run = lock(&self.of_run);
+        *run.counts.entry(container.clone()).or_default() += 1;
+        let may_exit =
+            has_lacked_service || log.contains(OLD_SESSION) || run.excused.contains(node);
+        if !may_exit && !services.contains_key(node) {
+            let what = format!(
+                "{node:#} exited unexpectedly soon after its start in container {container} (exit \
+                 code {code})"
+            );
+            run.crashes.entry(*node).or_insert(what);
+        }
+    }
+
+    /// The exits of brokers that nothing excuses, since the last call.
+    pub fn take_crashes(&self) -> Vec<NodeEvent> {
+        let crashes = std::mem::take(&mut lock(&self.of_run).crashes);
+        let event = |(node, what)| NodeEvent::Exit { node, what };
+        crashes.into_iter().map(event).collect()
+    }
+
+    /// Lets a broker fail to start for the rest of the run, because a fault has broken its disk.
+    pub fn excuse(&self, node: NodeId) {
+        lock(&self.of_run).excused.insert(node);
     }
 
     /// Leaves a node down from now on, because a fault may stop it.
@@ -72,7 +181,7 @@ impl Restarts {
                  {count}); its log says why."
             )
         };
-        lock(&self.counts).iter().map(note).collect()
+        lock(&self.of_run).counts.iter().map(note).collect()
     }
 }
 
@@ -87,17 +196,35 @@ pub fn may_stop_broker(order: &DiskOrder) -> bool {
     )
 }
 
-/// Starts a container if it has exited and no restart policy starts it. Returns whether it did.
-async fn restart(node: NodeId, name: &str, agents: Option<&Agents>) -> Result<bool, String> {
-    let docker = engine::connect().await?;
-    let found = containers::inspect(&docker, name).await?;
-    let state = found.state.unwrap_or_default();
-    if state.running != Some(false) || state.restarting == Some(true) {
-        return Ok(false);
+/// Whether a broker may fail to start after this order. It must recover from a power loss.
+pub fn may_prevent_start(order: &DiskOrder) -> bool {
+    may_stop_broker(order) && !matches!(order, DiskOrder::LosePower { .. })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_exit_after_a_start_is_a_crash_unless_something_explains_it() {
+        let restarts = Restarts::default();
+        let is_crash = |node, log, has_lacked_service| {
+            let started = Started {
+                node: NodeId(node),
+                container: "kafka".to_owned(),
+                services: [(NodeId(9001), "zookeeper".to_owned())].into(),
+                agents: None,
+            };
+            restarts.record_exit(&started, 1, log, has_lacked_service);
+            !restarts.take_crashes().is_empty()
+        };
+        assert!(is_crash(1, "corrupt index", false));
+        assert!(!is_crash(1, "KeeperException$NodeExistsException", false));
+        assert!(!is_crash(1, "connection refused", true));
+        assert!(!is_crash(9001, "", false));
+        restarts.excuse(NodeId(1));
+        assert!(!is_crash(1, "no space left", false));
+        restarts.begin_run();
+        assert!(is_crash(1, "no space left", false));
     }
-    match agents {
-        Some(agents) => agents.start(node, name).await?,
-        None => containers::act(&docker, name, ProcessCommand::Start).await?,
-    }
-    Ok(true)
 }

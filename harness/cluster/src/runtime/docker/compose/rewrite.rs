@@ -17,7 +17,7 @@ use crate::runtime::docker::interceptor::{Interceptor, Overrides};
 
 const ENGINE_SOCKETS: [&str; 2] = ["/run/docker.sock", "/var/run/docker.sock"];
 /// The settings of a service in which addresses may be written.
-const TEXTS: [&str; 4] = ["environment", "command", "entrypoint", "healthcheck"];
+pub const TEXTS: [&str; 4] = ["environment", "command", "entrypoint", "healthcheck"];
 /// Settings that reach outside the project. With `true`, only if they name the host or a
 /// container.
 const OUTSIDE: [(&str, bool); 9] = [

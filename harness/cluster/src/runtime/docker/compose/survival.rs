@@ -65,6 +65,7 @@ fn locate(file: sidecar::WrittenFile, mounts: &[MountPoint]) -> WrittenFile {
     let is_of_host = innermost.is_some_and(|mount| is_in_bound_folder(&file.path, mount));
     WrittenFile {
         volatile_place: (file.is_in_memory && !is_of_host).then(|| "on a tmpfs".to_owned()),
+        is_open: file.is_open,
         path: file.path,
     }
 }

@@ -117,6 +117,9 @@ impl PodDriver {
             }
         };
         let mut obstacles = Obstacles::default();
+        if selection.purpose != Purpose::Requests {
+            obstacles.survival = volumes::examine(&selection, &outline).await;
+        }
         let mut topology = None;
         if selection.purpose == Purpose::Faults {
             let missing = &outline.missing_rights;
@@ -205,12 +208,12 @@ impl Driver for PodDriver {
             let is_broker = self.outline.broker_pods.contains(pod.name());
             (!is_broker).then(|| pod.group()) == holder.service()
         };
-        let mut answers = Vec::new();
-        for pod in self.outline.pods.iter().filter(is_of_holder) {
-            answers.push(volumes::by_volumes(pod, holder.is_diskless()));
-            answers.extend(self.obstacles.survival.get(pod.name()).cloned());
-        }
-        Survival::worst(answers)
+        let answer = |pod: &Pod| {
+            let unknown = || Survival::Unknown(format!("pod {} was not examined", pod.name()));
+            let known = self.obstacles.survival.get(pod.name());
+            known.cloned().unwrap_or_else(unknown)
+        };
+        Survival::worst(self.outline.pods.iter().filter(is_of_holder).map(answer))
     }
 
     fn describe(&self, _kinds: &[FaultKind]) -> Vec<String> {

@@ -16,7 +16,6 @@ use super::containers::{Inspected, Launcher, ask};
 use super::listeners::{Listener, Outline, REPLICATION_NAMES};
 use super::objects::{Pod, Workload};
 use super::obstacles::Obstacles;
-use super::volumes;
 use crate::runtime::driver::ports::{self, Host, PortRoles, Surveyed};
 
 const CONTROLLER_NAMES: [&str; 2] = ["ctrlplane", "controller"];
@@ -153,11 +152,6 @@ pub async fn survey(
             .or_else(|| service_ids.next());
         let id = id.expect("there are more numbers than pods");
         let mut node = node(id, found, roles.ports[index], &outline.pods)?;
-        let is_diskless = arrival.is_some() && launcher.selection.has_shared_storage;
-        let server = server_at(found, node.process.port);
-        let written = server.map_or(&[][..], |server| &server.written_files);
-        let survival = volumes::by_files(&found.pod, &found.container, written, is_diskless);
-        obstacles.survival.insert(node.pod.clone(), survival);
         note_process_obstacles(&node, found, obstacles);
         match arrival {
             Some(arrival) => note_network_obstacles(&node, found, arrival, outline, obstacles),
@@ -285,12 +279,7 @@ fn server_at(found: &Inspected, port: u16) -> Option<&Process> {
     servers.find(|server| server.ports.contains(&port))
 }
 
-fn node(
-    id: NodeId,
-    found: &Inspected,
-    ports: Ports,
-    pods: &[Pod],
-) -> Result<Node, String> {
+fn node(id: NodeId, found: &Inspected, ports: Ports, pods: &[Pod]) -> Result<Node, String> {
     let Inspected { pod, container, .. } = found;
     let name = pod.name();
     let server = server_at(found, ports.client);

@@ -1,17 +1,105 @@
 //! Whether the data of a pod survives its replacement.
+//!
+//! The answer needs no agent and changes nothing, so a dry run has the same one as a run.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use futures_util::future::join_all;
+
+use super::listeners::Outline;
 use super::objects::{Container, Pod};
+use super::selection::Selection;
 use crate::runtime::driver::survival::{Survival, WrittenFile};
 
-/// The answer by the files that the server in `container` has open for writing.
-pub fn by_files(
+/// Lists the descriptors of a container's processes. Other containers have another root.
+const LIST_FILES: &str = "command -v ls || exit; for p in /proc/[0-9]*; do \
+                          [ $p/root -ef / ] && ls -l $p/fd/; done 2>/dev/null; true";
+
+/// The answer for each pod that may have data, by its name.
+pub async fn examine(selection: &Selection, outline: &Outline) -> BTreeMap<String, Survival> {
+    let is_broker = |pod: &Pod| outline.broker_pods.contains(pod.name());
+    let answer = async |pod: &Pod| {
+        let is_diskless = is_broker(pod) && selection.has_shared_storage;
+        let survival = match by_volumes(pod, is_diskless) {
+            Survival::Survives => by_listing(selection, outline, pod, is_diskless).await,
+            worse => worse,
+        };
+        (pod.name().to_owned(), survival)
+    };
+    let pods = outline
+        .pods
+        .iter()
+        .filter(|pod| is_broker(pod) || pod.has_state());
+    join_all(pods.map(answer)).await.into_iter().collect()
+}
+
+async fn by_listing(
+    selection: &Selection,
+    outline: &Outline,
     pod: &Pod,
-    container: &Container,
-    written: &[PathBuf],
     is_diskless: bool,
 ) -> Survival {
+    let name = pod.name();
+    let is_listener = |port| {
+        outline
+            .listeners
+            .iter()
+            .any(|listener| listener.port == port)
+    };
+    let server = pod.spec.containers.iter().min_by_key(|container| {
+        let has_port = container
+            .ports
+            .iter()
+            .any(|port| is_listener(port.container_port));
+        let has_data = container
+            .volume_mounts
+            .iter()
+            .any(|mount| pod.is_persistent(mount));
+        (!has_port, !has_data)
+    });
+    let Some(server) = server else {
+        return Survival::Unknown(format!("pod {name} has no container"));
+    };
+    let arguments = [
+        "exec",
+        name,
+        "--container",
+        &server.name,
+        "--",
+        "sh",
+        "-c",
+        LIST_FILES,
+    ];
+    match selection.kubectl().run(&arguments).await {
+        Ok(listing) => {
+            let written = written_files(&String::from_utf8_lossy(&listing));
+            by_files(pod, server, &written, is_diskless)
+        }
+        Err(error) => Survival::Unknown(format!(
+            "the files of pod {name} cannot be listed with `sh` and `ls` ({error})"
+        )),
+    }
+}
+
+/// The stored files that are open for writing, in the output of [`LIST_FILES`].
+fn written_files(listing: &str) -> Vec<PathBuf> {
+    let written = |line: &str| {
+        // The permissions of the link show the mode in which the file was opened.
+        let is_writable = line.starts_with("lrw") || line.starts_with("l-w");
+        let path = PathBuf::from(line.split_once(" -> ")?.1);
+        let is_of_kernel = ["/dev", "/proc", "/sys"]
+            .iter()
+            .any(|top| path.starts_with(top));
+        let is_special = is_of_kernel && !path.starts_with("/dev/shm");
+        let is_stored = path.is_absolute() && !is_special && !line.ends_with(" (deleted)");
+        (is_writable && is_stored).then_some(path)
+    };
+    listing.lines().filter_map(written).collect()
+}
+
+/// The answer by the files that the server in `container` has open for writing.
+fn by_files(pod: &Pod, container: &Container, written: &[PathBuf], is_diskless: bool) -> Survival {
     let locate = |path: &PathBuf| {
         let mounts = container.volume_mounts.iter();
         let above = mounts.filter(|mount| path.starts_with(&mount.mount_path));
@@ -26,6 +114,7 @@ pub fn by_files(
         let is_kept = mount.is_some_and(|mount| pod.is_persistent(mount));
         WrittenFile {
             path: path.clone(),
+            is_open: true,
             volatile_place: (!is_kept).then_some(place),
         }
     };
@@ -33,14 +122,17 @@ pub fn by_files(
     Survival::of_files(&format!("pod {}", pod.name()), &files, is_diskless)
 }
 
-/// The best answer that the pod's volumes allow. It needs no agent, so a dry run has it too.
-pub fn by_volumes(pod: &Pod, is_diskless: bool) -> Survival {
+/// The best answer that the pod's volumes allow.
+fn by_volumes(pod: &Pod, is_diskless: bool) -> Survival {
     let containers = pod.spec.containers.iter();
     let mut mounts = containers.flat_map(|container| &container.volume_mounts);
     if is_diskless || mounts.any(|mount| pod.is_persistent(mount)) {
         return Survival::Survives;
     }
-    Survival::Lost(format!("pod {} mounts no PersistentVolumeClaim", pod.name()))
+    Survival::Lost(format!(
+        "pod {} mounts no PersistentVolumeClaim",
+        pod.name()
+    ))
 }
 
 #[cfg(test)]
@@ -98,5 +190,23 @@ mod tests {
         let segment = "/data/scratch/__cluster_metadata-0/00000000000000000000.log";
         let nested = why(&["/data/.lock", segment], true).unwrap();
         assert!(nested.contains("emptyDir volume `scratch`"), "{nested}");
+    }
+
+    #[test]
+    fn the_listing_shows_the_files_that_are_open_for_writing() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = |name| folder.path().canonicalize().unwrap().join(name);
+        let _written = std::fs::File::create(file("my wal")).unwrap();
+        std::fs::write(file("settings"), "").unwrap();
+        let _read = std::fs::File::open(file("settings")).unwrap();
+        let _deleted = tempfile::tempfile_in(folder.path()).unwrap();
+        let script = LIST_FILES.replace("[0-9]*", &std::process::id().to_string());
+        let output = std::process::Command::new("sh")
+            .args(["-c", &script])
+            .output()
+            .unwrap();
+        let mut files = written_files(&String::from_utf8_lossy(&output.stdout));
+        files.retain(|path| path.starts_with(file("")));
+        assert_eq!(files, [file("my wal")]);
     }
 }
