@@ -11,8 +11,9 @@ use test_needs::needs;
 
 use crate::support::{HARNESS, assert_exit, harness, stored};
 
-const WITH_FILE: &str =
-    "--target target.toml --runtime namespaces --broker-config-file server.properties";
+/// The file names a database, to which nothing connects.
+const WITH_FILE: &str = "--target target.toml --runtime namespaces --allow-outside-access \
+                         --broker-config-file server.properties";
 /// The target's seeded bug fails this case.
 const CONFORM: &str = "conform --only list-offsets/time-of-a-batch --response-limit 10s";
 
@@ -120,11 +121,7 @@ fn assert_no_secret_printed(output: &Output) {
 fn no_secret_is_stored_and_a_replay_reads_the_file_again() {
     let project = Project::with_talkative_broker();
     let output = project.run(&format!("{CONFORM} {WITH_FILE}"));
-    assert_exit(
-        &output,
-        1,
-        "server.properties:4: vendor.store names a database",
-    );
+    assert_exit(&output, 1, "list-offsets/time-of-a-batch");
     assert_no_secret_printed(&output);
     let results = project.path("results");
     assert_no_secret_in(&results);
@@ -144,7 +141,7 @@ fn no_secret_is_stored_and_a_replay_reads_the_file_again() {
 
     let mut from_elsewhere = project.command("replay latest --dry-run");
     let output = from_elsewhere.current_dir(&results).output().unwrap();
-    assert_exit(&output, 0, "vendor.store names a database");
+    assert_exit(&output, 64, "vendor.store names a database");
 
     fs::rename(project.path("server.properties"), project.path("moved")).unwrap();
     for command in ["replay", "shrink", "cause"] {
@@ -156,7 +153,10 @@ fn no_secret_is_stored_and_a_replay_reads_the_file_again() {
         assert_exit(&output, 64, "lost cannot be read");
     }
     let output = project.run("replay results/latest --broker-config-file moved");
-    assert_exit(&output, 1, "moved:4: vendor.store");
+    assert_exit(&output, 64, "moved:4: vendor.store");
+    let output =
+        project.run("replay results/latest --broker-config-file moved --allow-outside-access");
+    assert_exit(&output, 1, "list-offsets/time-of-a-batch");
     assert_no_secret_in(&results);
 }
 

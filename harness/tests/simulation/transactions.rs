@@ -69,7 +69,8 @@ fn a_late_end_txn_is_a_known_flaw_of_version_1_and_harmless_in_version_2() {
     let late = |version: u8| {
         let outcome = valid(&format!(
             "--transactions --transaction-version {version} --brokers 1 --members 0 --time 12 \
-             --batch 2 --rate 200 --nemesis delay-request,duplicate-request --requests end-txn"
+             --batch 2 --rate 200 --nemesis delay-request,duplicate-request --requests end-txn \
+             --optional nemesis"
         ));
         outcome.verdict
     };

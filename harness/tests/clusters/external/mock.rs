@@ -121,7 +121,11 @@ fn a_group_that_the_broker_does_not_know_has_no_offsets() {
 #[test]
 fn a_planted_secret_is_found_and_one_that_is_known_by_its_name_is_not() {
     let cluster = MockCluster::new(1).unwrap();
-    let line = format!("{SHORT} --bootstrap {}", cluster.bootstrap_servers());
+    // The mock creates its topics itself.
+    let line = format!(
+        "{SHORT} --optional partitions --bootstrap {}",
+        cluster.bootstrap_servers()
+    );
     let mut planted = Watched::new();
     planted.run(&format!("{line} --broker-config harmless={{password}}"), 0);
     let leaks = planted.leaks();
