@@ -159,6 +159,7 @@ pub(super) fn amend(
             return format!("Infrastructure: {unchecked}.");
         }
         _ if verdict == Conclusion::Infrastructure => return sentence,
+        (Some(_), _) if verdict == Conclusion::Unknown => return sentence,
         (Some((kind, _)), _) => {
             let incident = incidents.iter().find(|it| it.blame.is_some());
             let named =

@@ -111,7 +111,7 @@ mod tests {
         assert_eq!(
             with(&["processors"]).sentence,
             "Vacuous: nothing wrong was found, but the run proves little: the run leaves out \
-             --processors."
+             --processors. The one acknowledged message was read back."
         );
     }
 

@@ -110,8 +110,8 @@ pub(super) fn doubt(checked: &CheckedHistory) -> Option<String> {
         .next()
 }
 
-/// The faults with an error code that Kafka never sends, if a user's client has failed, and no
-/// incident had shown before the first of them.
+/// A note if a user's client has failed, and no incident had shown before the first fault with an
+/// error code that Kafka never sends.
 pub(super) fn provocations(checked: &CheckedHistory) -> Vec<String> {
     let mut forbidden = checked.findings.forbidden();
     let has_failed = forbidden.any(|(kind, _)| accuses_users_client(kind));
@@ -124,7 +124,7 @@ pub(super) fn provocations(checked: &CheckedHistory) -> Vec<String> {
     let incidents = checked.incidents(Conclusion::Invalid);
     let mut shown = incidents.iter().map(|incident| incident.to);
     if shown.all(|time| time.is_some_and(|time| time >= first)) {
-        checked.warnings()
+        vec!["The client under test failed after a fault that it need not survive.".to_owned()]
     } else {
         Vec::new()
     }

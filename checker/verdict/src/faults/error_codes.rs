@@ -130,10 +130,21 @@ mod tests {
         let exit = json!({"kind": "application-failed", "message": "it exited", "code": 1});
         let exit = json!({"process": "sampler", "type": "ok", "f": "observation", "value": exit});
         let judged = |before: &Json, after: &Json| {
-            let effective = step("effective");
-            let verified = step("verified");
-            let work = "0 ok send x=1@0\n1 ok poll x:1@0";
-            let text = format!("{before}\n{after}\n{effective}\n{work}\n{verified}");
+            let events = [before.clone(), after.clone(), step("effective")];
+            let mut text = String::new();
+            for (time, mut event) in (1..).zip(events) {
+                event["time"] = json!(time);
+                text += &format!(
+                    "{event}
+"
+                );
+            }
+            text += &format!(
+                "0 ok send x=1@0
+1 ok poll x:1@0
+{}",
+                step("verified")
+            );
             check(&script(&text), &Options::default())
                 .expect("a verdict")
                 .verdict
