@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value as Json;
 
-use crate::folder;
+use crate::files;
 
 /// The most conditions shown, which bounds the height of their plot.
 const MOST_CONDITIONS: usize = 100;
@@ -182,7 +182,7 @@ pub(crate) fn read(dir: &Path) -> Cause {
 }
 
 fn file<T: DeserializeOwned>(dir: &Path, name: &str, notes: &mut Vec<String>) -> Option<T> {
-    let parsed = match folder::text(&dir.join(name)) {
+    let parsed = match files::text(&dir.join(name)) {
         Ok(text) => parse(&text?),
         // The error names the folder's path, which must not change the page.
         Err(_) => Err("the file is unreadable".to_owned()),

@@ -15,6 +15,7 @@ use serde_json::{Value as Json, json};
 use crate::RenderError;
 use crate::broker_log::{self, BrokerLog};
 use crate::digest::Digest;
+use crate::files::{open, text};
 use crate::metrics::{self, Metrics};
 use crate::stored::{EarlierCheck, VERDICT_FILE};
 
@@ -55,9 +56,6 @@ impl Folder {
         )
     }
 }
-
-/// The most bytes read from a JSON file. The harness's own files are far smaller.
-const MOST_JSON: u64 = 64 << 20;
 
 /// Reads whichever files exist, and checks the history.
 ///
@@ -175,33 +173,6 @@ fn name(dir: &Path) -> String {
         .file_name()
         .map(|name| name.to_string_lossy().into_owned());
     name.unwrap_or_else(|| "run".to_owned())
-}
-
-fn open(path: &Path) -> Result<Option<fs::File>, RenderError> {
-    match fs::File::open(path) {
-        Ok(file) => Ok(Some(file)),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(reason) => Err(RenderError::Unreadable {
-            path: path.to_owned(),
-            reason,
-        }),
-    }
-}
-
-/// Reads a file of bounded size, if it exists, without its byte order mark.
-pub(crate) fn text(path: &Path) -> Result<Option<String>, RenderError> {
-    use io::Read as _;
-    let Some(file) = open(path)? else {
-        return Ok(None);
-    };
-    let mut bytes = Vec::new();
-    let read = file.take(MOST_JSON).read_to_end(&mut bytes);
-    read.map_err(|reason| RenderError::Unreadable {
-        path: path.to_owned(),
-        reason,
-    })?;
-    let text = String::from_utf8_lossy(&bytes);
-    Ok(Some(text.trim_start_matches('\u{feff}').to_owned()))
 }
 
 fn json<T: DeserializeOwned>(

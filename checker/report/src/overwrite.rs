@@ -1,13 +1,13 @@
 //! Keeps a command from writing over what it reads. Files are compared by their identity, so no
 //! spelling of a path and no link hides that two are the same.
 
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use checker_base::CheckError;
 use checker_history::read::{STDIN, history_file};
 use checker_history::requests;
+use same_file::Handle;
 
 use crate::{RenderError, digest};
 
@@ -21,7 +21,7 @@ pub fn refuse(output: &Path, inputs: &[&Path]) -> Result<(), CheckError> {
         return Ok(());
     };
     let mut files = inputs.iter().flat_map(|input| files_of(input));
-    match files.find(|file| identity(file) == Some(written)) {
+    match files.find(|file| identity(file).as_ref() == Some(&written)) {
         Some(input) => Err(CheckError::Usage(format!(
             "{} would overwrite the input {}; write to another file",
             output.display(),
@@ -45,9 +45,8 @@ pub(crate) fn refuse_report(dir: &Path, input: &Path) -> Result<(), RenderError>
 }
 
 /// `None` for a terminal or a pipe, which loses nothing when it is written to.
-fn identity(path: &Path) -> Option<(u64, u64)> {
-    let file = fs::metadata(path).ok().filter(fs::Metadata::is_file)?;
-    Some((file.dev(), file.ino()))
+fn identity(path: &Path) -> Option<Handle> {
+    path.is_file().then(|| Handle::from_path(path).ok())?
 }
 
 fn files_of(input: &Path) -> Vec<PathBuf> {

@@ -9,7 +9,7 @@ use checker_verdict::{Conclusion, Verdict, check_path};
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 
-use crate::{RenderError, folder};
+use crate::{RenderError, files};
 
 /// The file in which a run has stored its verdict.
 pub const VERDICT_FILE: &str = "verdict.json";
@@ -38,7 +38,7 @@ pub enum StoredError {
 /// # Errors
 /// If it cannot be read or parsed.
 pub fn json<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, StoredError> {
-    let parsed = folder::text(path)?.map(|text| serde_json::from_str(&text));
+    let parsed = files::text(path)?.map(|text| serde_json::from_str(&text));
     parsed.transpose().map_err(|reason| StoredError::Damaged {
         path: path.to_owned(),
         reason,

@@ -9,7 +9,6 @@ use harness_base::folder::Folder;
 use harness_results::stored::Suspicion;
 
 use crate::draw::{Capabilities, Exclusion};
-use crate::hunt::Summary;
 
 /// Receives the events, from any thread. It should return quickly.
 pub type Observer = Arc<dyn Fn(Event<'_>) + Send + Sync>;
@@ -45,11 +44,6 @@ pub enum Event<'a> {
         command: &'a str,
     },
     Stored(&'a Folder),
-    /// The hunt's record has changed. It is news if a finding was stored or shrunk.
-    Recorded {
-        summary: &'a Summary,
-        is_news: bool,
-    },
     /// The run that was just stored is the first with this suspicion.
     Suspected(&'a Suspicion),
     RunEnded {

@@ -24,8 +24,8 @@ use harness_workload::workloads::WorkloadSpec;
 use nemesis_core::{Chain, FaultKind};
 use serde::{Deserialize, Serialize, Serializer};
 
+use crate::allowances::ALLOW_OUTSIDE_ACCESS;
 use crate::driver::OpenDriver;
-use crate::safety::ALLOW_OUTSIDE_ACCESS;
 
 /// Kafka's name for `--min-insync-replicas`.
 pub const MIN_ISR: &str = "min.insync.replicas";
@@ -68,6 +68,14 @@ harness_base::flags! {
     /// wrong. Consumers must still agree on each message's offset.
     IGNORE_ACKED_OFFSETS: Flag<bool> =
         Flag::switch("ignore-acked-offsets").in_hunts(InHunts::CommandLine).shrunk(Shrink::Keep);
+}
+
+/// Turns `SASL_SSL://host:9092,...` into `host:9092,...`. Like Kafka's clients, it takes the
+/// protocol from `security.protocol` alone.
+pub(crate) fn without_protocols(bootstrap: &str) -> String {
+    let each = bootstrap.split(',');
+    let each = each.map(|one| one.split_once("://").map_or(one, |(_, address)| address));
+    Vec::from_iter(each).join(",")
 }
 
 fn parse_cases(list: &str) -> Result<String, String> {

@@ -14,22 +14,13 @@ use harness_cluster::target::DurabilityName;
 use harness_kafka::kafka::Brokers;
 use nemesis_core::{Capability, Fault, FaultKind, NodeId, Target};
 
-use crate::config::{CONFORM, Config, NO_RESTART};
+pub use crate::allowances::{ALLOW_DATA_LOSS, ALLOW_OUTSIDE_ACCESS, is_allowance};
+use crate::config::{CONFORM, Config, NO_RESTART, without_protocols};
 use crate::driver::OpenDriver;
 use crate::replicas::{Method, uses_existing_topic};
-use crate::testbed::without_protocols;
 
 harness_base::flags! {
     External;
-
-    /// Kill and restart brokers and services, and write to existing topics, even if that may
-    /// destroy the data in them. Only the command line can give it, and a replay needs it again.
-    ALLOW_DATA_LOSS: Flag<bool> = Flag::switch("allow-data-loss").of_cluster();
-
-    /// Let the brokers of --broker-config-file, the copy of a Compose project, and an application's
-    /// containers use outside buckets and databases, where they may destroy data. Only the command
-    /// line can give it, and a replay needs it again.
-    ALLOW_OUTSIDE_ACCESS: Flag<bool> = Flag::switch("allow-outside-access").of_cluster();
 
     /// The services of --compose or --selector that keep what they have acknowledged through a
     /// kill. No other service is killed or stopped.
@@ -39,13 +30,6 @@ harness_base::flags! {
 const CLEANUP_POLICY: &str = "cleanup.policy";
 const RETENTION_BYTES: &str = "retention.bytes";
 const WITHIN: Duration = Duration::from_secs(4);
-
-/// Whether a flag allows damage. It holds for one command, because a file may outlast the cluster
-/// that it was meant for.
-#[must_use]
-pub fn is_allowance(flag: &str) -> bool {
-    [ALLOW_DATA_LOSS.name, ALLOW_OUTSIDE_ACCESS.name].contains(&flag)
-}
 
 /// The names in a value of `--durable-services`.
 pub fn durable_services(list: Option<&str>) -> impl Iterator<Item = &str> {

@@ -12,6 +12,7 @@
 
 pub mod commands;
 mod names;
+mod ordinary;
 mod parts;
 mod search;
 mod stream;

@@ -22,7 +22,7 @@ use std::sync::Arc;
 
 use harness_base::exit::Exit;
 use harness_base::flag::Settings;
-use harness_hunt::hunt::{self, Outcome, Setup, Summary};
+use harness_hunt::hunt::{self, OnRecord, Outcome, Setup, Summary};
 use harness_hunt::{Event, Observer, Refusal};
 use harness_index::{Publisher, Results};
 use harness_options::flags;
@@ -72,7 +72,7 @@ pub(crate) fn conclude(outcome: Outcome, as_json: bool) -> Results {
 pub(crate) fn quiet_hunt(args: &HuntArgs, settings: Settings) -> Result<Summary, Refusal> {
     let setup = setup::of(args, settings, &Origins::default())?;
     let out = setup.out.clone();
-    let summary = hunt::run(setup, progress::quiet())?.summary;
+    let summary = hunt::run(setup, progress::quiet(), Box::new(|_, _| {}))?.summary;
     store_coverage(&summary, &out, &unique_name(summary.seed));
     harness_index::refresh(&out);
     Ok(summary)
@@ -85,22 +85,26 @@ fn run(setup: Setup, shown: Observer, publisher: &Arc<Publisher>) -> Result<Outc
     // The launcher has the index of a divided hunt.
     let has_index = setup.worker.is_none();
     let observer: Observer = {
-        let (publisher, out, name) = (publisher.clone(), out.clone(), name.clone());
-        Arc::new(move |event| match event {
-            Event::HuntBegan { .. } => {
+        let publisher = publisher.clone();
+        Arc::new(move |event| {
+            if matches!(event, Event::HuntBegan { .. }) {
                 publisher.hand_over_to_record();
-                shown(event);
             }
-            Event::Recorded { summary, is_news } => {
-                if has_index && (is_news || publisher.is_refresh_due()) {
-                    store_coverage(summary, &out, &name);
-                    publisher.refresh();
-                }
-            }
-            _ => shown(event),
+            shown(event);
         })
     };
-    let mut outcome = hunt::run(setup, observer)?;
+    let on_record: OnRecord = {
+        let publisher = publisher.clone();
+        let out = out.clone();
+        let name = name.clone();
+        Box::new(move |summary, is_news| {
+            if has_index && (is_news || publisher.is_refresh_due()) {
+                store_coverage(summary, &out, &name);
+                publisher.refresh();
+            }
+        })
+    };
+    let mut outcome = hunt::run(setup, observer, on_record)?;
     store_coverage(&outcome.summary, &out, &name);
     outcome.summary.index = out.join("index.html");
     Ok(outcome)

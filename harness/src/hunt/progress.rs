@@ -129,7 +129,6 @@ impl Terminal {
                 self.say(&format!("{label}{headline}{NEXT_LINE}repeat: {command}"));
             }
             Event::Stored(folder) => self.say(&format!("stored: {}", folder.shown("report.html"))),
-            Event::Recorded { .. } => {}
             Event::Suspected(suspicion) => self.say(&format!("suspicion: {}", suspicion.signature)),
             Event::RunEnded {
                 verdict,

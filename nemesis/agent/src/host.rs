@@ -12,8 +12,7 @@ use nix::ifaddrs::getifaddrs;
 use nix::sys::signal::{Signal, kill};
 use nix::sys::statfs::{FsType, TMPFS_MAGIC, statfs};
 use nix::unistd::Pid;
-
-use crate::sidecar::WrittenFile;
+use serde::{Deserialize, Serialize};
 
 /// `TCP_LISTEN`
 const LISTEN: &str = "0A";
@@ -78,6 +77,18 @@ pub fn open_files(pid: i32) -> impl Iterator<Item = PathBuf> {
         .into_iter()
         .flatten();
     files.filter_map(|file| fs::read_link(file.ok()?.path()).ok())
+}
+
+/// A regular file that a process has open for writing, or that is on a tmpfs of that process.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct WrittenFile {
+    /// Its path, as that process sees it.
+    pub path: PathBuf,
+    /// Whether its file system is a tmpfs or a ramfs.
+    pub is_in_memory: bool,
+    /// Whether it was found among the files that are open for writing.
+    pub is_open: bool,
 }
 
 /// The regular files that a process has open for writing.

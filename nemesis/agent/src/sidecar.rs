@@ -8,13 +8,13 @@
 use std::ffi::OsString;
 use std::io::{self, Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddrV4, TcpStream};
-use std::path::PathBuf;
 use std::process::ExitCode;
 use std::thread;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+pub use super::host::WrittenFile;
 use super::nft::Rules;
 use super::{connections, hold, host};
 
@@ -34,18 +34,6 @@ pub struct Survey {
     pub listeners: Vec<(u16, Vec<i16>)>,
     /// The local and remote address of each established connection.
     pub connections: Vec<(SocketAddrV4, SocketAddrV4)>,
-}
-
-/// A regular file that a process has open for writing, or that is on a tmpfs of that process.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct WrittenFile {
-    /// Its path, as that process sees it.
-    pub path: PathBuf,
-    /// Whether its file system is a tmpfs or a ramfs.
-    pub is_in_memory: bool,
-    /// Whether it was found among the files that are open for writing.
-    pub is_open: bool,
 }
 
 /// Runs one of this module's commands; `None` if `arguments` name another.

@@ -1,7 +1,6 @@
 //! A run's summary in a few kilobytes: everything that `junit.xml`, `summary.md` and the run index
 //! need. It is stored as `digest.json`, so that ten thousand runs load without their histories.
 
-mod cache;
 mod excused;
 mod figures;
 mod findings;

@@ -1,7 +1,6 @@
 //! A command uses the history that it was given, and leaves it as it is.
 
 use std::fs;
-use std::os::unix::fs::symlink;
 
 use tempfile::TempDir;
 
@@ -24,8 +23,11 @@ fn reported_verdict(top: &TempDir) -> serde_json::Value {
     serde_json::from_slice::<serde_json::Value>(&digest).expect("JSON")["verdict"].take()
 }
 
+#[cfg(unix)]
 #[test]
 fn no_output_replaces_an_input_however_its_path_is_spelled() {
+    use std::os::unix::fs::symlink;
+
     let top = checked(LOST, &[]);
     let path = |name: &str| top.path().join(name);
     symlink("run/history.jsonl", path("soft.jsonl")).expect("a link");

@@ -11,6 +11,7 @@ mod clients;
 mod conformance;
 pub mod divided;
 mod interrupted;
+mod known;
 mod overlap;
 mod record;
 mod results;
@@ -49,6 +50,9 @@ const RUNS_BEFORE_CASES: u64 = 10;
 const ATTEMPTS_AT_FIRST_PLAN: u64 = 5;
 /// Shrinking one failure usually gets this fraction of the time that is left: a third.
 const SHRINK_SHARE: u32 = 3;
+
+/// Is called when a hunt's record has changed, with `true` if a finding was stored or shrunk.
+pub type OnRecord = Box<dyn Fn(&Summary, bool) + Send + Sync>;
 
 /// All that a user decides about a hunt.
 pub struct Setup {
@@ -104,13 +108,14 @@ impl Setup {
 }
 
 /// Hunts. An error of the search itself is in the summary, beside what was found before it.
-pub fn run(mut setup: Setup, observer: Observer) -> Result<Outcome, Refusal> {
+pub fn run(mut setup: Setup, observer: Observer, on_record: OnRecord) -> Result<Outcome, Refusal> {
     let began = Instant::now();
     let kinds = setup.choices.kinds.clone();
     let mut executor = Executor::new(&setup.subject, kinds, &observer).map_err(infrastructure)?;
     let features = executor.features(&setup.subject).map_err(infrastructure)?;
     let capabilities = setup.choices.capabilities(&mut setup.subject, features);
-    let mut hunt = Hunt::new(setup, capabilities, began, observer).map_err(infrastructure)?;
+    let mut hunt =
+        Hunt::new(setup, capabilities, began, observer, on_record).map_err(infrastructure)?;
 
     let searched = hunt.search(&mut executor);
 
@@ -123,6 +128,7 @@ pub fn run(mut setup: Setup, observer: Observer) -> Result<Outcome, Refusal> {
 struct Hunt {
     setup: Setup,
     observer: Observer,
+    on_record: OnRecord,
     /// What may be drawn. It narrows as runs show what the cluster lacks.
     capabilities: Capabilities,
     record: Record,
@@ -152,6 +158,7 @@ impl Hunt {
         capabilities: Capabilities,
         began: Instant,
         observer: Observer,
+        on_record: OnRecord,
     ) -> anyhow::Result<Self> {
         let first_seed = setup.choices.first_seed;
         let oddities = setup.subject.args.odd();
@@ -182,6 +189,7 @@ impl Hunt {
             has_held: false,
             setup,
             observer,
+            on_record,
             capabilities,
         })
     }
@@ -351,10 +359,7 @@ impl Hunt {
                 headline: shrunk.headline.as_deref(),
             });
             group.adopt(shrunk.file, &shrunk.plan.kinds(), shrunk.headline);
-            self.report(Event::Recorded {
-                summary: &self.summary,
-                is_news: true,
-            });
+            (self.on_record)(&self.summary, true);
         }
         Ok(())
     }

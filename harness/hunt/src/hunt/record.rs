@@ -1,7 +1,6 @@
 //! The record of a hunt, from which the index, JUnit and GitHub get its runs. It is a series whose
 //! number of seeds is not known in advance.
 
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -11,25 +10,14 @@ use checker_verdict::Conclusion;
 use harness_options::store::Stored;
 use harness_results::ci::Shard;
 use harness_results::stored::series::{self, Writer};
-use harness_results::stored::{ACCEPTED, Run, Setup, Suspicion};
+use harness_results::stored::{ACCEPTED, Run, Setup};
 use serde_json::{Value as Json, json};
 
 use super::Summary;
+use super::known::Known;
 use crate::{Ran, is_failure};
 
 const UNWRITABLE: &str = "the record of the hunt cannot be written";
-
-/// What is no news about a run.
-#[derive(Default)]
-pub(super) struct Known {
-    pub anomalies: Vec<String>,
-    /// The user's reasons for those that were accepted.
-    pub reasons: BTreeSet<String>,
-    /// The run has anomalies, and all are known.
-    pub covers_all: bool,
-    /// Its suspicions, without those that were accepted.
-    pub open_suspicions: Vec<Suspicion>,
-}
 
 /// A run that is about to be recorded.
 pub(super) struct Entry {

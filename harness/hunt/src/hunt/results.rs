@@ -14,7 +14,7 @@ use harness_results::stored::{ACCEPTED_RUNS, Suspicion};
 use harness_run::Summary;
 use nemesis_core::FaultKind;
 
-use super::record::Known;
+use super::known::Known;
 use super::{Group, Hunt, Suspected, application, client_library, suspicions, unsupported};
 use crate::draw::Exclusion;
 use crate::groups::Symptoms;
@@ -194,10 +194,7 @@ impl Hunt {
         }
         let recorded = self.record.add(entry);
         self.note_newest_run(command_of_seed);
-        self.report(Event::Recorded {
-            summary: &self.summary,
-            is_news,
-        });
+        (self.on_record)(&self.summary, is_news);
 
         self.report(Event::RunEnded {
             verdict: &ran.outcome.verdict,

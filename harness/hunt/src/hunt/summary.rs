@@ -17,7 +17,7 @@ use serde::Serialize;
 
 use super::clients::Clients;
 use super::interrupted::InterruptedRun;
-use super::record::Known;
+use super::known::Known;
 use super::suspicions::Suspected;
 use crate::draw::Capabilities;
 use crate::groups::{Bug, Symptoms};

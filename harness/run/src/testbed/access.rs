@@ -25,14 +25,6 @@ pub struct ClientAccess {
     _private: Option<PrivateDir>,
 }
 
-/// Turns `SASL_SSL://host:9092,...` into `host:9092,...`. Like Kafka's clients, it takes the
-/// protocol from `security.protocol` alone.
-pub(crate) fn without_protocols(bootstrap: &str) -> String {
-    let each = bootstrap.split(',');
-    let each = each.map(|one| one.split_once("://").map_or(one, |(_, address)| address));
-    Vec::from_iter(each).join(",")
-}
-
 impl ClientAccess {
     /// For a managed cluster. Secures it if requested.
     pub(super) fn to_managed(

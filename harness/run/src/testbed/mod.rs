@@ -32,11 +32,10 @@ use harness_kafka::secure::admission;
 use harness_kafka::secure::claim::Claim;
 use harness_kafka::wire::Addresses;
 
-use crate::config::{ClientConfig, Config, MAX_VERSIONS};
+use crate::config::{ClientConfig, Config, MAX_VERSIONS, without_protocols};
 use crate::leftovers::{journal_dir, report_leftovers_in};
 use crate::source::ManagedRuntime;
 pub use access::ClientAccess;
-pub(crate) use access::without_protocols;
 pub use broker_args::durability_args;
 pub(crate) use broker_args::{LAG_MAX_MS, broker_args};
 pub(crate) use leaders::SeveralLeaders;

@@ -7,7 +7,8 @@ use std::ops::Range;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::names::{find_in_word, whole_value};
-use super::parts::{is_common, is_ordinary};
+use super::ordinary::is_ordinary;
+use super::parts::is_common;
 use super::{HIDDEN, VARIABLES, known, remember_words, variable};
 
 const OPENING: &str = "[hidden:";

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::path::Path;
 
-use super::parts::is_ordinary;
+use super::ordinary::is_ordinary;
 
 /// Suffixes of secret names, in lowercase without separators.
 const ENDINGS: [&str; 19] = [

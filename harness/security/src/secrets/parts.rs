@@ -1,17 +1,15 @@
 //! Decides what a text is searched for, if a value may be a secret or may contain one.
 
 use std::collections::BTreeSet;
-use std::ops::Range;
 
 use percent_encoding::percent_decode_str;
 
 use super::names::in_urls;
+use super::ordinary::{is_number, is_ordinary};
 use super::search::Pattern;
 
 /// Shorter values would match almost any text.
 const SEARCHED_BYTES_MIN: usize = 4;
-/// The lengths at which a value may or may not be one of our own words and names.
-const ORDINARY_BYTES: Range<usize> = 6..20;
 /// A shorter text may occur by chance within a longer word.
 const DISTINCTIVE_BYTES_MIN: usize = 8;
 /// A shorter number within a value is likely to be a port.
@@ -114,21 +112,6 @@ pub(super) fn of_own_text(secret: &str) -> BTreeSet<Pattern> {
     patterns
 }
 
-/// Whether a text looks like a word, a number or a name of ours, such as `Valid`, `lost-write`,
-/// `orders-0` or `TIMED_OUT`.
-pub(super) fn is_ordinary(text: &str) -> bool {
-    if !ORDINARY_BYTES.contains(&text.len()) {
-        return text.len() < ORDINARY_BYTES.start;
-    }
-    let is_name = |is_letter: fn(&u8) -> bool| {
-        let mut pieces = text.split(['-', '_', '.', ':', '/', ' ']);
-        pieces.all(|piece| is_number(piece) || piece.as_bytes().iter().all(is_letter))
-    };
-    let bytes = text.as_bytes();
-    let is_word = bytes[0].is_ascii_uppercase() && bytes[1..].iter().all(u8::is_ascii_lowercase);
-    is_word || is_name(u8::is_ascii_lowercase) || is_name(u8::is_ascii_uppercase)
-}
-
 /// The parts of a value that a log may repeat alone, such as the password of a JAAS line.
 fn parts(value: &str) -> Vec<&str> {
     let mut parts = Vec::new();
@@ -170,10 +153,6 @@ fn is_distinctive(text: &str) -> bool {
         true => text.len() >= 2 * DISTINCTIVE_BYTES_MIN,
         false => text.len() >= DISTINCTIVE_BYTES_MIN,
     }
-}
-
-fn is_number(text: &str) -> bool {
-    text.chars().all(|c| c.is_ascii_digit())
 }
 
 /// Whether a text is so short or so usual that masking it everywhere would only garble a log.

@@ -161,13 +161,13 @@ fn a_variable_with_a_common_value_or_a_location_garbles_nothing() {
         ("A_PASSWORD", "1"),
         ("B_PASSWORD", "2027"),
         ("C_PASSWORD", "kafka"),
-        ("PWD", "/home/Bob7"),
+        ("PWD", "/data/Bob7"),
         ("D_PASSWORD_FILE", "/run/Keys9/db"),
         ("E_CREDENTIALS", "/etc/passwd"),
     ] {
         remember_variable(name, value);
     }
-    let text = "2027-01-05 kafka 1 in /home/Bob7 read /run/Keys9/db and /etc/passwd";
+    let text = "2027-01-05 kafka 1 in /data/Bob7 read /run/Keys9/db and /etc/passwd";
     assert_eq!(hidden(text), text);
     assert_eq!(hidden("C_PASSWORD=kafka"), "C_PASSWORD=*****");
 }

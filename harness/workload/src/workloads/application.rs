@@ -50,9 +50,10 @@ harness_base::flags! {
 
     /// Run this application against the cluster during the faults, as `harness exec -- COMMAND`
     /// does.
-    EXEC: Optional<String> = Flag::text(history::COMMAND, harness_base::flag::COMMAND, parse_command)
-        .shrunk(Shrink::Keep)
-        .in_hunts(InHunts::CommandLine);
+    EXEC: Optional<String> =
+        Flag::text(history::COMMAND, harness_base::flag::COMMAND, parse_command)
+            .shrunk(Shrink::Keep)
+            .in_hunts(InHunts::CommandLine);
 
     /// A file that describes the application: its topics, its inputs, and where its outputs have
     /// their ids. See docs/application-files.md.

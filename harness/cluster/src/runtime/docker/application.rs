@@ -34,10 +34,11 @@ use nemesis_core::cluster::ProcessCommand;
 use self::project::Excerpt;
 use self::services::Services;
 use self::started::Started;
-use super::compose::{containers, copy, isolation, rewrite, session};
+use super::compose::{containers, copy, isolation, session};
 use super::containers::check_image;
 use super::gateway::Gateway;
 use super::launcher::{AgentImage, Launcher};
+use super::subnets::subnet;
 use super::{engine, heal, logs};
 use crate::artifacts::Executable;
 
@@ -174,7 +175,7 @@ impl Deployed {
             };
             let name = network.labels.as_ref()?.get(COMPOSE_NETWORK_LABEL)?;
             let ranges = network.ipam.as_ref()?.config.iter().flatten();
-            let mut subnets = ranges.filter_map(|range| rewrite::subnet(range.subnet.as_ref()?));
+            let mut subnets = ranges.filter_map(|range| subnet(range.subnet.as_ref()?));
             let (first, length) = subnets.next().filter(|_| project.has_fixed_subnet(name))?;
             let broadcast = first.to_bits() | u32::MAX.checked_shr(length)?;
             // The last address is often the router's.
@@ -284,7 +285,9 @@ impl Deployment for Deployed {
                     .await?;
             }
             Recipe::Project(project) => {
-                let (copy, names) = project.create(launcher, command, instances, outside).await?;
+                let (copy, names) = project
+                    .create(launcher, command, instances, outside)
+                    .await?;
                 self.instances.get_or_init(|| names);
                 // A service may need Kafka to become healthy.
                 self.gateway

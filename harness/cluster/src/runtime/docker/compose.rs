@@ -8,6 +8,7 @@ pub(super) mod agents;
 pub(super) mod containers;
 pub(super) mod copy;
 mod discovery;
+pub(super) mod document;
 pub(super) mod isolation;
 mod project;
 mod published;

@@ -19,13 +19,13 @@ use nemesis_core::agent::disk::PRELOAD;
 use nemesis_core::{ClusterError, NodeId};
 use tokio::time::{Instant, sleep};
 
-use super::engine::{self, ignore_already_in_state};
+use super::engine::{self, ignore_already_in_state, with_hint};
 use super::image::PROGRAM;
 use super::interceptor::{Interceptor, Overrides, preload_in};
 use super::{Containers, POLL, ROOT, clocks, heal, logs, private};
 use crate::runtime::layout::Dirs;
 use crate::runtime::plan::{Node, Program};
-use crate::runtime::{KAFKA_IMAGE, data, disks, lock, refused};
+use crate::runtime::{data, disks, lock, refused};
 use crate::target_file::{CONTAINER_CONFIG, Launch};
 
 /// The data directory of the harness's own programs.
@@ -92,7 +92,12 @@ impl Containers {
     }
 
     /// Returns the container's id.
-    async fn create_as(&self, id: NodeId, name: &str, launch: &Launch) -> Result<String, ClusterError> {
+    async fn create_as(
+        &self,
+        id: NodeId,
+        name: &str,
+        launch: &Launch,
+    ) -> Result<String, ClusterError> {
         let mut mounts = self.data_mounts(id).await?;
         let mut env = Vec::from_iter(launch.env.iter().map(|(k, v)| format!("{k}={v}")));
         let is_skewed = self.layout.is_broker(id) && !self.is_detached();
@@ -359,18 +364,4 @@ pub async fn check_image(image: &str) -> Result<(), String> {
     inspected
         .map(drop)
         .map_err(|error| with_hint(image, &error))
-}
-
-pub(super) fn with_hint(image: &str, error: &Error) -> String {
-    if !engine::is_missing(error) {
-        return engine::message(error);
-    }
-    let (kafka, _) = KAFKA_IMAGE.split_once(':').unwrap_or_default();
-    let hint = match image.split_once(':') {
-        Some((name, version)) if name == kafka => {
-            format!("; `targets/kafka/build-image.sh {version}` builds it")
-        }
-        _ => format!("; build it, or fetch it with `docker pull {image}`"),
-    };
-    format!("the engine lacks the image {image}{hint}")
 }

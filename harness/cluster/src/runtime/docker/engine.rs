@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::endpoint;
 use crate::runtime::local::ledger::ProcessId;
-use crate::runtime::{RuntimeError, refused};
+use crate::runtime::{KAFKA_IMAGE, RuntimeError, refused};
 
 /// The label with the run's id, on everything that a run creates.
 pub const RUN: &str = "harness.run";
@@ -157,6 +157,21 @@ Error::JsonDataError { message, .. } if message.contains("`initialized`") => {
 }
         other => other.to_string(),
     }
+}
+
+/// [`message`], or how to get the image if the engine lacks it.
+pub(super) fn with_hint(image: &str, error: &Error) -> String {
+    if !is_missing(error) {
+        return message(error);
+    }
+    let (kafka, _) = KAFKA_IMAGE.split_once(':').unwrap_or_default();
+    let hint = match image.split_once(':') {
+        Some((name, version)) if name == kafka => {
+            format!("; `targets/kafka/build-image.sh {version}` builds it")
+        }
+        _ => format!("; build it, or fetch it with `docker pull {image}`"),
+    };
+    format!("the engine lacks the image {image}{hint}")
 }
 
 /// Identifies where journal paths are valid: the boot id, and the host name, which differs inside a

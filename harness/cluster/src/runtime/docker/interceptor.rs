@@ -10,7 +10,7 @@ use bollard::Docker;
 use bollard::models::ImageConfig;
 use nemesis_core::agent::disk::PRELOAD;
 
-use super::containers::with_hint;
+use super::engine::with_hint;
 use crate::artifacts::{Executable, portable};
 use crate::runtime::disks::Disk;
 
@@ -70,7 +70,11 @@ impl Interceptor {
         // The engine's rules: an entrypoint discards the image's command, unless it is empty.
         let has_entrypoint = own.entrypoint.as_ref().is_some_and(|own| !own.is_empty());
         let entrypoint = own.entrypoint.or_else(|| self.image.entrypoint.clone());
-        words.extend(entrypoint.filter(|words| words != &[""]).unwrap_or_default());
+        words.extend(
+            entrypoint
+                .filter(|words| words != &[""])
+                .unwrap_or_default(),
+        );
         match own.command.filter(|command| !command.is_empty()) {
             Some(command) => words.extend(command),
             None if has_entrypoint => {}
@@ -121,7 +125,12 @@ mod tests {
         };
         for (entrypoint, command, preload, expected) in [
             (None, None, None, "--preload=image.so -- tini serve"),
-            (None, Some("run"), Some("a.so"), "--preload=a.so -- tini run"),
+            (
+                None,
+                Some("run"),
+                Some("a.so"),
+                "--preload=a.so -- tini run",
+            ),
             (Some("sh"), None, Some(""), "--preload= -- sh"),
             (Some("sh"), Some("run"), Some(""), "--preload= -- sh run"),
             (Some(""), None, Some(""), "--preload= -- serve"),

@@ -13,6 +13,8 @@ use harness_base::program::Log;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
+use super::inspection::inspect;
+
 const POLL: Duration = Duration::from_millis(10);
 const SLOWEST_POLL: Duration = Duration::from_millis(500);
 
@@ -39,7 +41,7 @@ async fn copy<W: Write + Send + 'static>(
     mut errors: W,
 ) -> Result<Output, String> {
     // For the secrets in its environment, which may come from its image.
-    super::compose::containers::inspect(docker, container).await?;
+    inspect(docker, container).await?;
     let mut attached = attach(docker, container).await?;
     Ok(Output(tokio::spawn(async move {
         while let Some(Ok(piece)) = attached.output.next().await {

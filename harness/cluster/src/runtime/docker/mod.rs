@@ -22,6 +22,7 @@ mod engine;
 pub mod gateway;
 mod heal;
 mod image;
+mod inspection;
 mod interceptor;
 mod launcher;
 mod logs;
@@ -30,6 +31,7 @@ mod private;
 mod runtime;
 mod sidecars;
 mod signals;
+mod subnets;
 mod traffic;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};

@@ -9,8 +9,7 @@ use bollard::models::{Ipam, IpamConfig, NetworkCreateRequest};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::compose::isolation;
-use super::{engine, own_container};
+use super::{engine, own_container, subnets};
 use crate::runtime::{RuntimeError, plan};
 
 /// Subnets are chosen from 10.128.0.0/24 to 10.255.255.0/24.
@@ -83,8 +82,8 @@ pub async fn create(
         if routed_here(subnet) {
             continue;
         }
-        let dead_end = isolation::dead_end((subnet, 24)).to_string();
-        let default_route = HashMap::from([(isolation::DEFAULT_GATEWAY.to_owned(), dead_end)]);
+        let dead_end = subnets::dead_end((subnet, 24)).to_string();
+        let default_route = HashMap::from([(subnets::DEFAULT_GATEWAY.to_owned(), dead_end)]);
         let config = IpamConfig {
             auxiliary_addresses: is_isolated.then_some(default_route),
             subnet: Some(format!("{subnet}/24")),

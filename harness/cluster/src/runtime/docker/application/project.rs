@@ -10,7 +10,8 @@ use harness_base::containers::{ComposeService, InstanceSettings};
 use serde_json::{Map, Value as Json, json};
 
 use crate::runtime::docker::compose::copy::{self, Definition, ProjectCopy};
-use crate::runtime::docker::compose::rewrite::{self, Changes, escaped, remove};
+use crate::runtime::docker::compose::document::{self, remove};
+use crate::runtime::docker::compose::rewrite::{self, Changes, escaped};
 use crate::runtime::docker::gateway::Disguise;
 use crate::runtime::docker::launcher::Launcher;
 use crate::runtime::docker::{engine, own_container};
@@ -138,7 +139,7 @@ impl Excerpt {
 
     /// Every service is copied, whatever its profile is.
     fn changes(&self) -> Changes {
-        let names = rewrite::services(&self.definition.config).map(|(name, _)| name.clone());
+        let names = document::services(&self.definition.config).map(|(name, _)| name.clone());
         Changes {
             running: names.collect(),
             ..Changes::default()
@@ -148,7 +149,7 @@ impl Excerpt {
     /// The services, without the jobs.
     pub fn lasting_services(&self) -> Vec<String> {
         let config = &self.definition.config;
-        let names = rewrite::services(config).map(|(name, _)| name.clone());
+        let names = document::services(config).map(|(name, _)| name.clone());
         names
             .filter(|name| *name != self.application && !self.jobs.contains(name))
             .collect()
@@ -169,7 +170,7 @@ impl Excerpt {
         let mut definition = self.definition.clone();
         definition.may_reach_outside = may_reach_outside;
         // Podman has no other means, and the application publishes no port.
-        for (_, network) in rewrite::entries(&mut definition.config["networks"]) {
+        for (_, network) in document::entries(&mut definition.config["networks"]) {
             if !may_reach_outside {
                 network["internal"] = json!(true);
             }
@@ -277,7 +278,7 @@ fn name_as_for_user(config: &mut Json, file: &Path) {
 }
 
 fn check_known(config: &Json, name: &str, file: &Path) -> Result<(), String> {
-    let known = Vec::from_iter(rewrite::services(config).map(|(name, _)| name.as_str()));
+    let known = Vec::from_iter(document::services(config).map(|(name, _)| name.as_str()));
     if known.contains(&name) {
         return Ok(());
     }
@@ -294,7 +295,7 @@ fn check_known(config: &Json, name: &str, file: &Path) -> Result<(), String> {
 /// The harness neither pulls nor builds an image, so that a run changes nothing of the user's.
 async fn check_images(copy: &Json, original: &Json, files: &[PathBuf]) -> Result<(), String> {
     let docker = engine::connect().await?;
-    for (name, service) in rewrite::services(copy) {
+    for (name, service) in document::services(copy) {
         let image = service["image"].as_str().unwrap_or_default();
         match docker.inspect_image(image).await {
             Ok(_) => {}
@@ -324,7 +325,10 @@ mod tests {
     #[test]
     fn a_limit_on_the_attempts_is_kept() {
         let deploy = json!({"restart_policy": {"condition": "on-failure", "max_attempts": 2}});
-        for mut service in [json!({"restart": "on-failure:2"}), json!({"deploy": deploy})] {
+        for mut service in [
+            json!({"restart": "on-failure:2"}),
+            json!({"deploy": deploy}),
+        ] {
             let policy = RestartPolicy::take_from(&mut service);
             assert!(policy.applies_to(Some(1), 1));
             assert!(!policy.applies_to(Some(1), 2));

@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 use bollard::Docker;
-use bollard::models::{ContainerInspectResponse, ContainerSummary, EndpointSettings};
+use bollard::models::{ContainerSummary, EndpointSettings};
 use bollard::query_parameters::{ListContainersOptionsBuilder, LogsOptionsBuilder};
 use futures_util::StreamExt as _;
 use harness_security::secrets;
@@ -14,6 +14,8 @@ use nemesis_core::cluster::ProcessCommand;
 
 use super::isolation;
 use crate::runtime::docker::engine::{self, ignore_already_in_state};
+use crate::runtime::docker::inspection::failed;
+pub use crate::runtime::docker::inspection::inspect;
 use crate::runtime::docker::{own_container, signals};
 use crate::runtime::driver::addresses::Addresses;
 use crate::runtime::driver::ports::Host;
@@ -125,22 +127,6 @@ pub fn is_of(container: &Container, file: &Path) -> bool {
             let name = named.file_name().filter(|_| named.is_relative());
             is_it(folder.join(named)) || name.is_some_and(|name| is_it(folder.join(name)))
         })
-}
-
-fn failed(name: &str) -> impl Fn(bollard::errors::Error) -> String {
-    move |error| format!("container {name}: {}", engine::message(&error))
-}
-
-/// Also registers the secrets in the container's environment and command.
-pub async fn inspect(docker: &Docker, name: &str) -> Result<ContainerInspectResponse, String> {
-    let found = engine::retry_unparsable(|| docker.inspect_container(name, None)).await;
-    let found = found.map_err(failed(name))?;
-    let variables = found.config.iter().filter_map(|config| config.env.as_ref());
-    for (name, value) in variables.flatten().filter_map(|pair| pair.split_once('=')) {
-        secrets::remember_variable(name, value);
-    }
-    secrets::remember_words(found.args.as_deref().unwrap_or_default());
-    Ok(found)
 }
 
 pub async fn state(docker: &Docker, name: &str) -> Result<NodeState, String> {

@@ -32,6 +32,7 @@ use super::rewrite::{self, Changes};
 use super::selection;
 use super::storage::{self, DataDirs};
 use crate::runtime::docker::launcher::Launcher;
+use crate::runtime::docker::subnets::{Subnet, routes, subnet};
 use crate::runtime::docker::{endpoint, engine, own_container};
 
 const PROGRAMS: [&[&str]; 2] = [&["docker", "compose"], &["docker-compose"]];
@@ -319,14 +320,14 @@ fn last_lines(output: &[u8]) -> String {
     lines[lines.len().saturating_sub(LAST_LINES)..].join("\n  ")
 }
 
-async fn subnets(docker: &Docker) -> Result<Vec<rewrite::Subnet>, String> {
+async fn subnets(docker: &Docker) -> Result<Vec<Subnet>, String> {
     let networks = docker.list_networks(None::<ListNetworksOptions>).await;
     let networks = networks.map_err(|error| engine::message(&error))?;
     let ranges = networks.into_iter().filter_map(|it| it.ipam?.config);
     let subnets = ranges.flatten().filter_map(|it| it.subnet);
     let table = std::fs::read_to_string("/proc/net/route").unwrap_or_default();
-    let subnets = subnets.filter_map(|it| rewrite::subnet(&it));
-    Ok(subnets.chain(rewrite::routes(&table)).collect())
+    let subnets = subnets.filter_map(|it| subnet(&it));
+    Ok(subnets.chain(routes(&table)).collect())
 }
 
 /// The copy's containers, without agents. With `all`, stopped ones too.

@@ -8,23 +8,16 @@ use std::net::Ipv4Addr;
 
 use serde_json::{Value as Json, json};
 
-use super::rewrite::{self, Subnet, entries, items};
+use super::document::{TEXTS, entries, items, remove};
 use crate::runtime::docker::network;
+use crate::runtime::docker::subnets::{self, DEFAULT_GATEWAY, Subnet, dead_end};
 
 /// The label with the host's addresses on a copy's networks, from which clients arrive.
 pub const GATEWAYS: &str = "harness.gateways";
-/// The engine makes this auxiliary address of a network the default gateway of its containers.
-pub const DEFAULT_GATEWAY: &str = "DefaultGatewayIPv4";
 /// Follows an error of a copy that was isolated.
 pub const HINT: &str = "The copy reaches nothing outside itself; if it needs a bucket or a \
                         database whose data is expendable, add --allow-outside-access";
 const SUBNET_LENGTH: u32 = 24;
-
-/// An unused address of a subnet. Routers and an application's gateway have the last two.
-pub fn dead_end((first, length): Subnet) -> Ipv4Addr {
-    let broadcast = first.to_bits() | u32::MAX.checked_shr(length).unwrap_or(0);
-    Ipv4Addr::from_bits(broadcast.saturating_sub(3))
-}
 
 /// Isolates a copy. Its new subnets avoid those that are `taken`.
 pub fn isolate(config: &mut Json, labels: &Json, mut taken: Vec<Subnet>) -> Result<(), String> {
@@ -65,7 +58,7 @@ pub fn isolate(config: &mut Json, labels: &Json, mut taken: Vec<Subnet>) -> Resu
 }
 
 fn check_avoids_host(name: &str, service: &Json, gateways: &[String]) -> Result<(), String> {
-    for key in rewrite::TEXTS.into_iter().chain(["extra_hosts", "dns"]) {
+    for key in TEXTS.into_iter().chain(["extra_hosts", "dns"]) {
         let text = service[key].to_string();
         let mut words = text.split(|letter: char| !letter.is_ascii_digit() && letter != '.');
         if words.any(|word| gateways.iter().any(|host| host == word.trim_matches('.'))) {
@@ -99,7 +92,7 @@ fn leave_engines_network(config: &mut Json) -> bool {
     for (_, service) in entries(&mut config["services"]) {
         let mode = service["network_mode"].as_str();
         if mode.is_some_and(|mode| mode != "none" && !mode.starts_with("service:")) {
-            rewrite::remove(service, "network_mode");
+            remove(service, "network_mode");
             service["networks"] = json!({"default": null});
             has_moved = true;
         }
@@ -108,12 +101,12 @@ fn leave_engines_network(config: &mut Json) -> bool {
 }
 
 fn subnet_of(range: &Json) -> Option<Subnet> {
-    rewrite::subnet(range["subnet"].as_str()?)
+    subnets::subnet(range["subnet"].as_str()?)
 }
 
 fn free_subnet(project: &str, taken: &[Subnet]) -> Option<Subnet> {
     let mut candidates = network::candidates(project).map(|first| (first, SUBNET_LENGTH));
-    candidates.find(|subnet| !taken.iter().any(|other| rewrite::overlap(*other, *subnet)))
+    candidates.find(|subnet| !taken.iter().any(|other| subnets::overlap(*other, *subnet)))
 }
 
 #[cfg(test)]

@@ -11,13 +11,13 @@ use std::path::{Path, PathBuf};
 use nemesis_core::agent::disk::PRELOAD;
 use serde_json::{Map, Value as Json, json};
 
+use super::document::{TEXTS, entries, items, remove, services};
 use super::isolation;
 use super::storage::is_for_data;
 use crate::runtime::docker::interceptor::{Interceptor, Overrides};
+use crate::runtime::docker::subnets::{Subnet, overlap, subnet};
 
 const ENGINE_SOCKETS: [&str; 2] = ["/run/docker.sock", "/var/run/docker.sock"];
-/// The settings of a service in which addresses may be written.
-pub const TEXTS: [&str; 4] = ["environment", "command", "entrypoint", "healthcheck"];
 /// Settings that reach outside the project. With `true`, only if they name the host or a
 /// container.
 const OUTSIDE: [(&str, bool); 9] = [
@@ -31,9 +31,6 @@ const OUTSIDE: [(&str, bool); 9] = [
     ("network_mode", true),
     ("volumes_from", true),
 ];
-
-/// An IPv4 network and the length of its prefix.
-pub type Subnet = (Ipv4Addr, u32);
 
 /// How the copy differs from the original.
 #[derive(Default)]
@@ -64,22 +61,6 @@ pub fn escaped(text: &str) -> String {
 
 fn unescaped(value: &Json) -> String {
     value.as_str().unwrap_or_default().replace("$$", "$")
-}
-
-pub fn entries(object: &mut Json) -> impl Iterator<Item = (&String, &mut Json)> {
-    object.as_object_mut().into_iter().flatten()
-}
-
-pub fn items(list: &Json) -> impl Iterator<Item = &Json> {
-    list.as_array().into_iter().flatten()
-}
-
-pub fn services(config: &Json) -> impl Iterator<Item = (&String, &Json)> {
-    config["services"].as_object().into_iter().flatten()
-}
-
-pub fn remove(object: &mut Json, key: &str) -> Option<Json> {
-    object.as_object_mut()?.remove(key)
 }
 
 /// The source and target of each writable bind mount.
@@ -412,31 +393,6 @@ fn intercept(service: &mut Json, interceptor: &Interceptor) {
     service["volumes"] = items(&service["volumes"]).cloned().chain(added).collect();
 }
 
-/// Parses `10.5.0.0/16`.
-pub fn subnet(text: &str) -> Option<Subnet> {
-    let (ip, length) = text.split_once('/')?;
-    Some((
-        ip.parse().ok()?,
-        length.parse().ok().filter(|it| *it <= 32)?,
-    ))
-}
-
-/// The destinations in the text of `/proc/net/route`, without default routes. A VPN may split its
-/// default route in halves.
-pub fn routes(table: &str) -> Vec<Subnet> {
-    let route = |line: &str| {
-        let hex = |at: usize| u32::from_str_radix(line.split_whitespace().nth(at)?, 16).ok();
-        let (destination, length) = (hex(1)?, hex(7)?.count_ones());
-        (length > 1).then_some((Ipv4Addr::from(destination.to_ne_bytes()), length))
-    };
-    table.lines().filter_map(route).collect()
-}
-
-pub fn overlap((a, a_length): Subnet, (b, b_length): Subnet) -> bool {
-    let differing = a.to_bits() ^ b.to_bits();
-    differing.leading_zeros() >= a_length.min(b_length)
-}
-
 /// Moves each fixed subnet that is in use to a free one, with every address in it.
 fn move_subnets(config: &mut Json, mut taken: Vec<Subnet>) -> Result<(), String> {
     let networks = config["networks"].as_object().into_iter().flatten();
@@ -556,20 +512,6 @@ mod tests {
         let config = json!({"networks": {"lan": {"driver": "macvlan"}}});
         let why = copy(config, &changes).unwrap_err();
         assert!(why.contains("network lan has `driver: macvlan`"), "{why}");
-    }
-
-    #[test]
-    fn routes_are_read_without_the_default() {
-        let line = |ip: [u8; 4], mask: [u8; 4]| {
-            let (ip, mask) = (u32::from_ne_bytes(ip), u32::from_ne_bytes(mask));
-            format!("eth0 {ip:08X} 00000000 0001 0 0 0 {mask:08X} 0 0 0\n")
-        };
-        let (default, vpn) = (
-            line([0; 4], [0; 4]),
-            line([10, 200, 0, 0], [255, 255, 0, 0]),
-        );
-        let table = format!("Iface Destination\n{default}{vpn}");
-        assert_eq!(routes(&table), [subnet("10.200.0.0/16").unwrap()]);
     }
 
     #[test]

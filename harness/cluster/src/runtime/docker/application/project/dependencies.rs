@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value as Json, json};
 
-use crate::runtime::docker::compose::rewrite::{items, remove, services};
+use crate::runtime::docker::compose::document::{items, remove, services};
 use crate::runtime::docker::gateway::Disguise;
 
 /// The last part of the name of an image that runs a broker, unless it is given a command.

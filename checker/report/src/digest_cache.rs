@@ -3,14 +3,13 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use checker_history::read::history_file;
 use serde::{Deserialize, Serialize};
 
-use super::{Digest, FILE, SCHEMA};
 use crate::ci::junit;
+use crate::digest::{Digest, FILE, SCHEMA};
 use crate::{RenderError, folder, overwrite, stored, view};
 
 const RELEASE: &str = env!("CARGO_PKG_VERSION");
@@ -53,11 +52,22 @@ impl Source {
         if self.release != RELEASE || self.history_bytes != read.len() {
             return Ok(false);
         }
-        // Unlike the time of modification, the time of change cannot be set back.
-        let is_untouched =
-            (read.ctime(), read.ctime_nsec()) < (written.mtime(), written.mtime_nsec());
-        Ok(is_untouched || Self::of(history)?.history_crc32c == self.history_crc32c)
+        Ok(is_untouched(&read, &written)
+            || Self::of(history)?.history_crc32c == self.history_crc32c)
     }
+}
+
+/// Unlike the time of modification, the time of change cannot be set back.
+#[cfg(unix)]
+fn is_untouched(history: &fs::Metadata, digest: &fs::Metadata) -> bool {
+    use std::os::unix::fs::MetadataExt as _;
+    (history.ctime(), history.ctime_nsec()) < (digest.mtime(), digest.mtime_nsec())
+}
+
+/// Without a time of change, only the checksum can tell.
+#[cfg(not(unix))]
+fn is_untouched(_history: &fs::Metadata, _digest: &fs::Metadata) -> bool {
+    false
 }
 
 fn is_made_from(digest: &Path, history: &Path) -> bool {
