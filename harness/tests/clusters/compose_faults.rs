@@ -286,3 +286,48 @@ async fn containers_whose_data_may_not_survive_are_not_killed() {
     std::fs::write(dir.join("kill.toml"), by_id).expect("written");
     assert_exit(&run_with(&on_store), 64, "does not list store");
 }
+
+/// A broker that crashes at its second start, and only then.
+const CRASHES_ONCE: &str = r#"
+services:
+  two:
+    restart: POLICY
+    volumes: [/usr:/usr:ro, /lib:/lib:ro]
+    entrypoint:
+      - /usr/bin/sh
+      - -c
+      - >-
+        if [ -e /data/started ] && [ ! -e /data/crashed ];
+        then : >/data/crashed; /usr/bin/sleep 1; exit 3; fi; : >/data/started;
+        exec /broker broker --data-dir=/data --voters=1@one:9094,2@two:9094,3@three:9094
+        --replication-listen=0.0.0.0:9093 --controller-listen=0.0.0.0:9094 "$$@"
+      - sh
+"#;
+
+async fn assert_crash_is_reported(policy: &str) {
+    let project = ComposeProject::new("").await;
+    let dir = project.dir.path();
+    let crashing = CRASHES_ONCE.replace("POLICY", policy);
+    std::fs::write(dir.join("compose.override.yaml"), crashing).expect("written");
+    project.compose("up --detach");
+    let kill = "[run]\ntime = 8\n[[fault]]\nat-ms = 500\nfor-ms = 500\nkind = 'kill'\n\
+                target = { role = 'broker', id = 2 }\n";
+    std::fs::write(dir.join("kill.toml"), kill).expect("written");
+    let (flags, out) = flags(&project, dir.join("kill.toml"));
+    let output = run(&format!("{flags} --no-restart"), &out);
+    assert!(!output.status.success());
+    let history = std::fs::read_to_string(out.join("latest/history.jsonl")).expect("stored");
+    assert!(history.contains("broker 2 exited soon after its start"));
+}
+
+#[needs(docker, compose)]
+#[tokio::test]
+async fn a_crash_in_recovery_is_reported_although_the_harness_restarts_the_broker() {
+    assert_crash_is_reported("'no'").await;
+}
+
+#[needs(docker, compose)]
+#[tokio::test]
+async fn a_crash_in_recovery_is_reported_although_a_policy_restarts_the_broker() {
+    assert_crash_is_reported("unless-stopped").await;
+}

@@ -28,6 +28,8 @@ const RESTARTS_MAX: u32 = 6;
 const OLD_SESSION: &str = "NodeExistsException";
 /// Enough for Apache Kafka's shutdown, and too few to reach back over its start.
 const LOG_LINES: &str = "200";
+/// Enough if a restart policy has started it again meanwhile.
+const LOG_LINES_WITH_START: &str = "2000";
 
 /// A container that has just been started.
 pub struct Started {
@@ -63,6 +65,7 @@ impl Restarts {
 
     pub async fn watch(self: &Arc<Self>, started: Started) {
         let since = Instant::now();
+        let mut by_policy = restarts_by_policy(&started.container).await;
         self.watched.lock().await.insert(started.node, since);
         let this = self.clone();
         tokio::spawn(async move {
@@ -77,7 +80,11 @@ impl Restarts {
                     return;
                 }
                 // After an error the node stays down, which healing reports.
-                if this.restart(&started, has_lacked_service).await == Ok(true) {
+                if this
+                    .restart(&started, has_lacked_service, &mut by_policy)
+                    .await
+                    == Ok(true)
+                {
                     restarts += 1;
                     has_lacked_service = lacks_service;
                 }
@@ -106,25 +113,35 @@ impl Restarts {
         }
     }
 
-    /// Starts a container if it has exited and no restart policy starts it. Returns whether it did.
-    async fn restart(&self, started: &Started, has_lacked_service: bool) -> Result<bool, String> {
+    /// Starts a container if it has exited and no restart policy starts it. Returns whether it has
+    /// exited. `by_policy` is the number of the policy's restarts that have been seen.
+    async fn restart(
+        &self,
+        started: &Started,
+        has_lacked_service: bool,
+        by_policy: &mut Option<i64>,
+    ) -> Result<bool, String> {
         let name = &started.container;
         let docker = engine::connect().await?;
         let found = containers::inspect(&docker, name).await?;
         let state = found.state.unwrap_or_default();
-        if state.running != Some(false) || state.restarting == Some(true) {
+        let is_down = state.running == Some(false) && state.restarting != Some(true);
+        let was_restarted = by_policy.is_some() && found.restart_count > *by_policy;
+        *by_policy = found.restart_count;
+        if !is_down && !was_restarted {
             return Ok(false);
         }
-        let log = containers::log(&docker, name, LOG_LINES)
-            .await
-            .unwrap_or_default();
-        let code = state.exit_code.unwrap_or_default();
-        self.record_exit(
-            started,
-            code,
-            &String::from_utf8_lossy(&log),
-            has_lacked_service,
-        );
+        let lines = if is_down {
+            LOG_LINES
+        } else {
+            LOG_LINES_WITH_START
+        };
+        let log = containers::log(&docker, name, lines).await;
+        let log = log.unwrap_or_default();
+        self.record_exit(started, &String::from_utf8_lossy(&log), has_lacked_service);
+        if !is_down {
+            return Ok(true);
+        }
         match &started.agents {
             Some(agents) => agents.start(started.node, name).await?,
             None => containers::act(&docker, name, ProcessCommand::Start).await?,
@@ -132,7 +149,7 @@ impl Restarts {
         Ok(true)
     }
 
-    fn record_exit(&self, started: &Started, code: i64, log: &str, has_lacked_service: bool) {
+    fn record_exit(&self, started: &Started, log: &str, has_lacked_service: bool) {
         let Started {
             node,
             container,
@@ -144,10 +161,7 @@ impl Restarts {
         let may_exit =
             has_lacked_service || log.contains(OLD_SESSION) || run.excused.contains(node);
         if !may_exit && !services.contains_key(node) {
-            let what = format!(
-                "{node:#} exited unexpectedly soon after its start in container {container} (exit \
-                 code {code})"
-            );
+            let what = format!("{node:#} exited soon after its start in container {container}");
             run.crashes.entry(*node).or_insert(what);
         }
     }
@@ -185,6 +199,11 @@ impl Restarts {
     }
 }
 
+async fn restarts_by_policy(name: &str) -> Option<i64> {
+    let docker = engine::connect().await.ok()?;
+    containers::inspect(&docker, name).await.ok()?.restart_count
+}
+
 /// Whether a broker may exit because of this order.
 pub fn may_stop_broker(order: &DiskOrder) -> bool {
     !matches!(
@@ -215,7 +234,7 @@ mod tests {
                 services: [(NodeId(9001), "zookeeper".to_owned())].into(),
                 agents: None,
             };
-            restarts.record_exit(&started, 1, log, has_lacked_service);
+            restarts.record_exit(&started, log, has_lacked_service);
             !restarts.take_crashes().is_empty()
         };
         assert!(is_crash(1, "corrupt index", false));
