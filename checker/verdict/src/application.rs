@@ -18,6 +18,7 @@ use checker_history::{FaultStage, History, NemesisStep};
 use crate::blame::Grounds;
 use crate::phrase::grouped;
 use crate::{Conclusion, Criterion, Incident};
+use checker_history::observation::TESTBED_FAILURE;
 
 const NOT_CHECKED: &str = "the application's records were not checked";
 
@@ -156,7 +157,12 @@ pub(super) fn amend(
         .filter(|(it, _)| it.is_of_application());
     match (failures.next(), unchecked(history)) {
         (None, Some(unchecked)) if verdict == Conclusion::Infrastructure => {
-            return format!("Infrastructure: {unchecked}.");
+            // A service that has died is the reason why its store cannot be read.
+            let mut failures = history.observed(TESTBED_FAILURE);
+            return match failures.find(|failure| !unchecked.contains(failure.message())) {
+                Some(_) => format!("{sentence} {}.", capitalised(&unchecked)),
+                None => format!("Infrastructure: {unchecked}."),
+            };
         }
         _ if verdict == Conclusion::Infrastructure => return sentence,
         (Some(_), _) if verdict == Conclusion::Unknown => return sentence,

@@ -224,10 +224,10 @@ fn a_dry_run_refuses_what_is_outside_the_test_cluster() {
     }
 }
 
-/// Keeps its properties, its argument and its variable, and exits.
+/// Keeps its properties and its variable, and exits.
 const COPYING: &str = r#"ports.client = 9092
-command = ['sh', '-c', 'cp "$0/server.properties" rendered; printf "%s\n" "$@" "$ALL" >passed',
-  '{{ config }}', "{{ settings | arguments('{key}={value}') }}"]
+command = ['sh', '-c', 'cp "$0/server.properties" rendered; printf "%s\n" "$ALL" >passed',
+  '{{ config }}']
 env.ALL = "{{ settings | commas('{value}') }}"
 files."server.properties" = "{{ settings | lines('{key}={value}') }}\n"
 "#;
@@ -236,7 +236,7 @@ const AWKWARD: &str = "a=C:\\\\data\\\\\nb\\:c : caf\\u00e9 \nd=\\ x\\ny=\\\n   
 
 #[needs(namespaces)]
 #[test]
-fn values_reach_files_arguments_and_variables_unchanged() {
+fn values_reach_files_and_variables_unchanged() {
     let utf_16 = format!("\u{feff}{}", AWKWARD.replace('\n', "\r\n"));
     let utf_16 = utf_16.encode_utf16().flat_map(u16::to_le_bytes).collect();
     let latin_1 = AWKWARD.chars().map(|c| c as u8).collect();
@@ -254,9 +254,22 @@ fn values_reach_files_arguments_and_variables_unchanged() {
         );
         assert_eq!(
             fs::read_to_string(project.path("passed")).unwrap(),
-            "a=C:\\data\\\nb:c=café \nd= x\ny=z\ne=thé\nC:\\data\\,café , x\ny=z,thé\n"
+            "C:\\data\\,café , x\ny=z,thé\n"
         );
     }
+}
+
+#[needs(namespaces)]
+#[test]
+fn values_that_may_be_secrets_reach_no_command_line() {
+    let arguments = r#"'{{ config }}', "{{ settings | arguments('{key}={value}') }}"]"#;
+    let target = COPYING.replace("'{{ config }}']", arguments);
+    let project = Project::new(&target, AWKWARD.as_bytes());
+    assert_exit(
+        &project.run(WITH_FILE),
+        64,
+        "every user can read a command line",
+    );
 }
 
 #[needs(namespaces, java)]

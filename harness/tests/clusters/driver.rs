@@ -273,10 +273,10 @@ fn an_upgrade_and_its_way_back_go_through_the_commands() {
     let file = cluster.path("upgrade.toml");
     std::fs::write(&file, schedule).expect("written");
     let output = cluster.run(&["--no-restart", "--schedule", &file.to_string_lossy()]);
-    assert_exit(&output, 0, "shut down broker 2 to downgrade it");
+    assert_exit(&output, 3, "shut down broker 2 to downgrade it");
     let steps = std::fs::read_to_string(cluster.path("steps")).expect("a file");
     assert_eq!(steps, "up 2\nfinish\ndown 2\n");
-    assert_exit(&output, 0, "nothing shows that their release has changed");
+    assert_exit(&output, 3, "nothing shows that their release has changed");
 }
 
 #[test]
