@@ -53,7 +53,7 @@ fn a_replay_has_the_other_workload_and_the_warm_cluster_of_a_finding() {
     std::fs::write(&path, "{").expect("a writable file");
     let output = run(&replay, again.path());
     assert_eq!(output.status.code(), Some(64));
-    assert!(String::from_utf8_lossy(&output.stderr).contains("circumstances.json is unusable"));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("circumstances.json is damaged"));
 
     let output = run(&format!("{replay} --plain"), again.path());
     assert_eq!(output.status.code(), Some(1));
