@@ -6,7 +6,11 @@ use std::path::Path;
 use super::ordinary::is_ordinary;
 
 /// Suffixes of secret names, in lowercase without separators.
-const ENDINGS: [&str; 19] = [
+const ENDINGS: [&str; 23] = [
+    "dbpass",
+    "accountkey",
+    "signingkey",
+    "encryptionkey",
     "password",
     "passwd",
     "passphrase",
@@ -35,6 +39,8 @@ const HINTS: [&str; 6] = ["password", "secret", "token", "key", "auth", "credent
 const LOCATIONS: [&str; 9] = [
     "file", "path", "dir", "location", "url", "endpoint", "name", "id", "sock",
 ];
+/// A user's name in a URL is shorter than a token that stands in its place.
+const TOKEN_BYTES_MIN: usize = 16;
 /// How a stored text begins that stands for a secret.
 pub(super) const PLACEHOLDER: &str = "[hidden";
 /// The ways in which a shell spells `'` between single quotes.
@@ -57,6 +63,10 @@ pub fn is_secret(name: &str) -> bool {
     name.starts_with("user_")
         || ENDINGS.iter().any(|ending| letters.ends_with(ending))
         || last_word.is_some_and(|word| LAST_WORDS.contains(&word))
+        || ["Pass", "Pwd", "Pw"]
+            .iter()
+            .any(|word| name.ends_with(word) && name != *word)
+        || name == "pw"
 }
 
 /// Whether a variable holds a secret.
@@ -118,6 +128,22 @@ pub(super) fn whole_value<'a>(previous: &'a str, word: &'a str) -> Option<Found<
             place: 0..word.len(),
         });
     }
+    if previous.starts_with('-') && previous.chars().all(is_of_name) && !is_flag {
+        let name = previous;
+        // As in `--password-prod`.
+        let is_of_password = name.contains("password") || name.contains("secret");
+        if is_of_password && hints_at_secret(&name.replace('-', "_"), word) {
+            let place = 0..word.len();
+            return Some(Found { name, place });
+        }
+        if let ("--user" | "-u", Some((user, password))) = (name, word.split_once(':'))
+            && !is_ordinary(password)
+            && !password.starts_with(['$', '/'])
+        {
+            let place = user.len() + 1..word.len();
+            return Some(Found { name, place });
+        }
+    }
     // As after `sh -c` or `bash -ec`.
     let is_script = previous.starts_with('-') && previous.ends_with('c') && previous.len() <= 4;
     let (name, _) = word.split_once('=')?;
@@ -165,7 +191,7 @@ fn in_fields(text: &str) -> impl Iterator<Item = Found<'_>> {
             let scheme = value_at(text, at + 1)?;
             let place = value_at(text, scheme.end)?;
             let name = &text[scheme];
-            return ["Bearer", "Basic"]
+            return ["Bearer", "Basic", "Token", "ApiKey"]
                 .contains(&name)
                 .then_some(Found { name, place });
         }
@@ -209,20 +235,65 @@ fn closing_quote(value: &str, quote: char) -> Option<usize> {
     }
 }
 
-/// `scheme://user:password@`.
+/// The passwords in URLs and connection strings.
 pub(super) fn in_urls(text: &str) -> impl Iterator<Item = Found<'_>> {
-    text.match_indices("://").filter_map(|(at, _)| {
-        let start = at + 3;
-        let authority = text[start..]
-            .split(|c: char| c.is_whitespace() || c == '/')
-            .next()?;
-        // A password may have a comma, but the next string of a list may have an `@`.
-        let authority = authority.split("\",").next()?;
-        let (user, _) = authority.rsplit_once('@')?;
-        let colon = start + user.find(':')?;
-        Some(Found {
-            name: &text[at + 1..colon],
-            place: colon + 1..start + user.len(),
-        })
+    let urls = text.match_indices("://");
+    let urls = urls.filter_map(|(at, _)| in_url(text, at));
+    urls.chain(in_data_sources(text))
+}
+
+/// `scheme://user:password@` or `scheme://token@`, whose `://` is at `at`.
+fn in_url(text: &str, at: usize) -> Option<Found<'_>> {
+    let start = at + 3;
+    // A password may have a comma, but the next string of a list may have an `@`.
+    let url = text[start..].split(char::is_whitespace).next()?;
+    let url = url.split("\",").next()?;
+    let mut authority = url.split('/').next()?;
+    // What follows a colon is a port, or else a password that has a slash.
+    let is_port = |rest: &str| {
+        rest.chars()
+            .take_while(char::is_ascii_alphanumeric)
+            .all(|c| c.is_ascii_digit())
+    };
+    if !authority.contains('@')
+        && authority
+            .split_once(':')
+            .is_some_and(|(_, rest)| !is_port(rest))
+    {
+        authority = url;
+    }
+    let (user, _) = authority.rsplit_once('@')?;
+    let Some(colon) = user.find(':') else {
+        let is_token = user.len() >= TOKEN_BYTES_MIN && !is_ordinary(user);
+        return is_token.then(|| Found {
+            name: &text[at + 1..start],
+            place: start..start + user.len(),
+        });
+    };
+    Some(Found {
+        name: &text[at + 1..start + colon],
+        place: start + colon + 1..start + user.len(),
     })
+}
+
+/// MySQL's `user:password@tcp(host)`, and Oracle's `jdbc:oracle:thin:user/password@host`.
+fn in_data_sources(text: &str) -> impl Iterator<Item = Found<'_>> {
+    const ORACLE: &str = "jdbc:oracle:thin:";
+    let is_boundary = |c: char| c.is_whitespace() || "\"'".contains(c);
+    let after = move |start: usize, end: usize, separator: char| {
+        let at = start + text[start..end].find(separator)?;
+        let name = last_name(&text[start..at]);
+        let place = at + 1..end;
+        (!place.is_empty()).then_some(Found { name, place })
+    };
+    let of_mysql = text.match_indices("@tcp(").filter_map(move |(end, _)| {
+        let word = text[..end].rsplit(is_boundary).next()?;
+        after(end - word.len(), end, ':').filter(|_| !word.contains("://"))
+    });
+    let of_oracle = text.match_indices(ORACLE).filter_map(move |(at, _)| {
+        let start = at + ORACLE.len();
+        let word = text[start..].split(is_boundary).next()?;
+        after(start, start + word.find('@')?, '/')
+    });
+    of_mysql.chain(of_oracle)
 }

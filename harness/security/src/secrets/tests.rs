@@ -5,7 +5,7 @@ use std::io::Write as _;
 use proptest::prelude::*;
 use serde_json::json;
 
-use super::names::find;
+use super::names::{find, find_in_word};
 use super::*;
 
 #[test]
@@ -40,6 +40,34 @@ fn secrets_are_found_in_commands() {
         masked("a\n\"ssl.key.password\" = \"x y\nb=1"),
         "a\n\"ssl.key.password\" = \"[hidden]\nb=1"
     );
+}
+
+#[test]
+fn secrets_are_found_in_each_usual_form_of_an_argument() {
+    for (previous, word, expected) in [
+        ("--dbPass", "Zq1ab", Some("Zq1ab")),
+        ("--password-prod", "Zq2abCD", Some("Zq2abCD")),
+        ("--signing-key", "Zq3ab", Some("Zq3ab")),
+        ("--user", "admin:Zq4abCD", Some("Zq4abCD")),
+        ("-H", "Authorization: Token Zq5ab", Some("Zq5ab")),
+        ("app", "pw=Zq6ab", Some("Zq6ab")),
+        ("--db", "postgres://app:Zq7/x+Y@db/x", Some("Zq7/x+Y")),
+        ("--dsn", "app:Zq8ab@tcp(db:3306)/x", Some("Zq8ab")),
+        ("--db", "jdbc:oracle:thin:app/Zq9ab@db", Some("Zq9ab")),
+        (
+            "--git",
+            "https://ZqTok8abcdefghijk@h/r",
+            Some("ZqTok8abcdefghijk"),
+        ),
+        ("--user", "1000:1000", None),
+        ("--password-length", "12", None),
+        ("--git", "ssh://git@h/r", None),
+        ("--url", "http://h:80/users/a@b", None),
+        ("--db", "jdbc:oracle:thin:@db/x", None),
+    ] {
+        let found = find_in_word(previous, word).pop();
+        assert_eq!(found.map(|found| &word[found.place]), expected, "{word}");
+    }
 }
 
 #[test]
