@@ -17,6 +17,14 @@ const SENT_DIRECTLY: [Request; 6] = [
     Request::IncrementalAlterConfigs,
 ];
 
+const OF_TRANSACTIONS: [Request; 5] = [
+    Request::AddPartitionsToTxn,
+    Request::AddOffsetsToTxn,
+    Request::TxnOffsetCommit,
+    Request::EndTxn,
+    Request::WriteTxnMarkers,
+];
+
 impl RunOptions {
     /// The requests that `--requests` stands for; empty without the flag.
     pub(super) fn requests(&self) -> Vec<Request> {
@@ -89,6 +97,18 @@ impl RunOptions {
         let requests = self.requests();
         if requests.is_empty() || self.faults.is_some() {
             return Ok(());
+        }
+        let has_other_clients = self.protocols().command().is_some() || self.protocols().stays_up();
+        if let Some(request) = requests
+            .iter()
+            .find(|request| OF_TRANSACTIONS.contains(request))
+            && !self.get(&flags::TRANSACTIONS)
+            && !has_other_clients
+        {
+            return Err(refusal!(
+                FlagWithoutEffect,
+                "--requests {request} cannot be applied: it needs --transactions"
+            ));
         }
         let wanted = self.nemesis();
         let fits = |kind: FaultKind| requests.iter().any(|request| kind.can_affect(*request));

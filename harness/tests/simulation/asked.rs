@@ -43,9 +43,24 @@ fn a_named_kind_of_setting_must_be_changed() {
 }
 
 #[test]
+fn a_workload_or_an_ambush_needs_the_time_to_happen() {
+    for (flags, words) in [
+        ("--ambush torn", "the ambush never began"),
+        ("--ambush joiner", "the ambush never began"),
+        ("--group-churn --members 2", "--group-churn"),
+    ] {
+        let out = tempfile::tempdir().unwrap();
+        let line = format!("--runtime sim --seed 7 --time 1 --messages 50 --nemesis none {flags}");
+        assert_ends(&run(&line, out.path()), Exit::Vacuous, words);
+    }
+}
+
+#[test]
 fn a_test_that_cannot_happen_is_refused() {
     let no_links = simulate("--nemesis kill --cut-clients");
     assert_ends(&no_links, Exit::Usage, "--cut-clients cannot be applied");
+    let no_transactions = simulate("--nemesis error-code --requests produce,end-txn");
+    assert_ends(&no_transactions, Exit::Usage, "it needs --transactions");
 
     let out = tempfile::tempdir().unwrap();
     let hunt = "hunt --runtime sim --brokers 1 --nemesis kill,partition --dry-run";

@@ -70,9 +70,9 @@ fn faults_between_brokers_take_effect_and_repeat_byte_by_byte() {
 
 #[test]
 fn a_fault_that_meets_no_request_is_skipped() {
-    let flags = "--members 0 --nemesis delay-request --requests end-txn";
+    let flags = "--members 0 --nemesis delay-request --requests offset-commit";
     let (_, skipped) = steps(flags, "skipped");
-    assert_eq!(skipped[0]["why"], "no end-txn request arrived");
+    assert_eq!(skipped[0]["why"], "no offset-commit request arrived");
 }
 
 #[test]

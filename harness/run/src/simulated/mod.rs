@@ -260,6 +260,9 @@ impl Backend for Simulation<'_> {
     ) -> Option<JoinHandle<()>> {
         let ambush = self.config.ambush?;
         if !ambush.watches_brokers() {
+            if self.config.chains.is_empty() {
+                clients.recorder.note(ambush::left_out());
+            }
             return None;
         }
         // Its own connections, so that it never waits for the sampler.

@@ -31,7 +31,7 @@ const DEFAULT_CONSUMER_SESSION: Duration = Duration::from_secs(45);
 
 #[derive(Default)]
 pub(super) struct Group {
-    churn: Option<JoinHandle<()>>,
+    churn: Option<JoinHandle<bool>>,
 }
 
 #[async_trait]
@@ -44,8 +44,12 @@ impl Activity for Group {
                 self.churn = Some(tokio::spawn(churn(context.producers.own(), rng)));
             }
             Stage::Stop => {
-                if let Some(task) = self.churn.take() {
-                    task.await?;
+                if let Some(task) = self.churn.take()
+                    && !task.await?
+                {
+                    let text = "The run ended before --group-churn had stopped the group once.";
+                    let note = Note::new(note::Kind::WorkloadLeftOut, text);
+                    context.clients.recorder.note(note.of_flag(&GROUP_CHURN));
                 }
             }
             Stage::Recovered => return Ok(catch_up(context).await),
@@ -109,7 +113,9 @@ impl Context {
     }
 }
 
-async fn churn(clients: Clients, mut rng: ChaCha8Rng) {
+/// Returns whether it has stopped the group at all.
+async fn churn(clients: Clients, mut rng: ChaCha8Rng) -> bool {
+    let mut has_stopped = false;
     let mut coordinator = committed::coordinator(&clients);
     let partitions = Vec::from_iter(0..clients.partitions);
     while !clients
@@ -117,6 +123,7 @@ async fn churn(clients: Clients, mut rng: ChaCha8Rng) {
         .await
         && clients.may_disturb()
     {
+        has_stopped = true;
         clients.is_group_stopped.store(true, Ordering::Relaxed);
         let by = rng
             .random_bool(0.6)
@@ -144,6 +151,7 @@ async fn churn(clients: Clients, mut rng: ChaCha8Rng) {
         }
         clients.is_group_stopped.store(false, Ordering::Relaxed);
     }
+    has_stopped
 }
 
 /// Waits until the members have polled what was acknowledged, and says where they stay if they do

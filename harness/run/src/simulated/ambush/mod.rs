@@ -14,21 +14,33 @@ mod joins;
 use tokio::sync::watch;
 
 pub use ambusher::Ambusher;
+use harness_base::note::{self, Note};
 use harness_cluster::runtime::sim::Ambush;
+
+/// The note for an ambush that never began.
+pub fn left_out() -> Note {
+    let text =
+        "The ambush never began. It needs three replicas in sync, and a --time of 12s or more.";
+    Note::new(note::Kind::WorkloadLeftOut, text).of_flag_named("ambush")
+}
 
 impl Ambusher {
     /// Repeats `ambush` until the main phase ends or it is stopped.
     pub async fn run(mut self, ambush: Ambush, mut stopped: watch::Receiver<bool>) {
+        let mut has_begun = false;
         tokio::select! {
             biased;
             // An error means that the sender was dropped.
             _ = stopped.wait_for(|stop| *stop) => {}
-            () = self.play(ambush) => {}
+            () = self.play(ambush, &mut has_begun) => {}
+        }
+        if !has_begun {
+            self.recorder.note(left_out());
         }
         self.heal();
     }
 
-    async fn play(&mut self, ambush: Ambush) {
+    async fn play(&mut self, ambush: Ambush, has_begun: &mut bool) {
         self.pause(1_500, 2_500).await;
         while self.has_time() {
             let Some(scene) = self.scene().await else {
@@ -36,6 +48,7 @@ impl Ambusher {
                 continue;
             };
             self.record(&format!("{ambush:?}: {scene:?}"));
+            *has_begun = true;
             match ambush {
                 Ambush::Joiner => self.joiner(&scene).await,
                 Ambush::FencedJoiner => self.fenced_joiner(&scene).await,
