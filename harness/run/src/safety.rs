@@ -177,8 +177,8 @@ impl<'a> Restarts<'a> {
     }
 }
 
-/// Checks the existing topics that a run would write to. A cluster that does not respond passes,
-/// because a driver may yet start it; the run checks each topic again when it opens it.
+/// Checks the existing topics that a run would write to. The run checks each again when it
+/// opens it.
 pub fn check_topics(config: &Config, open: Option<&OpenDriver>) -> Result<(), String> {
     let (stem, _) = crate::footprint::planned_names(config, &config.clients.prefix);
     let mut of_application = config.workload.application_topics(&stem).all();
@@ -190,7 +190,13 @@ pub fn check_topics(config: &Config, open: Option<&OpenDriver>) -> Result<(), St
     }
     let checked = block_on(async {
         let Some(brokers) = discover(config, open).await else {
-            return Ok(());
+            // Only a driver can start a cluster that is down. Otherwise the run ends at once.
+            let Some(name) = named.filter(|_| open.is_some()) else {
+                return Ok(());
+            };
+            let unknown = Survival::Unknown("no broker responds to say what it retains".to_owned());
+            let step = format!("writing to topic {name}");
+            return permit(config, unknown, &step, "start the cluster first");
         };
         for name in of_application.iter().map(String::as_str).chain(named) {
             let (views, _) = brokers.topic_views(name, 1, WITHIN).await;

@@ -48,6 +48,11 @@ fn a_workload_or_an_ambush_needs_the_time_to_happen() {
         ("--ambush torn", "the ambush never began"),
         ("--ambush joiner", "the ambush never began"),
         ("--group-churn --members 2", "--group-churn"),
+        ("--new-producer-every 5000", "--new-producer-every"),
+        (
+            "--transactions --transaction-kinds time-out,fence",
+            "of the kind fence",
+        ),
     ] {
         let out = tempfile::tempdir().unwrap();
         let line = format!("--runtime sim --seed 7 --time 1 --messages 50 --nemesis none {flags}");

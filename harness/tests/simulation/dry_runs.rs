@@ -164,8 +164,10 @@ fn the_dry_run_of_a_hunt_names_each_step_until_a_flag_rules_it_out() {
             .dry(&format!("{run} --no-restart"))
             .contains(KILLS_ALL)
     );
-    // This one asks the broker for the topic's settings.
-    let on_topic = place.run(&format!("{hunt} --topic orders"), 0);
+    // These ask the broker for the topic's settings, and get no response.
+    let refusal = place.run(&format!("{hunt} --topic orders"), 64);
+    assert!(refusal.contains("start the cluster first"), "{refusal}");
+    let on_topic = place.run(&format!("{hunt} --topic orders --allow-data-loss"), 0);
     assert!(all.contains("create new topics") && !on_topic.contains("create new topics"));
 }
 

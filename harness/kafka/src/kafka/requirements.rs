@@ -17,6 +17,8 @@ pub enum Requirement {
     Zstd,
     /// The settings of a topic can be read.
     TopicSettings,
+    /// An offset can be looked up by a timestamp (KIP-79).
+    SearchByTime,
     /// KIP-890.
     TransactionVersion2,
 }
@@ -35,6 +37,7 @@ impl Requirement {
             ],
             Self::Zstd => &[(ApiKey::Produce, 7), (ApiKey::Fetch, 10)],
             Self::TopicSettings => &[(ApiKey::DescribeConfigs, 1)],
+            Self::SearchByTime => &[(ApiKey::ListOffsets, 1)],
             Self::TransactionVersion2 => &[
                 (ApiKey::Produce, 12),
                 (ApiKey::TxnOffsetCommit, 5),

@@ -277,6 +277,7 @@ impl<'a> Run<'a> {
             Workload::LargeBatch => self.large_batches(workload).await?,
             _ => self.main_phase(workload).await?,
         }
+        workload.note_what_never_happened();
         self.exits.end_faults();
         self.reach(Stage::Finish, workload).await?;
         if workload.spec.processors() > 0 && !self.nothing_to_read && self.recover(OUTPUT).await {

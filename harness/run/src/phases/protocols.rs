@@ -10,7 +10,8 @@ use harness_base::limits::Unmet;
 use harness_base::note::{self, Note};
 use harness_kafka::kafka::{Conn, Requirement, TransactionVersion};
 use harness_workload::workloads::{
-    CHANGE_TOPICS, COMPRESSION, PROCESSORS, STATIC_MEMBERS, TRANSACTION_VERSION, WorkloadSpec,
+    CHANGE_TOPICS, COMPRESSION, PROCESSORS, SEEK_BY_TIME, STATIC_MEMBERS, TRANSACTION_VERSION,
+    WorkloadSpec,
 };
 use kafka_protocol::messages::ApiKey;
 use serde_json::Value as Json;
@@ -88,6 +89,7 @@ impl Run<'_> {
             notes.push(Note::new(note::Kind::DefaultLeftOut, text));
         }
         notes.extend(leave_out_newer_workloads(spec, &conn));
+        config.clients.options.seeks_by_time &= conn.meets(Requirement::SearchByTime);
         Ok(notes)
     }
 
@@ -230,6 +232,9 @@ fn leave_out_newer_workloads(spec: &mut WorkloadSpec, conn: &Conn) -> Vec<Note> 
         )
     {
         spec.flags.insert(&Setting::of(&CHANGE_TOPICS, false));
+    }
+    if spec.flags.get(&SEEK_BY_TIME) {
+        is_left_out(&SEEK_BY_TIME, "--seek-by-time", Requirement::SearchByTime);
     }
     let codecs = spec.flags.get(&COMPRESSION).unwrap_or_default();
     if codecs.contains("zstd") && is_left_out(&COMPRESSION, "--compression zstd", Requirement::Zstd)

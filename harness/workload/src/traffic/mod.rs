@@ -37,5 +37,6 @@ pub mod throttling;
 pub mod topics;
 mod transaction;
 pub mod transactions;
+pub(crate) mod variant;
 
 pub use state::{Clients, Stats};

@@ -10,6 +10,7 @@ use serde_json::Value as Json;
 use tokio::sync::Notify;
 
 use super::throttling::{Api, Throttling};
+use super::variant::Variant;
 use crate::clients::library_client::LibraryClient;
 use crate::clients::subprocess::SlotOccupant;
 use crate::clients::{
@@ -20,7 +21,7 @@ use harness_base::limits::Limits;
 use harness_base::threads::lock;
 use harness_kafka::kafka::Brokers;
 
-/// Counters for progress and for the end of the main phase; the verdict never rests on them.
+/// Counters for progress and for the end of the main phase; no finding rests on them.
 #[derive(Debug, Default)]
 pub struct Stats {
     /// Messages whose send was invoked.
@@ -42,6 +43,9 @@ pub struct Stats {
     pub drained: AtomicU64,
     /// Records whose checksum or identity was wrong.
     pub corrupt: AtomicU64,
+    /// The variants of transactions that have been begun.
+    pub(crate) variants: Mutex<BTreeSet<Variant>>,
+    pub(crate) has_replaced_producer: AtomicBool,
 }
 
 impl Stats {
@@ -286,7 +290,11 @@ impl Clients {
 
     /// Whether a producer that has sent `batches` batches is to be replaced.
     pub(super) fn is_due_for_replacement(&self, batches: u32) -> bool {
-        (1..=batches).contains(&self.producer_lifetime)
+        let is_due = (1..=batches).contains(&self.producer_lifetime);
+        self.stats
+            .has_replaced_producer
+            .fetch_or(is_due, Ordering::Relaxed);
+        is_due
     }
 
     /// A copy for one named client.

@@ -16,6 +16,7 @@ use super::consumers::{POLL, assign, polled};
 use super::pace::Pace;
 use super::plan::Plan;
 use super::transaction::{Completed, Session, Transaction};
+use super::variant::Variant;
 use super::{Clients, tasks, threads};
 use crate::clients::{Outgoing, Reader, expect_ready};
 use harness_base::history::{Kind, Process};
@@ -35,31 +36,6 @@ const IN_FLIGHT_MICROS: u64 = 10_000;
 const EXPIRY_CHECK: Duration = Duration::from_secs(2);
 /// The longest that consumers are made to wait for the transaction of an id that nobody uses.
 const ABANDONED_TIMEOUT_MAX: Duration = Duration::from_secs(10);
-
-/// What a transaction does besides sending its batch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Variant {
-    /// It polls first.
-    Poll,
-    /// It is aborted while its sends are in flight.
-    AbortInFlight,
-    /// Its producer idles beyond the transaction timeout, and then goes on.
-    TimeOut,
-    /// A successor takes the transactional id, and its producer goes on.
-    Fence,
-}
-
-impl Variant {
-    /// One in this many transactions is of this variant.
-    fn rarity(self) -> u32 {
-        match self {
-            Self::Poll => 3,
-            Self::AbortInFlight => 10,
-            Self::TimeOut => 40,
-            Self::Fence => 20,
-        }
-    }
-}
 
 /// The state of one transactional producer.
 pub struct Writer {
@@ -266,6 +242,7 @@ impl<'a> Occupant<'a> {
         if !leaves_one_open || self.clients.retired() || self.clients.abandoned() {
             return self.session.clean_up().await;
         }
+        lock(&self.clients.stats.variants).insert(Variant::TimeOut);
         let batch = lock(self.writer).plan.one_each();
         let mut transaction = self.session.invoke(false, batch).await;
         transaction.send_rest().await;
@@ -280,7 +257,9 @@ impl<'a> Occupant<'a> {
         let (batch, abort) = lock(self.writer).next_transaction();
         let timeout = self.clients.settings.transaction_timeout();
         let variant = lock(self.writer).next_variant(timeout);
-        match variant.filter(|_| !self.clients.owes_success()) {
+        let variant = variant.filter(|_| !self.clients.owes_success());
+        lock(&self.clients.stats.variants).extend(variant);
+        match variant {
             None => end(self.session.invoke(false, batch).await, abort).await,
             Some(Variant::Poll) => self.poll_and_send(batch, abort).await,
             Some(Variant::Fence) => self.fence(batch).await,

@@ -2,20 +2,24 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use harness_base::containers::Deployment;
+use harness_base::flag::Definition;
 use harness_base::limits::{Limit, Limits, Wait};
+use harness_base::note::{self, Note};
 use harness_base::seed::{self, Use};
+use harness_base::threads::lock;
 use harness_base::threads::on_thread;
 use harness_kafka::kafka::{Brokers, TransactionVersion};
 use nemesis_core::Client;
 use tokio::time::Instant;
 
 use super::{
-    GROUP_CHURN, NEW_PRODUCER_EVERY, SLOW_CONSUMERS, STATIC_MEMBERS, SubVia, VERIFIABLE_CONSUMER,
-    VERIFIABLE_PRODUCER, WorkloadSpec,
+    GROUP_CHURN, NEW_PRODUCER_EVERY, SLOW_CONSUMERS, STATIC_MEMBERS, SubVia, TRANSACTION_KINDS,
+    VERIFIABLE_CONSUMER, VERIFIABLE_PRODUCER, WorkloadSpec,
 };
 use crate::clients::library_client::LibraryClient;
 use crate::clients::{Feature, Library};
@@ -212,6 +216,27 @@ impl Context {
     /// Begins a wait that an interrupt ends.
     pub(super) fn wait(&self, limit: Limit) -> Wait<'_> {
         limit.wait(&*self.interrupted)
+    }
+
+    /// Notes what the producers were to do now and then, and have never done.
+    pub fn note_what_never_happened(&self) {
+        let stats = &self.producers.stats;
+        let left_out = |flag: &Definition, text: String| {
+            let note = Note::new(note::Kind::WorkloadLeftOut, text);
+            self.clients.recorder.note(note.of_flag(flag));
+        };
+        let missed = self.spec.missed_kinds(&lock(&stats.variants));
+        for kind in missed {
+            left_out(
+                &TRANSACTION_KINDS,
+                format!("The run had no transaction of the kind {kind}."),
+            );
+        }
+        let lifetime = self.spec.flags.get(&NEW_PRODUCER_EVERY);
+        if lifetime > 0 && !stats.has_replaced_producer.load(Ordering::Relaxed) {
+            let text = format!("No producer sent the {lifetime} batches of --new-producer-every.");
+            left_out(&NEW_PRODUCER_EVERY, text);
+        }
     }
 
     /// Starts the producers. They send until [`Context::producers`] is stopped.

@@ -1,5 +1,6 @@
 //! The flags that choose the client library, and the protocol and kinds of transactions.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use checker_base::duration::Limits;
@@ -10,7 +11,7 @@ use super::WorkloadSpec;
 use super::formats::{RANDOM_ARGUMENTS, RANDOM_VERSIONS};
 use super::spec::{has_library, one_of};
 use crate::clients::TRANSACTION_SLACK;
-use crate::traffic::transactions::Variant;
+use crate::traffic::variant::Variant;
 
 const TIMEOUTS: Limits = Limits::milliseconds(1_000, 900_000);
 
@@ -166,6 +167,16 @@ impl WorkloadSpec {
     #[must_use]
     pub fn processors(&self) -> u32 {
         self.flags.get(&PROCESSORS) * u32::from(self.transactions)
+    }
+
+    /// The kinds of transactions that the flag names, and that are not among the `begun`.
+    pub(super) fn missed_kinds(&self, begun: &BTreeSet<Variant>) -> Vec<&'static str> {
+        let list = self.flags.text(&TRANSACTION_KINDS).unwrap_or_default();
+        let is_named = |name| list.split(',').any(|listed| listed.trim() == name);
+        let missed = KINDS
+            .into_iter()
+            .filter(|(name, variant)| is_named(*name) && !begun.contains(variant));
+        missed.map(|(name, _)| name).collect()
     }
 
     pub(crate) fn variants(&self) -> Vec<Variant> {
