@@ -158,11 +158,15 @@ pub(super) fn amend(
     match (failures.next(), unchecked(history)) {
         (None, Some(unchecked)) if verdict == Conclusion::Infrastructure => {
             // A service that has died is the reason why its store cannot be read.
-            let mut failures = history.observed(TESTBED_FAILURE);
-            return match failures.find(|failure| !unchecked.contains(failure.message())) {
-                Some(_) => format!("{sentence} {}.", capitalised(&unchecked)),
-                None => format!("Infrastructure: {unchecked}."),
+            let has_same_reason = |failure: &str| {
+                let mut reasons = history.observed(APPLICATION_UNCHECKED);
+                reasons.any(|reason| failure.ends_with(reason.message()))
             };
+            let mut failures = history.observed(TESTBED_FAILURE);
+            if failures.all(|failure| has_same_reason(failure.message())) {
+                return format!("Infrastructure: {unchecked}.");
+            }
+            return format!("{sentence} {}.", capitalised(&unchecked));
         }
         _ if verdict == Conclusion::Infrastructure => return sentence,
         (Some(_), _) if verdict == Conclusion::Unknown => return sentence,
