@@ -41,6 +41,9 @@ pub struct Asked {
     pub faults: Vec<String>,
     /// No note may say that one of these flags was left out.
     pub flags: Vec<String>,
+    /// A request fault must take effect on each of these types of request.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub requests: Vec<String>,
 }
 
 /// The fields of the observation `note`, besides its message.

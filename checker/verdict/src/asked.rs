@@ -10,7 +10,13 @@ use crate::faults::Fault;
 /// An unmet criterion for each kind of fault and each flag that was asked for in vain.
 pub(super) fn criteria(history: &History, faults: &[Fault]) -> Vec<Criterion> {
     let left_out = history.notes_that_mean(Consequence::Vacuous);
-    let all = missed_kinds(history, faults).into_iter().chain(left_out);
+    let mut all = Vec::new();
+    // The other criteria already say why a run had no effective fault at all.
+    if faults.is_empty() || faults.iter().any(|fault| !fault.skipped) {
+        all.extend(missed_kinds(history, faults));
+        all.extend(missed_requests(history, faults));
+    }
+    all.extend(left_out);
     let unmet = |says| Criterion {
         name: "asked-for".to_owned(),
         achieved: 0.0,
@@ -18,14 +24,10 @@ pub(super) fn criteria(history: &History, faults: &[Fault]) -> Vec<Criterion> {
         met: false,
         says,
     };
-    all.map(unmet).collect()
+    all.into_iter().map(unmet).collect()
 }
 
 fn missed_kinds(history: &History, faults: &[Fault]) -> Vec<String> {
-    // The other criteria already say why a run had no effective fault at all.
-    if !faults.is_empty() && faults.iter().all(|fault| fault.skipped) {
-        return Vec::new();
-    }
     let mut missed = Vec::new();
     let mut absent = Vec::new();
     for kind in history.asked().unwrap_or_default().faults {
@@ -49,6 +51,23 @@ fn missed_kinds(history: &History, faults: &[Fault]) -> Vec<String> {
         ));
     }
     missed
+}
+
+fn missed_requests(history: &History, faults: &[Fault]) -> Vec<String> {
+    let effective = faults.iter().filter(|fault| fault.effective.is_some());
+    let steps = effective.flat_map(|fault| fault.steps(history));
+    let affected: Vec<&str> = steps
+        .filter_map(|step| step.value["wire"]["request"].as_str())
+        .collect();
+    let asked = history.asked().unwrap_or_default().requests;
+    asked
+        .iter()
+        .filter(|request| !affected.contains(&request.as_str()))
+        .map(|request| {
+            let request = visible(request);
+            format!("no fault affected {request} requests, which may need a longer run (--time)")
+        })
+        .collect()
 }
 
 #[cfg(test)]

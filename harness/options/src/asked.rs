@@ -6,7 +6,7 @@ use std::time::Duration;
 use checker_history::note::Asked;
 use harness_base::flag::{Scope, Settings};
 
-use super::flags::{MEMBERS, NEMESIS, OPTIONAL, PARTITIONS, SCHEDULE, TIME};
+use super::flags::{MEMBERS, NEMESIS, OPTIONAL, PARTITIONS, REQUESTS, Requests, SCHEDULE, TIME};
 use super::{Choice, RunOptions, schedule_spec};
 
 impl RunOptions {
@@ -33,7 +33,16 @@ impl RunOptions {
         if !flags.contains(NEMESIS.name) {
             kinds.clear();
         }
+        let mut requests = Vec::new();
+        if flags.contains(NEMESIS.name) && flags.contains(REQUESTS.name) {
+            for named in self.get(&REQUESTS).into_iter().flatten() {
+                if let Requests::One(request) = named {
+                    requests.push(request.name().to_owned());
+                }
+            }
+        }
         Asked {
+            requests,
             faults: kinds.iter().map(|kind| kind.name().to_owned()).collect(),
             flags: flags.into_iter().map(str::to_owned).collect(),
         }

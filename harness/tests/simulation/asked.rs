@@ -27,6 +27,14 @@ fn a_named_kind_of_fault_must_happen() {
 }
 
 #[test]
+fn each_named_request_must_be_affected() {
+    let flags = "--members 0 --nemesis delay-response --requests produce";
+    assert_ends(&simulate(flags), Exit::Valid, "Valid");
+    let unsent = simulate(&format!("{flags},offset-commit"));
+    assert_ends(&unsent, Exit::Vacuous, "no fault affected offset-commit");
+}
+
+#[test]
 fn a_limit_must_apply() {
     let flags = "--nemesis kill --failover-limit 10s";
     assert_ends(&simulate(flags), Exit::Valid, "Valid");
