@@ -15,6 +15,7 @@ pub(super) fn criteria(history: &History, faults: &[Fault]) -> Vec<Criterion> {
     if faults.is_empty() || faults.iter().any(|fault| !fault.skipped) {
         all.extend(missed_kinds(history, faults));
         all.extend(missed_requests(history, faults));
+        all.extend(missed_triggers(history, faults));
     }
     all.extend(left_out);
     let unmet = |says| Criterion {
@@ -67,6 +68,22 @@ fn missed_requests(history: &History, faults: &[Fault]) -> Vec<String> {
             let request = visible(request);
             format!("no fault affected {request} requests, which may need a longer run (--time)")
         })
+        .collect()
+}
+
+/// A chain goes on after its timeout, but its fault then hits another moment than was asked for.
+fn missed_triggers(history: &History, faults: &[Fault]) -> Vec<String> {
+    let asked = history.asked().unwrap_or_default().faults;
+    let missed = |fault: &Fault| {
+        let mut chains = fault.steps(history).map(|step| &step.value["chain"]);
+        let chain = chains.find(|chain| chain["triggered"] == false)?;
+        let (label, trigger) = (fault.label(), visible(chain["when"].as_str()?));
+        Some(format!("the trigger {trigger} of {label} never came"))
+    };
+    faults
+        .iter()
+        .filter(|fault| asked.contains(&fault.window.fault))
+        .filter_map(missed)
         .collect()
 }
 

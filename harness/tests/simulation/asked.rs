@@ -35,6 +35,31 @@ fn each_named_request_must_be_affected() {
 }
 
 #[test]
+fn the_trigger_of_a_chained_fault_must_come() {
+    let dir = tempfile::tempdir().unwrap();
+    let with = |trigger: &str, flags: &str| {
+        let chain = format!(
+            "[[chain]]
+             at-ms = 1_000
+             timeout-ms = 2_000
+             [[chain.fault]]
+             when = '{trigger}'
+             kind = 'kill'
+             target = {{ role = 'leader', partition = 0 }}
+             for-ms = 2_000"
+        );
+        let file = dir.path().join("chain.toml");
+        std::fs::write(&file, chain).unwrap();
+        simulate(&format!("--schedule {} {flags}", file.display()))
+    };
+    assert_ends(&with("acknowledgement", ""), Exit::Valid, "Valid");
+    let never = "the trigger leader-alone of fault 1";
+    assert_ends(&with("leader-alone", ""), Exit::Vacuous, never);
+    let optional = with("leader-alone", "--optional nemesis");
+    assert_ends(&optional, Exit::Valid, "Valid");
+}
+
+#[test]
 fn a_limit_must_apply() {
     let flags = "--nemesis kill --failover-limit 10s";
     assert_ends(&simulate(flags), Exit::Valid, "Valid");
