@@ -1,31 +1,34 @@
 //! Brings what a broker or a driver's command prints into a log, without its secrets.
 //!
-//! The child writes to a file that has no name, and a thread copies from there. A pipe would block
-//! a broker while the harness is starved, and would end one that a driver has started in the
-//! background when the harness exits.
+//! The child writes to a pipe, and a thread copies from there. A file would not do: a script's
+//! `>/dev/stderr` empties and overwrites it, which can cut a secret into pieces that no mask knows.
 
 use std::fs::File;
-use std::io::{self, Read as _, Seek as _};
-use std::os::fd::AsRawFd as _;
-use std::os::unix::fs::FileExt as _;
+use std::io::{self, PipeReader, PipeWriter, Read as _, Write as _};
+use std::os::unix::process::CommandExt as _;
 use std::path::Path;
+use std::process::{Child, Command, Stdio};
 use std::sync::Mutex;
 use std::thread;
 use std::time::Duration;
 
 use harness_security::secrets::Masking;
-use nix::fcntl::{FallocateFlags, fallocate};
+use nix::fcntl::{FcntlArg, OFlag, fcntl};
 
 use crate::threads::lock;
 
 const POLL: Duration = Duration::from_millis(10);
+/// What a child can print while the harness does not run. It is the most that Linux grants anyone.
+const PIPE_BYTES: i32 = 1 << 20;
 
-/// The files that a child may still write to. `None` until the thread has been started.
-static SPOOLS: Mutex<Option<Vec<Spool>>> = Mutex::new(None);
+/// The pipes that a child may still write to. `None` until the thread has been started.
+static CAPTURES: Mutex<Option<Vec<Capture>>> = Mutex::new(None);
 
-struct Spool {
-    file: File,
+struct Capture {
+    pipe: PipeReader,
     log: Masking<File>,
+    /// Empties the pipe once the harness has exited.
+    successor: Option<Child>,
 }
 
 /// Opens a log for appending one stream of another program's output.
@@ -34,16 +37,34 @@ pub fn append_to(log: &Path) -> io::Result<Masking<File>> {
     Ok(Masking::new(file))
 }
 
-/// Returns a file for a child's standard output and error. What it gets is appended to `log`.
-pub fn output_for(log: &Path) -> io::Result<File> {
-    let file = tempfile::tempfile_in(log.parent().unwrap_or(Path::new(".")))?;
-    let path = format!("/proc/self/fd/{}", file.as_raw_fd());
-    let output = File::options().append(true).open(path)?;
-    // The lock lasts until the last process has closed the output.
-    output.lock()?;
+/// Returns a child's standard output and error. What it gets is appended to `log`.
+pub fn output_for(log: &Path) -> io::Result<PipeWriter> {
+    let (pipe, output) = io::pipe()?;
+    capture(pipe, log, None)?;
+    Ok(output)
+}
+
+/// The same for a command whose background processes outlive the harness. Without a reader, their
+/// next line would end them.
+pub fn lasting_output_for(log: &Path) -> io::Result<PipeWriter> {
+    let (pipe, output) = io::pipe()?;
+    let mut successor = Command::new("sh");
+    // It opens the pipe anew, because the harness's own descriptor does not block.
+    successor.args(["-c", "exec 3</proc/self/fd/1; read -r _; exec cat <&3 >/dev/null"]);
+    successor.stdin(Stdio::piped()).stderr(Stdio::null());
+    successor.stdout(pipe.try_clone()?);
+    successor.process_group(0).current_dir("/");
+    capture(pipe, log, Some(successor.spawn()?))?;
+    Ok(output)
+}
+
+fn capture(pipe: PipeReader, log: &Path, successor: Option<Child>) -> io::Result<()> {
+    fcntl(&pipe, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
+    // With a smaller pipe, a child only waits sooner.
+    let _ = fcntl(&pipe, FcntlArg::F_SETPIPE_SZ(PIPE_BYTES));
     let log = append_to(log)?;
-    let mut spools = lock(&SPOOLS);
-    if spools.is_none() {
+    let mut captures = lock(&CAPTURES);
+    if captures.is_none() {
         let copier = thread::Builder::new().name("logs".to_owned());
         copier.spawn(|| {
             loop {
@@ -52,48 +73,47 @@ pub fn output_for(log: &Path) -> io::Result<File> {
             }
         })?;
     }
-    spools.get_or_insert_default().push(Spool { file, log });
-    Ok(output)
+    captures.get_or_insert_default().push(Capture {
+        pipe,
+        log,
+        successor,
+    });
+    Ok(())
 }
 
 /// Copies all that children have printed so far.
 pub fn catch_up() {
-    if let Some(spools) = lock(&SPOOLS).as_mut() {
-        spools.retain_mut(|spool| {
-            let is_open = spool.file.try_lock().is_err();
-            // A full disk leaves a gap in the log, but does not end the run.
-            let _ = spool.copy();
-            is_open
-        });
+    if let Some(captures) = lock(&CAPTURES).as_mut() {
+        captures.retain_mut(Capture::copy);
     }
 }
 
-impl Spool {
-    fn copy(&mut self) -> io::Result<()> {
-        let length = self.file.metadata()?.len();
-        let mut position = self.file.stream_position()?;
-        let mut first = [0];
-        self.file.read_at(&mut first, 0)?;
-        if length < position || first != [0] {
-            // A script's `>/dev/stderr` has emptied the file, and with it the mark below.
-            self.file.rewind()?;
-            position = 0;
+impl Capture {
+    /// Returns whether a process still has the pipe open.
+    fn copy(&mut self) -> bool {
+        let mut bytes = Vec::new();
+        let mut pipeful = (&self.pipe).take(PIPE_BYTES as u64 + 1);
+        let has_ended = pipeful.read_to_end(&mut bytes).is_ok() && pipeful.limit() > 0;
+        if !bytes.is_empty() {
+            // A full disk leaves a gap in the log, but does not end the run.
+            let _ = self.log.write_all(&bytes);
         }
-        if length > position {
-            let copied = io::copy(&mut (&self.file).take(length - position), &mut self.log);
-            self.file.write_all_at(&[0], 0)?;
-            copied?;
-            let free = FallocateFlags::FALLOC_FL_PUNCH_HOLE | FallocateFlags::FALLOC_FL_KEEP_SIZE;
-            fallocate(&self.file, free, 0, length.cast_signed())?;
+        !has_ended
+    }
+}
+
+impl Drop for Capture {
+    fn drop(&mut self) {
+        if let Some(successor) = &mut self.successor {
+            // Either fails only if it is already gone.
+            let _ = successor.kill().and_then(|()| successor.wait());
         }
-        Ok(())
     }
 }
 
 #[cfg(test)]
 mod tests {
     use std::fs;
-    use std::io::Write as _;
 
     use harness_security::secrets;
 
@@ -114,18 +134,17 @@ mod tests {
     }
 
     #[test]
-    fn output_that_begins_anew_is_copied_from_its_beginning() {
+    fn a_script_that_opens_its_output_anew_loses_no_line_and_cuts_no_secret() {
         secrets::remember("Potoroo27");
         let dir = tempfile::tempdir().unwrap();
         let log = dir.path().join("1.log");
-        let mut output = output_for(&log).unwrap();
-        output.write_all(b"up\n").unwrap();
+        let script = "for _ in $(seq 2000); do echo Potoroo27; echo up >/dev/stdout; done";
+        let mut child = Command::new("sh");
+        child.args(["-c", script]);
+        child.stdout(lasting_output_for(&log).unwrap());
+        assert!(child.status().unwrap().success());
         catch_up();
-        let copier = lock(&SPOOLS);
-        output.set_len(0).unwrap();
-        output.write_all(b"Potoroo27\n").unwrap();
-        drop(copier);
-        catch_up();
-        assert_eq!(fs::read_to_string(&log).unwrap(), "up\n*********\n");
+        let expected = "*********\nup\n".repeat(2_000);
+        assert!(fs::read_to_string(&log).unwrap() == expected);
     }
 }

@@ -56,7 +56,7 @@ impl Shell {
         log: &Path,
     ) -> Result<(), String> {
         let unwritable = |error: std::io::Error| format!("{}: {error}", log.display());
-        let text = capture::output_for(log).map_err(unwritable)?;
+        let text = capture::lasting_output_for(log).map_err(unwritable)?;
         let mut file = File::open(log).map_err(unwritable)?;
         let before = file.metadata().map_err(unwritable)?.len();
         let mut process = self.command(command, variables);
