@@ -1,7 +1,7 @@
 //! Finds out from the scheduler's statistics whether watched processes get almost no CPU.
 //!
 //! A process that is frozen or deadlocked does not wait for a CPU, and one that spins gets one. So
-//! neither is starved. Nor is a container that has used up its own quota.
+//! neither is starved. Nor is a container that uses up a quota of more than a tenth of a CPU.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -135,7 +135,9 @@ fn update(key: u64, reading: Reading) {
         let is_node = !matches!(watch.subject, Subject::Own(_));
         let length = watch.read_at.elapsed();
         let usage = Usage::between(&watch.reading.threads, &reading.threads, length, is_node);
-        watch.usage = (reading.throttles == watch.reading.throttles).then_some(usage);
+        let was_throttled = reading.throttles != watch.reading.throttles;
+        // It has waited for its own quota, so it has taken nothing from its peers.
+        watch.usage = (!was_throttled || usage.ran <= MOST_RUN).then_some(usage);
         watch.reading = reading;
         watch.read_at = Instant::now();
     }
