@@ -4,6 +4,7 @@
 use std::fs;
 use std::process::{Command, Output, Stdio};
 
+use harness_base::supervisor::descendant_ids;
 use serde_json::Value as Json;
 use tempfile::TempDir;
 use test_needs::needs;
@@ -69,6 +70,45 @@ fn a_frozen_broker_gains_no_time_from_its_clients_or_from_the_main_phase() {
         let (_, output) = run_with(FREEZE, length, || {});
         assert_exit(&output, STALLED, "--recovery-limit");
     }
+}
+
+#[needs(namespaces)]
+#[test]
+fn one_partition_may_not_be_away_for_longer_than_the_limit_while_others_work() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("fault.toml"), SHORT_FAULT).unwrap();
+    let mut command = harness(
+        "--runtime namespaces --partitions 3 --replication-factor 1 --producers 6 --batch 1 \
+         --rate 50 --size 100..200 --members 0 --no-restart --compare-replicas off --time 30 \
+         --messages 1 --recovery-limit 6s --schedule fault.toml --out results",
+    );
+    command.current_dir(dir.path());
+    command.stdout(Stdio::piped()).stderr(Stdio::piped());
+    let run = command.spawn().unwrap();
+    let is_healed = || {
+        let folders = fs::read_dir(dir.path().join("results"))
+            .into_iter()
+            .flatten();
+        let histories = folders
+            .flatten()
+            .map(|run| run.path().join("history.jsonl"));
+        let mut texts = histories.filter_map(|path| fs::read_to_string(path).ok());
+        texts.any(|text| text.contains(r#""step":"verified""#))
+    };
+    until("the end of the fault", is_healed);
+    let is_third_broker = |pid: &u32| {
+        let words = fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+        words.contains("--id\x003\0") || words.contains("--id=3\0")
+    };
+    let broker = descendant_ids(run.id()).into_iter().find(is_third_broker);
+    let freeze = FREEZE.replace("$$", &broker.unwrap().to_string());
+    let freeze = freeze.replace("sleep 14", "sleep 20");
+    Command::new("sh").args(["-c", &freeze]).status().unwrap();
+    assert_exit(
+        &run.wait_with_output().unwrap(),
+        STALLED,
+        "--recovery-limit",
+    );
 }
 
 #[needs(namespaces)]

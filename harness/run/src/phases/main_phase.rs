@@ -16,6 +16,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::faults::Nemesis;
+use super::silence::Silences;
 use super::{Run, TICK};
 use crate::config::Branch;
 use crate::event::Event;
@@ -227,6 +228,7 @@ impl<'a> Run<'a> {
         let healing = healing + Duration::from_millis(chained_ms);
         let mut known = 0;
         let mut next_acknowledgement = self.wait(self.limits().recovery());
+        let mut silences = Silences::default();
         let application = self
             .activities
             .iter()
@@ -289,16 +291,22 @@ impl<'a> Run<'a> {
             nemesis.check_failover(&self.session.recorder, invoked, acknowledged);
             // Without a schedule, the user may be injecting faults that nobody has announced.
             let must_recover = healed && faults_end_with_schedule && faults > 0 && has_own_clients;
-            let is_overdue =
-                outstanding && !self.is_interrupted() && next_acknowledgement.is_over();
-            if is_overdue && must_recover && !is_due {
+            if must_recover {
+                let fresh = self.wait(self.limits().recovery());
+                silences.update(clients.stats.unanswered(), &fresh);
+            }
+            let silence = silences.longest(&next_acknowledgement);
+            let is_overdue = outstanding && !self.is_interrupted() && silence.is_over();
+            let is_topic_silent = next_acknowledgement.is_over();
+            if is_overdue && must_recover && !(is_due && is_topic_silent) {
                 // The clients may be idle or stuck, so only a check shows who is to blame.
                 let mut due = self.recovery_is_due();
-                due.wait = next_acknowledgement.clone();
+                due.wait = silence;
                 if !self.recover_when(0, due).await {
                     return None;
                 }
                 next_acknowledgement.restart();
+                silences.clear();
             } else if is_overdue && is_due {
                 let seconds = next_acknowledgement.limit().time().as_secs();
                 let what =
@@ -319,7 +327,8 @@ impl<'a> Run<'a> {
                 || self.is_interrupted()
                 || self.session.recorder.failure().is_some()
             {
-                return (must_recover && outstanding).then_some(next_acknowledgement);
+                let silence = silences.longest(&next_acknowledgement);
+                return (must_recover && outstanding).then_some(silence);
             }
             // A task or timer of its own would change the run before the branch.
             let next = Instant::now() + TICK;

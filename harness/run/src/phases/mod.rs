@@ -20,6 +20,7 @@ mod manual;
 mod protocols;
 mod replicas;
 mod restarts;
+mod silence;
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;

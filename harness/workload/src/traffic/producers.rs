@@ -157,8 +157,7 @@ pub async fn send(
 
 /// Converts a batch for its invocation event, and counts its messages as invoked.
 pub fn invoked(clients: &Clients, batch: &[Outgoing]) -> Vec<Sent> {
-    let messages = batch.len() as u64;
-    clients.stats.invoked.fetch_add(messages, Ordering::Relaxed);
+    clients.stats.note_invoked(batch);
     offsets(batch, &[])
 }
 
@@ -220,6 +219,7 @@ pub fn concluded(clients: &Clients, batch: &[Outgoing], outcome: &BatchOutcome) 
         }
     }
     let stats = &clients.stats;
+    stats.note_outcomes(batch, &outcome.fates);
     stats
         .acknowledged
         .fetch_add(acknowledged, Ordering::Relaxed);

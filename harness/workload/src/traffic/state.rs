@@ -1,6 +1,6 @@
 //! The state that all clients of a run share.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -14,7 +14,8 @@ use super::variant::Variant;
 use crate::clients::library_client::LibraryClient;
 use crate::clients::subprocess::SlotOccupant;
 use crate::clients::{
-    Acks, ClientSettings, ClientSlots, ClientTask, Library, Responders, TaskSlots,
+    Acks, ClientSettings, ClientSlots, ClientTask, DeliveryOutcome, Library, Outgoing, Responders,
+    TaskSlots,
 };
 use harness_base::history::{Event, Kind, Process, Recorder, Value};
 use harness_base::limits::Limits;
@@ -46,9 +47,35 @@ pub struct Stats {
     /// The variants of transactions that have been begun.
     pub(crate) variants: Mutex<BTreeSet<Variant>>,
     pub(crate) has_replaced_producer: AtomicBool,
+    unanswered: Mutex<BTreeMap<i32, u64>>,
 }
 
 impl Stats {
+    /// The partitions with a send since their last acknowledgement, each with the number of
+    /// messages that were invoked before the first such send.
+    pub fn unanswered(&self) -> BTreeMap<i32, u64> {
+        lock(&self.unanswered).clone()
+    }
+
+    pub(crate) fn note_invoked(&self, batch: &[Outgoing]) {
+        let earlier = self
+            .invoked
+            .fetch_add(batch.len() as u64, Ordering::Relaxed);
+        let mut unanswered = lock(&self.unanswered);
+        for message in batch {
+            unanswered.entry(message.partition).or_insert(earlier);
+        }
+    }
+
+    pub(crate) fn note_outcomes(&self, batch: &[Outgoing], outcomes: &[DeliveryOutcome]) {
+        let mut unanswered = lock(&self.unanswered);
+        for (message, outcome) in batch.iter().zip(outcomes) {
+            if matches!(outcome, DeliveryOutcome::Acknowledged(_)) {
+                unanswered.remove(&message.partition);
+            }
+        }
+    }
+
     /// Acknowledged messages that no consumer of the main phase has read yet.
     #[must_use]
     pub fn unseen(&self) -> u64 {

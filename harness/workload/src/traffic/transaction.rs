@@ -366,6 +366,7 @@ impl Transaction<'_> {
             _ => &clients.stats.failed,
         };
         counter.fetch_add(self.batch.len() as u64, Ordering::Relaxed);
+        clients.stats.note_outcomes(&self.batch, &self.outcomes);
         for (message, delivery) in self.batch.iter().zip(&self.outcomes) {
             if let (Kind::Ok, DeliveryOutcome::Acknowledged(Some(offset))) = (self.kind, delivery) {
                 clients.note_acknowledged(message.partition, *offset);
