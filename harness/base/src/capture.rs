@@ -50,7 +50,10 @@ pub fn lasting_output_for(log: &Path) -> io::Result<PipeWriter> {
     let (pipe, output) = io::pipe()?;
     let mut successor = Command::new("sh");
     // It opens the pipe anew, because the harness's own descriptor does not block.
-    successor.args(["-c", "exec 3</proc/self/fd/1; read -r _; exec cat <&3 >/dev/null"]);
+    successor.args([
+        "-c",
+        "exec 3</proc/self/fd/1; read -r _; exec cat <&3 >/dev/null",
+    ]);
     successor.stdin(Stdio::piped()).stderr(Stdio::null());
     successor.stdout(pipe.try_clone()?);
     successor.process_group(0).current_dir("/");

@@ -17,6 +17,7 @@ mod manual;
 mod pages;
 mod parse;
 mod stored_settings;
+mod unparsed;
 
 use std::ffi::OsString;
 
@@ -54,7 +55,11 @@ pub fn main_in(
         arguments.iter().map(|word| word.to_string_lossy()),
     ));
     let mut origins = Origins::default();
-    let done = match parse(arguments, around, &mut origins) {
+    let parsed = parse(arguments.clone(), around, &mut origins);
+    if parsed.as_ref().is_err_and(ParseError::is_refusal) {
+        unparsed::publish_refusal(&arguments, around, "its flags or settings are wrong.");
+    }
+    let done = match parsed {
         Ok(command) => {
             origins.warn();
             origins.warn_of_units(duration_limits);

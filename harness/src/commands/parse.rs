@@ -28,6 +28,12 @@ pub enum ParseError {
     Inapplicable(String),
 }
 
+impl ParseError {
+    pub fn is_refusal(&self) -> bool {
+        !matches!(self, Self::Clap(error) if !error.use_stderr())
+    }
+}
+
 type Resolved = BTreeMap<String, Setting>;
 
 /// Parses the arguments, adds the stored settings that apply, and notes those that do not.

@@ -244,6 +244,17 @@ fn a_killed_run_or_series_does_not_leave_the_green_of_an_earlier_one() {
 }
 
 #[test]
+fn a_command_that_cannot_be_parsed_does_not_leave_the_green_of_an_earlier_one() {
+    let out = tempfile::tempdir().expect("a folder");
+    let out = out.path();
+    for words in ["hunt --runtime sim --fro 1m", "--nemesis partitoin", "hnut"] {
+        assert_all_say(0, &run(SHORT, out), out);
+        assert_eq!(run(words, out).status.code(), Some(64));
+        assert_eq!(colours(out), [Yellow; 3], "{words}");
+    }
+}
+
+#[test]
 fn every_command_has_one_result_under_each_list() {
     let invalid = format!("{SHORT} {BUG}");
     let conform = "conform --runtime sim --seed 1 --seeded-bug time-index-strict \
