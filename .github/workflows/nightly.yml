@@ -262,7 +262,7 @@ jobs:
           digest=$(printf '%s %s odd' "$(date -u +%F)" "$GITHUB_SHA" | sha256sum)
           seed=$((16#${digest:0:12}))
           echo "seeds from $seed" >> "$GITHUB_STEP_SUMMARY"
-          cargo run --release -p harness -- matrix --odd all --runtime ${{ matrix.runtime }} \
+          cargo run --release -p xtask -- matrix --odd all --runtime ${{ matrix.runtime }} \
             --seeds ${{ matrix.seeds }} --seed "$seed"
       - name: Keep the table, and the runs
         if: always()

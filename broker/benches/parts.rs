@@ -6,10 +6,10 @@
 use std::hint::black_box;
 use std::sync::Arc;
 
-use broker::log::{LogConfig, LogStore, PartitionLog, ProducedBatch};
-use broker::producer::state::{ProducerStates, SequencedBatch};
-use broker::storage::memory::MemoryStorage;
-use broker::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, TopicId, TopicPartition};
+use broker_base::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, TopicId, TopicPartition};
+use broker_log::{LogConfig, LogStore, PartitionLog, ProducedBatch};
+use broker_replication::producers::{ProducerStates, SequencedBatch};
+use broker_storage::memory::MemoryStorage;
 use bytes::Bytes;
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
 

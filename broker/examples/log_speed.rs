@@ -11,9 +11,9 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use broker::exec;
-use broker::log::{LogConfig, LogSnapshot, LogStore, PartitionLog, ProducedBatch};
-use broker::types::{BrokerEpoch, LeaderEpoch, TopicId, TopicPartition};
+use broker_base::types::{BrokerEpoch, LeaderEpoch, TopicId, TopicPartition};
+use broker_log::{LogConfig, LogSnapshot, LogStore, PartitionLog, ProducedBatch};
+use broker_runtime::exec;
 use bytes::Bytes;
 use tokio::time::Instant;
 

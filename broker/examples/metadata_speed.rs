@@ -10,12 +10,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use broker::config::{BrokerConfig, Voter};
-use broker::meta::command::Command;
-use broker::meta::handle::MetadataHandle;
-use broker::meta::image::Endpoint;
-use broker::meta::{MetaNode, MetaOptions, start_with};
-use broker::types::{BrokerId, TopicId};
+use broker_base::types::{BrokerId, TopicId};
+use broker_config::{BrokerConfig, Voter};
+use broker_controller::command::Command;
+use broker_controller::image::Endpoint;
+use broker_meta::handle::MetadataHandle;
+use broker_meta::{MetaNode, MetaOptions, start_with};
 use tokio::time::Instant;
 
 const PATIENCE: Duration = Duration::from_secs(60);

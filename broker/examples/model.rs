@@ -9,8 +9,8 @@
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use broker::chaos::seeded_bug::BugSet;
-use broker::types::Durability;
+use broker_base::seeded_bug::BugSet;
+use broker_base::types::Durability;
 use broker_model::kips;
 use broker_model::properties::{RECOVERS, SAFETY};
 use broker_model::system::{Bounds, System};

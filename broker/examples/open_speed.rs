@@ -15,8 +15,8 @@ use std::process::Command;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
-use broker::log::{LogConfig, LogStore, ProducedBatch};
-use broker::types::{Durability, LeaderEpoch, TopicId, TopicPartition};
+use broker_base::types::{Durability, LeaderEpoch, TopicId, TopicPartition};
+use broker_log::{LogConfig, LogStore, ProducedBatch};
 use bytes::Bytes;
 use tokio::time::Instant;
 

@@ -25,21 +25,23 @@ use uuid::Uuid;
 
 use crate::admin;
 use crate::admin::exposition::{ListenerSources, Sources};
-use crate::api::{Context, first_users, login};
-use crate::config::BrokerConfig;
-use crate::config::cli::{EXIT_CONFIG, EXIT_INTERNAL, EXIT_IO};
-use crate::exec;
-use crate::group::router::Router;
-use crate::log::{LogConfig, LogMetrics, LogStore, OpenError};
-use crate::meta::handle::MetadataHandle;
-use crate::meta::node::{self as meta_node, MetaError, MetaNode, MetaOptions};
-use crate::metrics::RequestMetrics;
-use crate::net::connection::{Budget, Limits};
-use crate::net::listener::{Listener, ListenerCounts};
-use crate::net::{self, ListenerKind, TcpListener};
-use crate::replica::manager::ReplicaManager;
-use crate::storage::Storage;
-use crate::wire::dispatch::Dispatcher;
+use crate::cli::{EXIT_CONFIG, EXIT_INTERNAL, EXIT_IO};
+use broker_api::dispatch::Dispatcher;
+use broker_api::metrics::RequestMetrics;
+use broker_api::{Context, first_users, login};
+use broker_config::BrokerConfig;
+use broker_coordinator::router::Router;
+use broker_log::{LogConfig, LogMetrics, LogStore, OpenError};
+use broker_meta::handle::MetadataHandle;
+use broker_meta::node as meta_node;
+use broker_meta::node::{MetaError, MetaNode, MetaOptions};
+use broker_net;
+use broker_net::connection::{Budget, Limits};
+use broker_net::listener::{Listener, ListenerCounts};
+use broker_net::{ListenerKind, TcpListener};
+use broker_replica::manager::ReplicaManager;
+use broker_runtime::exec;
+use broker_storage::Storage;
 
 /// Timeout for a connection's first request.
 const FIRST_REQUEST: Duration = Duration::from_secs(60);
@@ -106,7 +108,6 @@ pub enum NodeError {
 
 impl NodeError {
     /// The process's exit code.
-    #[must_use]
     pub const fn exit_code(&self) -> i32 {
         match self {
             NodeError::Log(OpenError::Foreign { .. }) | NodeError::Security(_) => EXIT_CONFIG,
@@ -304,7 +305,7 @@ impl Node {
                 let mut stop_early = stop.clone();
                 tokio::select! {
                     biased;
-                    () = net::stopped(&mut stop_early) => return,
+                    () = broker_net::stopped(&mut stop_early) => return,
                     () = known => {}
                 }
                 listener.run_behind(gate, socket, stop).await;
@@ -332,19 +333,16 @@ impl Node {
     }
 
     /// Returns the configuration, with the bound ports.
-    #[must_use]
     pub fn config(&self) -> &Arc<BrokerConfig> {
         &self.config
     }
 
     /// Returns the log's metrics.
-    #[must_use]
     pub fn log_metrics(&self) -> &LogMetrics {
         self.store.metrics()
     }
 
     /// Cluster metadata as this broker sees it.
-    #[must_use]
     pub fn metadata(&self) -> MetadataHandle {
         self.meta.handle()
     }
@@ -450,7 +448,7 @@ async fn bind(config: &mut BrokerConfig) -> Result<Sockets, NodeError> {
         address: &mut SocketAddr,
     ) -> Result<TcpListener, NodeError> {
         let listen = |error| NodeError::Listen { setting, error };
-        let socket = net::bind(*address).await.map_err(listen)?;
+        let socket = broker_net::bind(*address).await.map_err(listen)?;
         *address = socket.local_addr().map_err(listen)?;
         Ok(socket)
     }
@@ -514,10 +512,6 @@ async fn wait_until_unfenced(config: Arc<BrokerConfig>, meta: MetadataHandle) {
         }
     }
 }
-
-#[doc(hidden)]
-#[deprecated = "renamed to `Environment`"]
-pub type Ground = Environment;
 
 #[cfg(test)]
 mod tests {

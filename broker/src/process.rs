@@ -15,12 +15,14 @@ use futures_util::FutureExt;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::admin::elect::{self, Order};
-use crate::config::BrokerConfig;
-use crate::config::cli::{self, EXIT_INTERNAL, EXIT_IO, Invocation, Serve};
-use crate::log::dump::{self, DumpError, DumpOptions};
-use crate::meta::image::Endpoint;
-use crate::net::contain;
+use crate::cli;
+use crate::cli::{EXIT_INTERNAL, EXIT_IO, Invocation, Serve};
 use crate::node::{self, Node, NodeError};
+use broker_config::BrokerConfig;
+use broker_controller::image::Endpoint;
+use broker_log::dump;
+use broker_log::dump::{DumpError, DumpOptions};
+use broker_runtime::contain;
 
 /// The exit code that a shell reports for SIGTERM.
 const EXIT_SECOND_SIGNAL: u8 = 128 + 15;
@@ -30,7 +32,6 @@ const SIGNAL_DEBOUNCE: Duration = Duration::from_millis(300);
 const START_GRACE: Duration = Duration::from_secs(1);
 
 /// Runs the command line, whose first argument is the program's name.
-#[must_use]
 pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     // A variable that is not UTF-8 cannot be a setting.
     let text = |(name, value): (OsString, OsString)| {
@@ -114,7 +115,7 @@ fn serve(mut settings: Serve) -> ExitCode {
     contain::abort_on_other_panics(EXIT_INTERNAL);
     let open_files = raise_open_files_limit();
     let fitted = open_files.and_then(|limit| node::fit_connections(&mut settings.config, limit));
-    let open = crate::config::check::exposure(&settings.config);
+    let open = broker_config::check::exposure(&settings.config);
     for warning in settings.warnings.iter().chain(&fitted).chain(&open) {
         tracing::warn!("{warning}");
     }

@@ -12,8 +12,7 @@ use std::error::Error;
 use std::io::{BufRead, BufReader, stdin};
 use std::process::ExitCode;
 
-use checker::api::{Options, Session};
-use checker::simulate::{Injection, Plan, generate};
+use checker::api::{Injection, Options, Plan, Session, generate};
 
 /// Events between two questions for the verdict so far, which costs as much as a check.
 const ASK_EVERY: u64 = 1000;

@@ -8,6 +8,7 @@
 //! | explain a finding | [`explain`], [`explain_path`] | an [`Explanation`] |
 //! | follow one message | [`trace`], [`trace_path`] | a [`Trace`] |
 //! | draw a run's report | [`render`] | `report.html` |
+//! | make up a history, with anomalies on request | [`generate`] | its lines |
 //!
 //! Later versions add anomalies, options and fields, so these types are `#[non_exhaustive]`: build
 //! [`Options`] from its default, and give a `match` on [`Kind`] a wildcard arm. A type's name is
@@ -37,6 +38,7 @@ pub use checker_explain::{Explanation, Name, Trace, explain, explain_path, trace
 pub use checker_history::History;
 pub use checker_history::read::{read_from, read_path};
 pub use checker_report::{RenderError, render};
+pub use checker_simulate::{Injection, Plan, generate};
 pub use checker_verdict::online::{Alarm, Session};
 pub use checker_verdict::{
     Conclusion, Counts, Exception, ExpiredLimit, Explained, Fingerprint, Incident, Messages,

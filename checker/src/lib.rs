@@ -18,9 +18,6 @@
 //! `examples/check_in_code.rs` records a history in a test and explains the finding;
 //! `examples/while_it_runs.rs` feeds events as they come, and stops at the first alarm.
 //!
-//! All other paths of this crate were released earlier, and keep their types as they were. They run
-//! the same checks, but cannot name the anomalies, options and fields that are added later.
-//!
 //! # Layout
 //!
 //! This crate is the command line, and the public API of the internal crates in its subfolders.
@@ -44,7 +41,7 @@
 //!   `--model list-append` are compared with Elle's classes, on the corpora in `tests/corpus/`.
 //! * Checks in parts (in `verdict`: `in_parts.rs`). This is `--memory`. Without it a history that
 //!   does not fit gets the process killed; with it, single-key anomalies are still found.
-//! * The allocator for large tables ([`memory`]). It is public, and at ten million operations page
+//! * The allocator for large tables (in `base`: `memory.rs`). At ten million operations, page
 //!   faults take a third of a check's time without it.
 //! * The reader's fast path (in `history`: `read/plain.rs`, `read/repeats.rs`). Reading is the
 //!   largest single cost of a check of any size; the goals of `benches/speed.rs` depend on it.
@@ -52,6 +49,3 @@
 pub mod api;
 #[doc(hidden)]
 pub mod command_line;
-mod compat;
-
-pub use compat::*;

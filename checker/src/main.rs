@@ -18,7 +18,6 @@ use checker_history::compression::Output;
 use checker_history::read::{Format, Source, copy, edn_file_to_jsonl, jsonl_to_edn, read_path};
 use checker_report as report;
 use checker_simulate::generate;
-use checker_verdict::check_path;
 use clap::error::ErrorKind;
 use clap::{ArgMatches, CommandFactory, FromArgMatches};
 use mimalloc::MiMalloc;
@@ -104,11 +103,7 @@ fn run(command: &Command) -> anyhow::Result<u8> {
             Ok(0)
         }
         Command::Convert { path, output } => run_convert(path, output),
-        Command::Report { dir, max_size } => {
-            let files = report::render_within(dir, max_size.unwrap_or(report::view::MOST_BYTES))?;
-            write_out(&format!("{}\n", files.html.display()))?;
-            Ok(0)
-        }
+        Command::Report(report) => write_out(&report.run()?).map(|()| 0),
         Command::Generate(generate) => run_generate(generate),
         Command::Profiles { name, json } => {
             let profiles = match name {
@@ -130,53 +125,9 @@ fn run_check(check: &Check) -> anyhow::Result<u8> {
     if let Some(warning) = check.by.of_the_other_model() {
         print_error(&warning.to_string());
     }
-    let options = check.by.options();
-    let mut verdict = check_path(&check.path, &options)?;
-    verdict.options = options.unusual();
-    let text = if check.json {
-        serde_json::to_string(&verdict).context("a verdict is JSON")? + "\n"
-    } else {
-        print::verdict(&verdict, |finding| to_explain(&check.path, finding))
-    };
+    let (verdict, text) = check.run(&check.by.options())?;
     write_out(&text)?;
     Ok(u8::try_from(verdict.verdict.exit_code()).unwrap_or(INTERNAL))
-}
-
-/// The shell command that explains a finding of this check; `None` for a piped history.
-fn to_explain(path: &Path, finding: &str) -> Option<String> {
-    let arguments: Option<Vec<String>> = std::env::args_os()
-        .skip(2)
-        .map(|argument| argument.into_string().ok())
-        .collect();
-    // Give up on arguments that cannot be printed safely.
-    let arguments = arguments.filter(|all| {
-        let odd = |argument: &String| argument == "--" || argument.contains(char::is_control);
-        path != Path::new("-") && !all.iter().any(odd)
-    })?;
-    let quoted = |text: &str| {
-        let plain = |c: char| c.is_ascii_alphanumeric() || "-_./:,=@%+".contains(c);
-        if !text.is_empty() && text.chars().all(plain) {
-            text.to_owned()
-        } else {
-            format!("'{}'", text.replace('\'', r"'\''"))
-        }
-    };
-    let history = arguments
-        .iter()
-        .rposition(|argument| Path::new(argument) == path)?;
-    // Keep the program's path, because it may not be on `PATH`.
-    let program = std::env::args().next().filter(|name| name.contains('/'));
-    let program = program.map_or_else(|| "checker".to_owned(), |name| quoted(&name));
-    let mut words = vec![program, "explain".to_owned()];
-    // Explain with the same options as the check.
-    for (at, argument) in arguments.iter().enumerate() {
-        match argument.as_str() {
-            _ if at == history => words.extend([quoted(argument), finding.to_owned()]),
-            "--json" => {}
-            other => words.push(quoted(other)),
-        }
-    }
-    Some(words.join(" ") + " --png why.png")
 }
 
 fn run_convert(path: &Path, output: &Path) -> anyhow::Result<u8> {

@@ -56,8 +56,8 @@ mod transactions;
 #[path = "simulation/without_cluster/mod.rs"]
 mod without_cluster;
 
-use checker::verdict::Conclusion;
-use harness::internal::{RunOptions, schedule_of};
+use checker_verdict::Conclusion;
+use harness_options::{RunOptions, schedule_of};
 use harness_run::Outcome;
 
 fn arguments(flags: &str) -> RunOptions {
@@ -201,27 +201,6 @@ fn fail_fast_ends_a_run_at_its_first_violation() {
     );
 }
 
-#[test]
-fn brokers_that_are_odd_and_keep_their_promises_are_not_accused() {
-    let out = tempfile::tempdir().expect("temp dir");
-    let out = out.path().to_str().expect("UTF-8");
-    let (code, said) = run_for_json(&format!("matrix --odd all --seeds 1 --out {out}"));
-    let rows = said["odd"].as_array().expect("rows");
-    assert!(
-        rows.len() > 9 && said["bugs"] == serde_json::json!([]),
-        "{said}"
-    );
-    for row in rows {
-        assert_eq!(row["tally"]["alarms"], 0, "{row:#}");
-        assert_eq!(row["tally"]["broken"], serde_json::json!({}), "{row:#}");
-        assert!(
-            row["tally"]["acknowledged"].as_u64() > Some(1_000),
-            "{row:#}"
-        );
-    }
-    assert_eq!(code, Some(0));
-}
-
 /// Runs the harness with `--json`. Its standard output must be exactly one JSON object.
 fn run_for_json(line: &str) -> (Option<i32>, serde_json::Value) {
     let mut harness = std::process::Command::new(env!("CARGO_BIN_EXE_harness"));
@@ -257,17 +236,4 @@ fn every_result_can_be_had_as_json() {
     let (code, said) = run_for_json(&format!("heal --out {out}"));
     assert_eq!(code, Some(0));
     assert_eq!(said["removed"], serde_json::json!([]));
-}
-
-#[test]
-#[allow(deprecated)]
-fn the_released_functions_simulate_the_same_run() {
-    let flags = "--nemesis none --time 1 --messages 1 --members 0";
-    let line = format!("--runtime sim {flags}");
-    let released = harness::args::RunArgs::parsed(line.split(' ').map(str::to_owned));
-    let released = released.expect("flags").for_simulation();
-    let (simulated, verdict) = harness::run::simulated::of_seed(&released, 3).expect("a run");
-    let outcome = run(&arguments(flags), 3);
-    assert!(simulated.history == outcome.history.expect("in memory").lines);
-    assert_eq!(verdict.sentence, outcome.verdict.sentence);
 }

@@ -1,18 +1,16 @@
-//! The items to build on. New fault kinds, roles and options appear here, without breaking a
-//! program that compiles today.
+//! The whole library.
 //!
 //! | to | use |
 //! |---|---|
 //! | draw faults from a seed | [`ScheduleSpec`], [`FaultKind`], [`Schedule::generate`] |
 //! | write faults yourself | [`Action`], [`Target`], [`Fault::new`], [`Schedule::new`] |
 //! | ask what a kind needs | [`FaultKind::capabilities`], [`Layout`] |
-//! | connect your cluster | implement [`Cluster`] and [`Roles`]; new methods have defaults |
+//! | connect your cluster | implement [`Cluster`] and [`Roles`], as `examples/own_cluster.rs` does |
 //! | run a schedule | [`Executor`], [`Observer`], [`Execution`] |
 //! | inject and heal faults one by one | [`ManualFaults`] |
 //!
 //! Types that grow are `#[non_exhaustive]`: make them with `new`, then set their fields, and give
-//! each `match` a wildcard arm. The traits also name types that never change, such as
-//! [`NodeState`](crate::NodeState) and [`AgentCommand`](crate::agent::AgentCommand).
+//! each `match` a wildcard arm.
 //!
 //! ```
 //! use std::sync::Arc;
@@ -44,11 +42,30 @@
 //! # Ok::<(), SpecError>(())
 //! ```
 
+pub use async_trait::async_trait;
+#[doc(inline)]
+pub use nemesis_core::agent::{
+    AgentCommand, AgentReply, Cut, Delay, Flood, Impair, LineStatus, Manner, PortsOf, Press, Probe,
+    ProbeResult, RuleStatus, Silence, Strain,
+    counters::{Listeners, ProcessCounters},
+    disk::{DiskUsage, PointReport, PointRequest, UsageRequest, objects::HttpPoints},
+    fetches::{Fetches, FollowerFetches},
+    intercept::Intercept,
+};
 #[doc(inline)]
 pub use nemesis_core::{
-    Action, Admin, AdminError, Capability, Chain, Cluster, ClusterChange, ClusterError, Execution,
-    Executor, Fault, FaultEffect, FaultKind, Impairment, Journal, Layout, NodeId, Observer,
-    Reassignment, Requirement, Roles, Schedule, ScheduleSpec, Shape, Step, Target, TimeLimit,
-    TimeLimits, TopicState, agent::AgentRequest, executor::ExecutedFault, executor::ManualFaults,
-    hold::HeldRequest, hold::ResponseClass, http::HttpRequests, schedule::SpecError,
+    Action, Admin, AdminError, ApplicationControl, Capability, Chain, Client, ClientControl,
+    ClientFault, ClockReading, Cluster, ClusterChange, ClusterError, DiskOrder, DiskReport,
+    Execution, Executor, Fault, FaultEffect, FaultKind, FaultedClient, Firewall, Impairment,
+    Journal, Layout, Leadership, Listener, NemesisError, NodeId, NodeState, Observer,
+    PartitionState, Platform, Ports, Reassignment, Replica, ReplicaSet, Requirement, Roles,
+    Schedule, ScheduleSpec, Service, Shape, Skew, Step, StepKind, Target, TimeLimit, TimeLimits,
+    Timing, TopicState, Trigger, WireCommand, WireFault, WireStatus,
+    executor::{ExecutedFault, ManualFaults},
+    fault::UnknownFault,
+    hold::{HeldRequest, ResponseClass},
+    http::HttpRequests,
+    journal::Owner,
+    schedule::SpecError,
+    wire::{InjectedError, Request},
 };

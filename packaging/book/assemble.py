@@ -17,7 +17,6 @@ from dead_links import dead_links
 HERE = Path(__file__).parent
 INDEX = Path("docs/README.md")
 # The first line of a page that only says where its text is now.
-MOVED = "<!-- moved -->"
 CHAPTER = re.compile(r"( *)\* \[([^]]+)\]\(([^)#]+)\)")
 LINK = re.compile(r"\]\(([^):\s]+)\)")
 CODE_OR_LINK = re.compile(rf"(?ms)^ *```.*?^ *```$|{LINK.pattern}")
@@ -65,21 +64,6 @@ def linked_pages(listed: list[Path]) -> list[Path]:
     return pages[len(listed) :]
 
 
-def has_moved(path: Path) -> bool:
-    return path.suffix == ".md" and path.read_text().startswith(MOVED)
-
-
-def new_place(stub: Path, anchor: str) -> tuple[Path, str]:
-    """Follows the link under the stub's heading. Without such a heading, the anchor is kept."""
-    introduction, *sections = re.split(r"\n#{2,} ", stub.read_text())
-    for section in sections:
-        heading = section.splitlines()[0].lower().replace(" ", "-")
-        if re.sub(r"[^\w-]", "", heading) == anchor:
-            return resolve(stub, LINK.findall(section)[0])
-    page, own_anchor = resolve(stub, LINK.findall(introduction)[0])
-    return page, anchor or own_anchor
-
-
 def name_in_book(file: Path) -> Path:
     """A browser shows a .txt file, whereas it would offer to save a script or a target file."""
     if file.is_dir() or b"\0" in file.read_bytes():
@@ -92,8 +76,6 @@ def with_links_for_book(page: Path, pages: list[Path], attachments: set[Path]) -
         if not found[1] or found[1].startswith("#"):
             return found[0]
         target, anchor = resolve(page, found[1])
-        if has_moved(target):
-            target, anchor = new_place(target, anchor)
         if target not in pages:
             attachments.add(target)
             target = name_in_book(target)
@@ -106,12 +88,10 @@ def with_links_for_book(page: Path, pages: list[Path], attachments: set[Path]) -
 def render(work: Path) -> Path:
     summary, pages = contents()
     for page in sorted(Path("docs").rglob("*.md")):
-        if page not in pages and not has_moved(page):
+        if page not in pages:
             sys.exit(f"error: {page} is missing from the book; add it to a list in {INDEX}")
     attachments: set[Path] = set()
     for page in pages:
-        if has_moved(page):
-            sys.exit(f"error: {page} has moved; remove it from {INDEX}")
         copy = work / "src" / page
         copy.parent.mkdir(parents=True, exist_ok=True)
         copy.write_text(with_links_for_book(page, pages, attachments))

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use broker_config::dynamic;
-use broker_config::dynamic::{Change, Unalterable};
+use broker_config::dynamic::{AlterConfigError, Change};
 use broker_config::topic::shown;
 use broker_controller::command::{Command, Rejected};
 use kafka_protocol::error::ResponseError;
@@ -39,7 +39,6 @@ enum Others {
 }
 
 /// Handles IncrementalAlterConfigs.
-#[must_use]
 pub fn handle_incremental(
     ctx: &Arc<Context>,
     version: i16,
@@ -54,7 +53,6 @@ pub fn handle_incremental(
 }
 
 /// Handles AlterConfigs.
-#[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: AlterConfigsRequest) -> Pending {
     let resources = request.resources.into_iter().map(|resource| {
         let configs = resource.configs.into_iter().map(|config| {
@@ -151,8 +149,8 @@ fn command(
             seen: image.index,
             configs,
         }),
-        Err(Unalterable::Request(text)) => Err(refuse(ResponseError::InvalidRequest, text)),
-        Err(Unalterable::Config(text)) => Err(refuse(ResponseError::InvalidConfig, text)),
+        Err(AlterConfigError::Request(text)) => Err(refuse(ResponseError::InvalidRequest, text)),
+        Err(AlterConfigError::Config(text)) => Err(refuse(ResponseError::InvalidConfig, text)),
     }
 }
 

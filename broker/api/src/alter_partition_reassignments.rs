@@ -27,7 +27,6 @@ use crate::{Context, Pending, encode, proposal};
 const AT_A_TIME: usize = 64;
 
 /// Handles AlterPartitionReassignments.
-#[must_use]
 pub fn handle(
     ctx: &Arc<Context>,
     version: i16,

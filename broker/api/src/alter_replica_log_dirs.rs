@@ -17,7 +17,6 @@ use crate::describe_log_dirs::log_dir;
 use crate::{Context, Pending, deferred, encode};
 
 /// Reports for each replica whether it is in the requested directory.
-#[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: AlterReplicaLogDirsRequest) -> Pending {
     let ctx = Arc::clone(ctx);
     deferred(move || {

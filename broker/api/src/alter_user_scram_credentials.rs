@@ -25,7 +25,6 @@ const MAX_SALT_BYTES: usize = 256;
 type Change = (i8, Option<ScramCredentialUpsertion>);
 
 /// Returns one result per user.
-#[must_use]
 pub fn handle(
     ctx: &Arc<Context>,
     version: i16,

@@ -22,7 +22,6 @@ use crate::{Context, Pending, Reply, encode, ready};
 const TRANSACTION_VERSION: (&str, i16) = ("transaction.version", 2);
 
 /// Responds with the listener's table of versions.
-#[must_use]
 pub fn handle(
     ctx: &Arc<Context>,
     listener: ListenerKind,
@@ -64,7 +63,6 @@ fn add_features(response: &mut ApiVersionsResponse, transactions_since: Option<u
 }
 
 /// The response to an unsupported version of ApiVersions.
-#[must_use]
 pub fn unsupported(listener: ListenerKind) -> Reply {
     let code = ResponseError::UnsupportedVersion.code();
     encode(&response(listener, code), 0)

@@ -18,25 +18,21 @@ pub struct Body {
 
 impl Body {
     /// Total length in bytes.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.len
     }
 
     /// Whether the body is empty.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
     /// Returns the buffers in order.
-    #[must_use]
     pub fn into_parts(self) -> Vec<Bytes> {
         self.parts
     }
 
     /// Returns one buffer, copying if there are several. For tests and small responses.
-    #[must_use]
     pub fn into_bytes(mut self) -> Bytes {
         if self.parts.len() == 1 {
             return self.parts.swap_remove(0);

@@ -13,7 +13,6 @@ use crate::proposal::Refusal;
 use crate::{Context, Pending, encode, proposal};
 
 /// Handles CreatePartitions.
-#[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: CreatePartitionsRequest) -> Pending {
     let ctx = Arc::clone(ctx);
     Box::pin(async move {

@@ -72,7 +72,6 @@ impl Plan {
 }
 
 /// Handles CreateTopics.
-#[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: CreateTopicsRequest) -> Pending {
     let ctx = ctx.clone();
     Box::pin(async move {

@@ -34,7 +34,6 @@ const HIGH_WATERMARK: i64 = -1;
 type Outcome = Result<Offset, ResponseError>;
 
 /// Deletes the records and waits for the replicas.
-#[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: DeleteRecordsRequest) -> Pending {
     let deadline = proposal::deadline(request.timeout_ms);
     // Deduplicate, so that the number of partitions bounds the cost. The last entry wins.

@@ -19,7 +19,6 @@ use crate::proposal::{Refusal, refuse};
 use crate::{Context, Pending, encode, proposal};
 
 /// Handles DeleteTopics.
-#[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: DeleteTopicsRequest) -> Pending {
     let ctx = Arc::clone(ctx);
     Box::pin(async move {

@@ -6,7 +6,6 @@ use kafka_protocol::messages::DescribeClientQuotasResponse;
 use crate::{Pending, encode, ready};
 
 /// Responds with an empty list, whatever the filter.
-#[must_use]
 pub fn handle(version: i16) -> Pending {
     let none = DescribeClientQuotasResponse::default().with_error_message(None);
     ready(encode(&none.with_entries(Some(Vec::new())), version))

@@ -15,7 +15,6 @@ use crate::{Context, Pending, encode, live_controller, operations, ready};
 const BROKERS: i8 = 1;
 
 /// Responds from the latest metadata image.
-#[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: DescribeClusterRequest) -> Pending {
     let image = ctx.meta.image();
     let response = DescribeClusterResponse::default()

@@ -82,7 +82,6 @@ struct Detail {
 }
 
 /// Handles DescribeConfigs.
-#[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: DescribeConfigsRequest) -> Pending {
     let detail = Detail {
         version,

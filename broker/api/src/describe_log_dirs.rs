@@ -16,7 +16,6 @@ use kafka_protocol::protocol::StrBytes;
 use crate::{Context, Pending, deferred, encode};
 
 /// Responds from the partitions' views.
-#[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: DescribeLogDirsRequest) -> Pending {
     let ctx = Arc::clone(ctx);
     deferred(move || {

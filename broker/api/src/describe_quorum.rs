@@ -19,7 +19,6 @@ use crate::{Context, Pending, encode};
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
 /// Queries the active controller.
-#[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: DescribeQuorumRequest) -> Pending {
     let ctx = Arc::clone(ctx);
     Box::pin(async move {

@@ -18,7 +18,6 @@ use crate::{Context, Pending, deferred, encode, metadata, operations};
 const PAGE_MAX: usize = 2_000;
 
 /// Responds from the latest metadata image.
-#[must_use]
 pub fn handle(
     ctx: &Arc<Context>,
     version: i16,

@@ -14,7 +14,6 @@ use crate::proposal::{self, refuse};
 use crate::{Context, Pending, deferred, encode};
 
 /// Describes the requested users, or all if the list is empty.
-#[must_use]
 pub fn handle(
     ctx: &Arc<Context>,
     version: i16,

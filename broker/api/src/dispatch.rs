@@ -28,7 +28,6 @@ pub struct Dispatcher {
 
 impl Dispatcher {
     /// Creates the dispatcher for `listener`.
-    #[must_use]
     pub fn new(
         context: Arc<Context>,
         listener: ListenerKind,

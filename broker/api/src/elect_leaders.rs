@@ -50,7 +50,6 @@ impl Election {
 }
 
 /// Runs the elections, and derives each partition's result from the metadata afterwards.
-#[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: ElectLeadersRequest) -> Pending {
     let ctx = Arc::clone(ctx);
     Box::pin(async move {

@@ -46,7 +46,6 @@ struct Part {
 }
 
 /// Handles a consumer's Fetch.
-#[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: FetchRequest) -> Pending {
     if request.replica_id.0 >= 0 {
         return refuse(version, ResponseError::InvalidRequest);

@@ -20,7 +20,6 @@ const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 
 /// Responds with the coordinator of each key.
-#[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: FindCoordinatorRequest) -> Pending {
     let ctx = ctx.clone();
     Box::pin(async move {

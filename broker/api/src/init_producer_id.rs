@@ -15,7 +15,6 @@ use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
 use crate::{Context, Pending, encode, transaction};
 
 /// Responds with a producer id and epoch.
-#[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: InitProducerIdRequest) -> Pending {
     let ctx = ctx.clone();
     Box::pin(async move {

@@ -248,7 +248,6 @@ pub struct Context {
 
 impl Context {
     /// Creates the context, with its coordinators.
-    #[must_use]
     pub fn new(
         config: Arc<BrokerConfig>,
         meta: MetadataHandle,
@@ -316,35 +315,27 @@ pub enum Reply {
 pub type Pending = Pin<Box<dyn Future<Output = Reply> + Send>>;
 
 /// Wraps a response that is already complete.
-#[must_use]
 pub fn ready(reply: Reply) -> Pending {
     Box::pin(std::future::ready(reply))
 }
 
 /// Defers `work` until its response is next to be written, so that responses do not pile up for a
 /// client that does not read.
-#[must_use]
 pub fn deferred(work: impl FnOnce() -> Reply + Send + 'static) -> Pending {
     Box::pin(async move { work() })
 }
 
 /// Encodes a response of `version`. A failure is a broker bug: it is logged and closes the
 /// connection.
-#[must_use]
 pub fn encode<R: Encodable>(response: &R, version: i16) -> Reply {
     encode_sharing(response, version, &[])
 }
 
 /// Like [`encode`], but sends the record batches in `shared` without copying them. They must be
 /// handles on the same memory as fields of `response`.
-#[must_use]
 pub fn encode_sharing<R: Encodable>(response: &R, version: i16, shared: &[Bytes]) -> Reply {
     match body::encode_sharing(response, version, shared) {
         Ok(body) => Reply::Body(body),
         Err(error) => Reply::Close(format!("response of version {version}: {error}")),
     }
 }
-
-#[doc(hidden)]
-#[deprecated = "renamed to `deferred`"]
-pub use deferred as in_turn;

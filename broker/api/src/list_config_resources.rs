@@ -15,7 +15,6 @@ use crate::resource::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};
 use crate::{Context, Pending, deferred, encode};
 
 /// Responds from the latest metadata image.
-#[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: ListConfigResourcesRequest) -> Pending {
     let ctx = Arc::clone(ctx);
     deferred(move || {

@@ -34,7 +34,6 @@ const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 
 /// Handles ListOffsets.
-#[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: ListOffsetsRequest) -> Pending {
     let isolation = match request.isolation_level {
         0 => Isolation::ReadUncommitted,

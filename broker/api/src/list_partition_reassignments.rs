@@ -18,7 +18,6 @@ use kafka_protocol::protocol::StrBytes;
 use crate::{Context, Pending, encode, proposal};
 
 /// Handles ListPartitionReassignments.
-#[must_use]
 pub fn handle(
     ctx: &Arc<Context>,
     version: i16,

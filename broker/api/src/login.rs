@@ -37,7 +37,6 @@ const FRAME_BYTES: usize = 16 << 10;
 const FAILURE_DELAY: Duration = Duration::from_millis(100);
 
 /// Returns the authentication step, or `None` if neither TLS nor SASL is configured.
-#[must_use]
 pub fn gate(
     context: Arc<Context>,
     service: Arc<Dispatcher>,

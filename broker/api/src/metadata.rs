@@ -44,7 +44,6 @@ enum Topic {
 }
 
 /// Auto-creates unknown topics if allowed, then responds from the latest metadata image.
-#[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: MetadataRequest) -> Pending {
     let may_create =
         ctx.config.auto_create_topics && (version < 4 || request.allow_auto_topic_creation);

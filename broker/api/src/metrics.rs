@@ -24,7 +24,6 @@ pub struct RequestMetrics {
 
 impl RequestMetrics {
     /// Creates an entry for every API that the listener serves.
-    #[must_use]
     pub fn new(listener: ListenerKind) -> Self {
         let entry = |row: &versions::ApiVersionRange| ApiMetrics {
             key: row.key,
@@ -44,16 +43,7 @@ impl RequestMetrics {
     }
 
     /// Returns the metrics of each API.
-    #[must_use]
     pub fn by_api(&self) -> &[ApiMetrics] {
         &self.by_api
-    }
-}
-
-impl RequestMetrics {
-    #[doc(hidden)]
-    #[deprecated = "renamed to `record`"]
-    pub fn answered(&self, key: ApiKey, latency: Duration) {
-        self.record(key, latency);
     }
 }

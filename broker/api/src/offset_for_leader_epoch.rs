@@ -22,7 +22,6 @@ use crate::{Context, Pending, Reply, deferred, encode, ready};
 const CONSUMERS: std::ops::RangeInclusive<i32> = -2..=-1;
 
 /// Handles OffsetForLeaderEpoch.
-#[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: OffsetForLeaderEpochRequest) -> Pending {
     if version >= 3 && !CONSUMERS.contains(&request.replica_id.0) {
         let why = "OffsetForLeaderEpoch of a follower: it has to fetch instead";

@@ -78,7 +78,6 @@ struct Topic {
 }
 
 /// Handles Produce.
-#[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: ProduceRequest) -> Pending {
     let acks = match request.acks {
         0 => Acks::Zero,

@@ -34,7 +34,6 @@ pub struct ProducerIds {
 
 impl ProducerIds {
     /// Creates an allocator that reserves its first block on first use.
-    #[must_use]
     pub fn new(broker: BrokerId, meta: MetadataHandle) -> Self {
         Self {
             broker,

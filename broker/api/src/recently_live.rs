@@ -24,7 +24,6 @@ pub struct RecentlyLive(ArcSwap<BTreeSet<BrokerId>>);
 
 impl RecentlyLive {
     /// Whether Metadata responses list `broker`.
-    #[must_use]
     pub fn is_listed(&self, broker: &BrokerImage) -> bool {
         !broker.fenced || self.0.load().contains(&broker.id)
     }
@@ -74,14 +73,6 @@ fn note(
         seen.entry(broker.id).or_default();
     }
     seen.values().flatten().min().copied()
-}
-
-impl RecentlyLive {
-    #[doc(hidden)]
-    #[deprecated = "renamed to `is_listed`"]
-    pub fn names(&self, broker: &BrokerImage) -> bool {
-        self.is_listed(broker)
-    }
 }
 
 #[cfg(test)]

@@ -49,7 +49,6 @@ enum State {
 type Active = Vec<(usize, State)>;
 
 /// Handles a follower's Fetch.
-#[must_use]
 pub fn handle(ctx: &Arc<Context>, version: i16, request: FetchRequest) -> Pending {
     let replica = BrokerId(request.replica_state.replica_id.0);
     let broker_epoch = BrokerEpoch(request.replica_state.replica_epoch);

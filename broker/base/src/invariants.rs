@@ -4,7 +4,7 @@
 //! responding. They are suspended only under a seeded bug, so that the anomaly reaches clients;
 //! [`tripped`] then returns the ones that would have failed.
 //!
-//! `broker::invariants::TABLE` lists where each is asserted and checked, and which seeded bugs trip
+//! `cargo xtask invariants` lists where each is asserted and checked, and which seeded bugs trip
 //! it.
 
 use std::fmt;

@@ -31,7 +31,6 @@ pub trait LogFacts {
 }
 
 /// [`LogFacts::end_offset_for`] over a list of `(epoch, start offset)`, ascending in both.
-#[must_use]
 pub fn end_offset_in(
     starts: impl DoubleEndedIterator<Item = (LeaderEpoch, Offset)>,
     log_end: Offset,

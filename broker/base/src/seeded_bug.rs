@@ -10,7 +10,9 @@
 mod list;
 
 macro_rules! define_enum {
-    ($($(#[$doc:meta])* $number:literal $bug:ident $name:literal $catalogue_fields:tt)*) => {
+    ($($(#[$doc:meta])* $number:literal $bug:ident $name:literal {
+        rule: $rule:literal, $($catalogue_fields:tt)*
+    })*) => {
         /// A bug that removes one rule. The discriminant is its number in the catalogue.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
         #[repr(u8)]
@@ -25,10 +27,16 @@ macro_rules! define_enum {
             pub const ALL: &'static [SeededBug] = &[$(SeededBug::$bug),*];
 
             /// The name that `--seeded-bug` takes.
-            #[must_use]
             pub const fn name(self) -> &'static str {
                 match self {
                     $(SeededBug::$bug => $name,)*
+                }
+            }
+
+            /// The rule that it removes.
+            pub const fn rule(self) -> &'static str {
+                match self {
+                    $(SeededBug::$bug => $rule,)*
                 }
             }
         }
@@ -38,13 +46,11 @@ crate::with_seeded_bugs!(define_enum);
 
 impl SeededBug {
     /// The id in the catalogue, such as `M01`.
-    #[must_use]
     pub fn id(self) -> String {
         format!("M{:02}", self as u8)
     }
 
     /// Looks up a bug by name or id (`hw-is-leo`, `M01`).
-    #[must_use]
     pub fn by_name(name: &str) -> Option<SeededBug> {
         Self::ALL.iter().copied().find(|bug| {
             bug.name().eq_ignore_ascii_case(name) || bug.id().eq_ignore_ascii_case(name)
@@ -68,7 +74,6 @@ impl BugSet {
 
     /// Whether no bug is enabled.
     #[inline]
-    #[must_use]
     pub const fn is_empty(self) -> bool {
         #[cfg(feature = "seeded-bugs")]
         {
@@ -82,7 +87,6 @@ impl BugSet {
 
     /// Whether `bug` is enabled.
     #[inline]
-    #[must_use]
     pub const fn has(self, bug: SeededBug) -> bool {
         #[cfg(feature = "seeded-bugs")]
         {
@@ -97,7 +101,6 @@ impl BugSet {
 
     /// Returns this set with `bug` added.
     #[cfg(feature = "seeded-bugs")]
-    #[must_use]
     pub const fn with(self, bug: SeededBug) -> BugSet {
         BugSet {
             bits: self.bits | 1 << bug as u8,

@@ -18,7 +18,6 @@ macro_rules! newtype {
 
         impl $name {
             /// The underlying integer.
-            #[must_use]
             pub const fn get(self) -> $int {
                 self.0
             }
@@ -77,7 +76,6 @@ impl Offset {
     pub const ZERO: Offset = Offset(0);
 
     /// Returns this offset plus `records`.
-    #[must_use]
     pub const fn plus(self, records: i64) -> Offset {
         Offset(self.0 + records)
     }
@@ -85,7 +83,6 @@ impl Offset {
 
 /// The identity under which a producer writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[non_exhaustive]
 pub struct ProducerIdAndEpoch {
     /// The producer id.
     pub id: ProducerId,
@@ -95,7 +92,6 @@ pub struct ProducerIdAndEpoch {
 
 impl ProducerIdAndEpoch {
     /// Creates an identity from its two integers on the wire.
-    #[must_use]
     pub const fn new(id: i64, epoch: i16) -> Self {
         Self {
             id: ProducerId(id),
@@ -179,7 +175,6 @@ pub struct Retention {
 
 impl Retention {
     /// Whether anything is ever deleted.
-    #[must_use]
     pub const fn deletes(&self) -> bool {
         self.retention_bytes >= 0 || self.retention_ms >= 0
     }
@@ -187,7 +182,6 @@ impl Retention {
 
 /// A compacted topic's settings. The default is Kafka's.
 #[derive(Clone, Copy, Debug, PartialEq)]
-#[non_exhaustive]
 pub struct Compaction {
     /// `min.cleanable.dirty.ratio`, from 0 to 1.
     pub min_cleanable_dirty_ratio: f64,
@@ -230,7 +224,6 @@ pub enum ListenerKind {
 
 impl ListenerKind {
     /// The name used in logs and metrics.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             ListenerKind::Client => "client",

@@ -8,7 +8,6 @@ use crate::security::{Mechanism, TlsMode};
 
 /// Returns every conflict in `config`, each with its fix. `given` returns whether the named setting
 /// was set explicitly.
-#[must_use]
 pub fn problems(config: &BrokerConfig, given: &dyn Fn(&str) -> bool) -> Vec<String> {
     let mut found = Vec::new();
     voters(config, &mut found);
@@ -46,7 +45,6 @@ pub fn problems(config: &BrokerConfig, given: &dyn Fn(&str) -> bool) -> Vec<Stri
 }
 
 /// Describes, in one sentence, what other machines can reach without TLS or authentication.
-#[must_use]
 pub fn exposure(config: &BrokerConfig) -> Option<String> {
     let security = &config.security;
     let logs_in = !security.mechanisms.is_empty() || security.client_ca_file.is_some();

@@ -9,7 +9,6 @@ use crate::topic::{Allowed, TopicSetting};
 
 /// The log cleaner's settings. `EffectiveConfig::cleaner` adds the dynamic configs.
 #[derive(Clone, Copy, Debug, PartialEq)]
-#[non_exhaustive]
 pub struct CleanerConfig {
     /// `log.cleaner.enable`.
     pub enable: bool,

@@ -62,7 +62,6 @@ const KAFKA_PREFIXES: &str = "advertised authorizer auto broker compression conn
 
 /// Whether Kafka would keep this broker setting for its plug-ins and hide its value. There are no
 /// plug-ins here and the value may be a secret, so only the name is stored.
-#[must_use]
 pub fn is_for_plugins(name: &str) -> bool {
     let prefix = name.split('.').next().unwrap_or_default();
     (1..=255).contains(&name.len())
@@ -94,7 +93,6 @@ pub enum AlterConfigError {
 }
 
 /// Looks up a broker setting that can be altered dynamically.
-#[must_use]
 pub fn of_brokers(name: &str) -> Option<&'static TopicSetting> {
     let default = TOPIC_SETTINGS
         .iter()
@@ -207,7 +205,3 @@ fn list(
     };
     Ok(own.get(name).cloned().unwrap_or_else(inherited))
 }
-
-// Released names.
-#[doc(hidden)]
-pub use AlterConfigError as Unalterable;

@@ -43,7 +43,6 @@ pub struct Layer {
 
 impl Layer {
     /// Creates a layer.
-    #[must_use]
     pub fn new(name: &str, value: &str, source: Source) -> Self {
         Self {
             name: name.to_owned(),
@@ -53,7 +52,6 @@ impl Layer {
     }
 
     /// Returns the value of `name` in `configs`, if set.
-    #[must_use]
     pub fn of(configs: Option<&Configs>, name: &str, source: Source) -> Option<Self> {
         Some(Self::new(name, configs?.get(name)?, source))
     }
@@ -68,7 +66,6 @@ impl Layer {
 }
 
 /// Returns the defaults that `config` is based on.
-#[must_use]
 pub fn defaults_of(config: &BrokerConfig) -> &'static BrokerConfig {
     static BOTH: LazyLock<[BrokerConfig; 2]> =
         LazyLock::new(|| [false, true].map(settings::defaults));
@@ -84,7 +81,6 @@ pub struct EffectiveConfig<'a> {
 
 impl<'a> EffectiveConfig<'a> {
     /// `own` holds the topic's overrides.
-    #[must_use]
     pub const fn new(config: &'a BrokerConfig, image: &'a MetadataImage, own: &'a Configs) -> Self {
         Self { config, image, own }
     }
@@ -101,7 +97,6 @@ impl<'a> EffectiveConfig<'a> {
     }
 
     /// Returns all values of a setting, highest precedence first. Never empty.
-    #[must_use]
     pub fn layers(&self, setting: &TopicSetting) -> Vec<Layer> {
         let name = setting.broker_name.unwrap_or(setting.name);
         let agreed = self
@@ -128,13 +123,11 @@ impl<'a> EffectiveConfig<'a> {
     }
 
     /// Whether `cleanup.policy` lists `policy`.
-    #[must_use]
     pub fn has_policy(&self, policy: &str) -> bool {
         topic::items(&self.value("cleanup.policy")).any(|item| item == policy)
     }
 
     /// Returns the retention settings of the named topic.
-    #[must_use]
     pub fn retention_of(&self, name: &str) -> Retention {
         let names = [
             "segment.bytes",
@@ -156,7 +149,6 @@ impl<'a> EffectiveConfig<'a> {
 
     /// Returns the compaction settings of the named topic, if the log cleaner compacts it.
     /// Coordinators compact the internal topics themselves.
-    #[must_use]
     pub fn compaction_of(&self, name: &str) -> Option<Compaction> {
         (self.has_policy("compact") && !is_internal(name)).then(|| self.compaction())
     }
@@ -173,7 +165,6 @@ impl<'a> EffectiveConfig<'a> {
     }
 
     /// Returns the log cleaner's settings on this broker. They do not depend on the topic.
-    #[must_use]
     pub fn cleaner(&self) -> CleanerConfig {
         let altered = |name| self.altered(name).next().map(|layer| layer.value);
         let integer = |name| altered(name)?.parse::<u64>().ok();
@@ -190,7 +181,6 @@ impl<'a> EffectiveConfig<'a> {
     }
 
     /// Returns `producer.id.expiration.ms` on this broker.
-    #[must_use]
     pub fn producer_id_expiration(&self) -> Duration {
         let altered = self.altered(cleaner::PRODUCER_EXPIRATION).next();
         let altered = altered.and_then(|layer| layer.value.parse().ok());
@@ -198,7 +188,6 @@ impl<'a> EffectiveConfig<'a> {
     }
 
     /// Returns the topic's record validation settings.
-    #[must_use]
     pub fn admission(&self) -> Admission {
         let codec = self.value("compression.type");
         let codec = Codec::NAMED.iter().find(|(name, _)| *name == codec);
@@ -231,11 +220,6 @@ impl<'a> EffectiveConfig<'a> {
         Ok(())
     }
 }
-
-// Released names.
-#[doc(hidden)]
-#[deprecated = "renamed to `EffectiveConfig`"]
-pub type InForce<'a> = EffectiveConfig<'a>;
 
 #[cfg(test)]
 mod tests {

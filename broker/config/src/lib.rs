@@ -1,6 +1,6 @@
 //! The broker's configuration and its defaults.
 //!
-//! * [`settings`]: the table of names and help texts. `broker::config::cli` reads them from flags,
+//! * [`settings`]: the table of names and help texts. `broker::cli` reads them from flags,
 //!   the environment and a file.
 //! * [`check`]: validation of combinations.
 //! * [`topic`]: topic settings.

@@ -22,7 +22,6 @@ pub struct SecurityConfig {
 /// Mutual TLS on the replication and controller ports, and for the admin port's commands. It is
 /// off by default.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct InterBrokerTlsConfig {
     /// This broker's certificate and its chain, as PEM. It is shown as a server and as a client.
     pub certificate_file: Option<PathBuf>,
@@ -50,7 +49,6 @@ impl Default for InterBrokerTlsConfig {
 
 impl InterBrokerTlsConfig {
     /// Whether any of its files is given.
-    #[must_use]
     pub const fn is_enabled(&self) -> bool {
         self.certificate_file.is_some() || self.key_file.is_some() || self.ca_file.is_some()
     }
@@ -58,7 +56,6 @@ impl InterBrokerTlsConfig {
 
 /// The steps by which a running cluster turns on TLS. Brokers in adjacent steps work together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum TlsMode {
     /// Accepts TLS and plaintext, and connects in plaintext.
     Allow,
@@ -101,7 +98,6 @@ impl Mechanism {
     ];
 
     /// The mechanism's name in the protocol.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Plain => "PLAIN",

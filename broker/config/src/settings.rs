@@ -54,14 +54,12 @@ pub struct Setting {
 
 impl Setting {
     /// The environment variable.
-    #[must_use]
     pub fn variable(&self) -> String {
         format!("BROKER_{}", self.name.replace('-', "_").to_uppercase())
     }
 }
 
 /// Looks up a setting by its own name or Kafka's; `_` and `-` are equivalent.
-#[must_use]
 pub fn find(name: &str) -> Option<&'static Setting> {
     let dashed = name.replace('_', "-");
     SETTINGS
@@ -70,7 +68,6 @@ pub fn find(name: &str) -> Option<&'static Setting> {
 }
 
 /// Returns the closest known name, for error messages.
-#[must_use]
 pub fn nearest(name: &str) -> &'static str {
     let names = SETTINGS.iter().map(|setting| setting.name);
     names
@@ -118,7 +115,6 @@ pub static KAFKA_DEFAULTS: &[(&str, &str)] = &[
 ];
 
 /// Returns the default configuration: this broker's own, or Kafka's.
-#[must_use]
 pub fn defaults(kafka_defaults: bool) -> BrokerConfig {
     let mut config = BrokerConfig {
         kafka_defaults,

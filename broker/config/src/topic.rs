@@ -62,7 +62,6 @@ pub enum Allowed {
 
 impl TopicSetting {
     /// Returns the value that applies without a topic override or dynamic broker config.
-    #[must_use]
     pub fn default(&self, config: &BrokerConfig) -> String {
         let flag = self.broker_name.and_then(settings::find);
         flag.map_or_else(|| self.kafka_default.to_owned(), |flag| (flag.get)(config))
@@ -129,7 +128,6 @@ pub fn items(list: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Truncates a client's text for quoting in an error message.
-#[must_use]
 pub fn shown(text: &str) -> String {
     text.chars().take(100).collect()
 }
@@ -435,7 +433,6 @@ pub static TOPIC_SETTINGS: &[TopicSetting] = &[
 ];
 
 /// Whether a broker of metadata format 1 would honor these topic settings.
-#[must_use]
 pub fn is_of_format_1(config: &BrokerConfig, given: &BTreeMap<String, String>) -> bool {
     const SERVED: [&str; 5] = [
         "min.insync.replicas",
@@ -455,7 +452,6 @@ pub fn is_of_format_1(config: &BrokerConfig, given: &BTreeMap<String, String>) -
 }
 
 /// Returns the retention settings of a topic with these overrides.
-#[must_use]
 pub fn retention(config: &BrokerConfig, given: &BTreeMap<String, String>) -> Retention {
     let of = |name, default| {
         let given = given.get(name).and_then(|value| value.parse().ok());

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 /// The settings of the transaction coordinator.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct TransactionConfig {
     /// `transaction.state.log.num.partitions`; used when that topic is created.
     pub partitions: i32,

@@ -47,7 +47,6 @@ pub struct Format {
 
 impl Format {
     /// Encodes `value`.
-    #[must_use]
     pub fn encode<T: Serialize>(self, value: &T) -> Vec<u8> {
         let mut bytes = vec![self.version];
         serde_json::to_writer(&mut bytes, value)

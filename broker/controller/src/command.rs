@@ -366,7 +366,6 @@ pub const MAX_ELECTIONS: usize = 500;
 
 impl Command {
     /// Whether a broker of metadata format 1 cannot read it.
-    #[must_use]
     pub const fn needs_upgrade(&self) -> bool {
         match self {
             Self::RegisterBroker { .. }
@@ -396,7 +395,6 @@ impl Command {
     }
 
     /// Encodes the command: a version byte, then JSON.
-    #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         FORMAT.encode(self)
     }

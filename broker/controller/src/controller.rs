@@ -41,14 +41,12 @@ pub struct Rules<'a> {
 
 impl Rules<'_> {
     /// Whether the broker may lead and be in an ISR.
-    #[must_use]
     pub fn active(&self, id: BrokerId) -> bool {
         self.brokers.get(&id).is_some_and(|broker| broker.active())
     }
 }
 
 /// Creates a partition whose replicas are all live and in sync.
-#[must_use]
 pub fn create(replicas: Vec<BrokerId>) -> PartitionImage {
     let leader = Some(replicas[0]);
     PartitionImage {
@@ -68,7 +66,6 @@ pub fn create(replicas: Vec<BrokerId>) -> PartitionImage {
 
 /// Creates a partition whose replicas may include inactive brokers, which join the ISR later like
 /// any follower. At least one must be `active`.
-#[must_use]
 pub fn create_among(replicas: Vec<BrokerId>, active: impl Fn(BrokerId) -> bool) -> PartitionImage {
     let present = create(in_order_of(&replicas, active));
     PartitionImage {
@@ -79,7 +76,6 @@ pub fn create_among(replicas: Vec<BrokerId>, active: impl Fn(BrokerId) -> bool) 
 
 /// Gives a new partition its ELR. While the ISR is below its minimum nothing is committed, so the
 /// inactive replicas have every committed record.
-#[must_use]
 pub(crate) fn with_initial_elr(new: &PartitionImage, min_isr: usize) -> PartitionImage {
     let is_eligible = |id| new.isr.len() < min_isr && !new.isr.contains(&id);
     PartitionImage {
@@ -89,7 +85,6 @@ pub(crate) fn with_initial_elr(new: &PartitionImage, min_isr: usize) -> Partitio
 }
 
 /// Whether the preferred replica is in sync but is not the leader.
-#[must_use]
 pub fn can_prefer(partition: &PartitionImage) -> bool {
     let preferred = partition.replicas[0];
     partition.leader != Some(preferred) && partition.isr.contains(&preferred)
@@ -97,7 +92,6 @@ pub fn can_prefer(partition: &PartitionImage) -> bool {
 
 /// Elects the preferred replica, if possible. The old leader stays in the ISR. It cannot commit
 /// more records, because it needs fetches from the new leader, which no longer sends any.
-#[must_use]
 pub fn elect_preferred(old: &PartitionImage, rules: Rules<'_>) -> Option<PartitionImage> {
     can_prefer(old).then(|| {
         let leader = Some(old.replicas[0]);
@@ -115,7 +109,6 @@ pub fn elect_preferred(old: &PartitionImage, rules: Rules<'_>) -> Option<Partiti
 /// Applies a new `min.insync.replicas`. If the high watermark can now advance, the ELR is cleared.
 /// The partition epoch is bumped so that a leader cannot shrink its ISR before it knows the new
 /// minimum: it would commit without a replica that the controller considers eligible.
-#[must_use]
 pub fn change_min_isr(old: &PartitionImage, min_isr: usize) -> PartitionImage {
     let mut new = supersede(old);
     if new.isr.len() >= min_isr {
@@ -156,7 +149,6 @@ pub fn reorder(
 /// Removes `broker` from the ISR, electing a new leader if needed, because it was fenced, is
 /// shutting down or re-registered. If `lost`, its log may lack acknowledged records, and it leaves
 /// the ELR too. Returns `None` if nothing changes. Update the broker's record first.
-#[must_use]
 pub fn leave(
     old: &PartitionImage,
     broker: BrokerId,
@@ -173,7 +165,6 @@ pub fn leave(
 /// out-of-sync replica may hold committed records that it lacks, so if no other replica has a claim
 /// the partition stays offline rather than reuse offsets. A partition with a single replica has no
 /// other replica to wait for.
-#[must_use]
 pub fn lose(old: &PartitionImage, broker: BrokerId, rules: Rules<'_>) -> Option<PartitionImage> {
     if old.replicas.len() == 1 {
         return leave(old, broker, true, rules);
@@ -214,7 +205,6 @@ fn lose_before_format_8(
 }
 
 /// Handles `broker` becoming active: elects it if there is no leader and it is eligible.
-#[must_use]
 pub fn arrive(old: &PartitionImage, broker: BrokerId, rules: Rules<'_>) -> Option<PartitionImage> {
     if old.leader.is_some() || !old.replicas.contains(&broker) {
         return None;
@@ -356,7 +346,6 @@ pub fn elect_unclean(
 }
 
 /// Bumps only the partition epoch, so that every proposal based on the old one is rejected.
-#[must_use]
 pub fn supersede(old: &PartitionImage) -> PartitionImage {
     PartitionImage {
         partition_epoch: next_partition_epoch(old),
@@ -366,7 +355,6 @@ pub fn supersede(old: &PartitionImage) -> PartitionImage {
 
 /// Performs every ISR change among the same replicas. `isr` is the new ISR, and `lost` a replica
 /// whose log may lack acknowledged records.
-#[must_use]
 fn change(
     old: &PartitionImage,
     isr: Vec<BrokerId>,
@@ -408,7 +396,6 @@ fn change(
 }
 
 /// Whether eligible leader replicas and unclean recovery are on. Only a seeded bug turns them off.
-#[must_use]
 pub fn follows_kip_966(bugs: BugSet) -> bool {
     !bugs.has(SeededBug::LastReplicaStanding)
 }

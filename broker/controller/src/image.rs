@@ -93,7 +93,6 @@ pub struct PartitionImage {
 
 /// A move of a partition's replicas (KIP-455).
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Reassignment {
     /// The replicas before it, which a cancellation restores.
     pub original: Vec<BrokerId>,
@@ -103,21 +102,18 @@ pub struct Reassignment {
 
 impl PartitionImage {
     /// The number of replicas, without those that a reassignment has added so far.
-    #[must_use]
     pub fn replication_factor(&self) -> usize {
         let moving = self.reassignment.as_ref();
         moving.map_or(&self.replicas, |it| &it.original).len()
     }
 
     /// The replicas that the reassignment in progress adds.
-    #[must_use]
     pub fn adding_replicas(&self) -> Vec<BrokerId> {
         self.replicas_outside(|it| &it.original)
     }
 
     /// The replicas that the reassignment in progress will remove. One that a replaced reassignment
     /// added is both adding and removing.
-    #[must_use]
     pub fn removing_replicas(&self) -> Vec<BrokerId> {
         self.replicas_outside(|it| &it.target)
     }
@@ -129,14 +125,12 @@ impl PartitionImage {
     }
 
     /// The partition epoch since which broker `id` has been a replica; `None` if it is none.
-    #[must_use]
     pub fn assignment_epoch(&self, id: BrokerId) -> Option<PartitionEpoch> {
         let since = || self.added_at.get(&id).copied().unwrap_or(PartitionEpoch(0));
         self.replicas.contains(&id).then(since)
     }
 
     /// The replica that compares the logs, if the partition awaits an unclean recovery.
-    #[must_use]
     pub fn recovered_by(&self) -> Option<BrokerId> {
         let is_needed =
             self.leader.is_none() && self.elr.is_empty() && !self.last_known_elr.is_empty();
@@ -173,7 +167,6 @@ pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 pub const TRANSACTION_STATE_TOPIC: &str = "__transaction_state";
 
 /// Whether the topic is internal. Clients may only read such a topic.
-#[must_use]
 pub fn is_internal(topic: &str) -> bool {
     topic == OFFSETS_TOPIC || topic == TRANSACTION_STATE_TOPIC
 }
@@ -189,7 +182,6 @@ impl TopicImage {
 
     /// `min.insync.replicas`, capped at the replication factor of `partition`. With a smaller ISR,
     /// the high watermark is frozen and acks=all is rejected.
-    #[must_use]
     pub fn min_isr(&self, partition: &PartitionImage) -> usize {
         self.min_isr_among(partition.replication_factor())
     }
@@ -206,7 +198,6 @@ impl TopicImage {
 
 impl BrokerImage {
     /// Whether it may lead and join ISRs: not fenced and not stopping (KIP-841).
-    #[must_use]
     pub fn active(&self) -> bool {
         !self.fenced && !self.in_controlled_shutdown
     }
@@ -265,32 +256,27 @@ pub struct MetadataImage {
 impl MetadataImage {
     /// Whether every broker has reported support for metadata format 2. Until then, nothing is
     /// logged or decided that a format 1 broker would interpret differently. Never reverts.
-    #[must_use]
     pub fn all_upgraded(&self) -> bool {
         !self.profiles.is_empty()
     }
 
     /// Whether transactions wait only for all brokers to support them. An earlier release let
     /// clients create a topic with the name of the transaction log, which must be deleted first.
-    #[must_use]
     pub fn may_enable_transactions(&self) -> bool {
         self.transactions_since.is_none() && !self.topic_ids.contains_key(TRANSACTION_STATE_TOPIC)
     }
 
     /// Whether every broker can read a compacted log, and reports how far it has compacted.
-    #[must_use]
     pub fn compaction_enabled(&self) -> bool {
         self.metadata_version >= Some(5)
     }
 
     /// Whether every broker can apply several ISR proposals from one command.
-    #[must_use]
     pub fn batches_isr_proposals(&self) -> bool {
         self.metadata_version >= Some(5)
     }
 
     /// Whether every broker keeps fetch sessions for its followers.
-    #[must_use]
     pub fn has_fetch_sessions(&self) -> bool {
         self.metadata_version >= Some(5)
     }
@@ -301,13 +287,11 @@ impl MetadataImage {
     }
 
     /// Whether no broker can go back to a release that does not know of kept WAL files.
-    #[must_use]
     pub fn keeps_wal_files(&self) -> bool {
         self.metadata_version >= Some(6)
     }
 
     /// Whether every broker knows of reassignments, and of the WAL record that resets a log.
-    #[must_use]
     pub fn moves_replicas(&self) -> bool {
         self.metadata_version >= Some(7)
     }
@@ -319,7 +303,6 @@ impl MetadataImage {
 
     /// The highest metadata version that may be finalized now. Before format 8 a last known ELR
     /// can have a lost log, which that format would trust. So it waits until there is none.
-    #[must_use]
     pub fn highest_safe_version(&self) -> u8 {
         if self.recovers_without_lost_logs() {
             return u8::MAX;
@@ -333,13 +316,11 @@ impl MetadataImage {
 
     /// Whether no broker can go back to a release that needs every WAL file that its last
     /// checkpoint names.
-    #[must_use]
     pub fn removes_wal_files_early(&self) -> bool {
         self.metadata_version >= Some(8)
     }
 
     /// What a partition without a leader waits for, and how an operator can end that.
-    #[must_use]
     pub fn why_offline(&self, tp: TopicPartition) -> Option<String> {
         let partition = self.partition(tp).filter(|it| it.leader.is_none())?;
         let list = |ids: &[BrokerId], and| {
@@ -379,14 +360,12 @@ impl MetadataImage {
     }
 
     /// The rack that a broker reported.
-    #[must_use]
     pub fn rack(&self, id: BrokerId) -> Option<&str> {
         self.profiles.get(&id)?.rack.as_deref()
     }
 
     /// The highest static `min.insync.replicas` of any broker. Safety depends on it, so all brokers
     /// use one value.
-    #[must_use]
     pub fn static_min_isr(&self) -> Option<usize> {
         self.profiles
             .values()
@@ -395,7 +374,6 @@ impl MetadataImage {
     }
 
     /// `min.insync.replicas` for topics without an override; 0 until all brokers are upgraded.
-    #[must_use]
     pub fn default_min_isr(&self) -> usize {
         let altered = self.cluster_configs.get(MIN_INSYNC_REPLICAS);
         let altered = altered.and_then(|value| value.parse().ok());
@@ -403,7 +381,6 @@ impl MetadataImage {
     }
 
     /// Returns the overrides of `resource`.
-    #[must_use]
     pub fn configs(&self, resource: &Resource) -> Option<&Configs> {
         match resource {
             Resource::Topic(id) => self.topics.get(id).map(|topic| &topic.configs),
@@ -414,13 +391,11 @@ impl MetadataImage {
     }
 
     /// The topic of that name.
-    #[must_use]
     pub fn topic_by_name(&self, name: &str) -> Option<&Arc<TopicImage>> {
         self.topics.get(self.topic_ids.get(name)?)
     }
 
     /// One partition.
-    #[must_use]
     pub fn partition(&self, tp: TopicPartition) -> Option<&Arc<PartitionImage>> {
         self.topics
             .get(&tp.topic)?
@@ -429,13 +404,11 @@ impl MetadataImage {
     }
 
     /// Whether that broker is registered, not fenced and not stopping.
-    #[must_use]
     pub fn is_active(&self, id: BrokerId) -> bool {
         self.brokers.get(&id).is_some_and(|broker| broker.active())
     }
 
     /// The broker if it is registered and not fenced.
-    #[must_use]
     pub fn live_broker(&self, id: BrokerId) -> Option<&Arc<BrokerImage>> {
         self.brokers.get(&id).filter(|broker| !broker.fenced)
     }

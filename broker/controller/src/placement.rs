@@ -8,7 +8,6 @@ use broker_base::types::BrokerId;
 
 /// Assigns replicas to `partitions` partitions, preferred leader first. `existing` is the number of
 /// partitions placed before. `brokers` must be sorted and number at least `replication_factor`.
-#[must_use]
 pub fn assign(
     brokers: &[BrokerId],
     existing: usize,

@@ -68,27 +68,23 @@ pub struct MetadataState {
 
 impl MetadataState {
     /// The state that `image` describes.
-    #[must_use]
     pub fn from_image(image: Arc<MetadataImage>) -> Self {
         let bugs = BugSet::NONE;
         Self { image, bugs }
     }
 
     /// Returns the same state with `bugs` enabled.
-    #[must_use]
     pub fn with_bugs(self, bugs: BugSet) -> Self {
         Self { bugs, ..self }
     }
 
     /// Returns the current image. Only clones an `Arc`.
-    #[must_use]
     pub fn image(&self) -> Arc<MetadataImage> {
         self.image.clone()
     }
 
     /// Encodes a snapshot in the oldest format that holds it. A broker that lacks that format must
     /// reject the snapshot, not read part of it.
-    #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let image = &*self.image;
         let version = match image.metadata_version {

@@ -19,7 +19,6 @@ use crate::log::LocalLog;
 const MAILBOX: usize = 16 << 10;
 
 /// Returns the partition of a group id or transactional id as Kafka computes it, from Java's hash.
-#[must_use]
 pub fn partition_of(id: &str, partitions: usize) -> usize {
     let hash = id.encode_utf16().fold(0_i32, |hash, unit| {
         hash.wrapping_mul(31).wrapping_add(unit.into())

@@ -8,7 +8,7 @@ use broker_config::BrokerConfig;
 use broker_controller::image::MetadataImage;
 pub use broker_controller::image::OFFSETS_TOPIC;
 use broker_group::groups::{Groups, Outcome};
-use broker_group::turn::{Answer, Ticket, Turn};
+use broker_group::turn::{DelayedResponse, Ticket, Turn};
 use broker_meta::handle::MetadataHandle;
 use broker_replica::manager::ReplicaManager;
 use tokio::sync::oneshot;
@@ -18,13 +18,11 @@ pub use crate::mailboxes::partition_of;
 use crate::mailboxes::{Mailboxes, locate};
 
 /// Returns the broker that coordinates a group, if there is one.
-#[must_use]
 pub fn coordinator_of(group: &str, image: &MetadataImage) -> Option<BrokerId> {
     locate(OFFSETS_TOPIC, group, image)?.1
 }
 
 /// Returns a group's partition of the offsets topic, if that exists.
-#[must_use]
 pub fn offsets_partition(group: &str, image: &MetadataImage) -> Option<TopicPartition> {
     locate(OFFSETS_TOPIC, group, image).map(|(partition, _)| partition)
 }
@@ -37,7 +35,6 @@ pub struct Router {
 
 impl Router {
     /// Creates the router without starting any coordinator.
-    #[must_use]
     pub fn new(
         config: Arc<BrokerConfig>,
         meta: MetadataHandle,
@@ -58,13 +55,11 @@ impl Router {
     }
 
     /// Returns a group's partition, or a nonexistent one while the offsets topic is unknown here.
-    #[must_use]
     pub fn partition_for(&self, group: &str) -> usize {
         self.mailboxes.partition_for(group)
     }
 
     /// Returns the partitions that this broker leads.
-    #[must_use]
     pub fn led_partitions(&self) -> Vec<usize> {
         self.mailboxes.led_partitions()
     }
@@ -93,7 +88,7 @@ impl Router {
     }
 
     /// Like [`Router::submit`], for a request that may have to wait for other members.
-    pub fn wait<F>(&self, index: usize, decide: F) -> impl Future<Output = Answer> + use<F>
+    pub fn wait<F>(&self, index: usize, decide: F) -> impl Future<Output = DelayedResponse> + use<F>
     where
         F: FnOnce(&mut Groups, Ticket, &mut Turn) + Send + 'static,
     {
@@ -101,31 +96,7 @@ impl Router {
         let response = self
             .mailboxes
             .send(index, Job::Waiting(Box::new(decide), reply), response);
-        async { response.await.unwrap_or_else(Answer::Refused) }
-    }
-}
-
-impl Router {
-    #[doc(hidden)]
-    #[deprecated = "renamed to `partition_for`"]
-    pub fn place(&self, group: &str) -> usize {
-        self.partition_for(group)
-    }
-
-    #[doc(hidden)]
-    #[deprecated = "renamed to `led_partitions`"]
-    pub fn led(&self) -> Vec<usize> {
-        self.led_partitions()
-    }
-
-    #[doc(hidden)]
-    #[deprecated = "renamed to `submit`"]
-    pub fn ask<T, F>(&self, index: usize, decide: F) -> impl Future<Output = Outcome<T>> + use<T, F>
-    where
-        T: Send + 'static,
-        F: FnOnce(&mut Groups, &mut Turn) -> T + Send + 'static,
-    {
-        self.submit(index, decide)
+        async { response.await.unwrap_or_else(DelayedResponse::Refused) }
     }
 }
 

@@ -162,7 +162,6 @@ impl Groups {
     }
 
     /// The approximate size of all groups, in bytes.
-    #[must_use]
     pub fn size(&self) -> usize {
         self.size
     }

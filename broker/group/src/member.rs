@@ -32,7 +32,6 @@ pub struct Client {
 
 impl Client {
     /// Takes the client id from a request header, where it may be arbitrary bytes.
-    #[must_use]
     pub fn new(id: &[u8], host: Option<String>) -> Self {
         let id = String::from_utf8_lossy(&id[..id.len().min(NAME_MAX)]).into_owned();
         Self {

@@ -42,7 +42,6 @@ pub type Record = (Key, Option<Bytes>);
 
 impl Key {
     /// Encodes the key for the log.
-    #[must_use]
     pub fn encode(&self) -> Bytes {
         let begin = |kind| {
             let mut writer = Writer::plain(kind);
@@ -67,7 +66,6 @@ impl Key {
     }
 
     /// Decodes a key; `None` if this broker does not write such keys.
-    #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let (kind, mut reader) = Reader::plain(bytes)?;
         let group = reader.text()?;
@@ -87,7 +85,6 @@ impl Key {
     }
 
     /// Its approximate size in a batch, including record overhead.
-    #[must_use]
     pub fn size(&self) -> usize {
         let name = match &self.subject {
             Subject::Offset(name, _)

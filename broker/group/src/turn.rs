@@ -92,11 +92,6 @@ impl Turn<'_> {
 }
 
 /// Converts a string for use in a response.
-#[must_use]
 pub fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
-
-// Released names.
-#[doc(hidden)]
-pub use DelayedResponse as Answer;

@@ -19,25 +19,21 @@ pub struct CleanerCheckpoint {
 impl CleanerCheckpoint {
     /// The first dirty offset. Below it each key has at most one record, and no record is aborted
     /// or transactional.
-    #[must_use]
     pub const fn cleaned(&self) -> Offset {
         self.cleaned
     }
 
     /// The offset below which that is true of every replica, as far as this one knows.
-    #[must_use]
     pub fn cleaned_everywhere(&self) -> Offset {
         self.marks.last().map_or(Offset::ZERO, |mark| mark.0)
     }
 
     /// The first batch below [`Self::cleaned`] with a tombstone or marker that is to expire.
-    #[must_use]
     pub const fn first_expiring(&self) -> Option<Offset> {
         self.first_expiring
     }
 
     /// The offset below which every replica has been cleaned for at least `retention_ms`.
-    #[must_use]
     pub fn expired(&self, retention_ms: i64, now: i64) -> Offset {
         let old = |mark: &&(Offset, i64)| now.saturating_sub(mark.1) >= retention_ms;
         let expired = self.marks.iter().take_while(old).last();
@@ -45,7 +41,6 @@ impl CleanerCheckpoint {
     }
 
     /// The checkpoint after a pass that cleaned the log below `cleaned`.
-    #[must_use]
     pub fn after_pass(&self, cleaned: Offset, first_expiring: Option<Offset>) -> Self {
         Self {
             cleaned: cleaned.max(self.cleaned),
@@ -56,7 +51,6 @@ impl CleanerCheckpoint {
 
     /// The checkpoint after learning at `now` that every replica is cleaned below `offset`; `None`
     /// if that is not new.
-    #[must_use]
     pub fn after_all_cleaned(&self, offset: Offset, retention_ms: i64, now: i64) -> Option<Self> {
         let offset = offset.min(self.cleaned);
         if offset <= self.cleaned_everywhere() {

@@ -14,7 +14,6 @@ use crate::snapshot::LogSnapshot;
 
 impl LogSnapshot {
     /// How far this log is compacted.
-    #[must_use]
     pub fn cleaner_checkpoint(&self) -> &CleanerCheckpoint {
         &self.state.cleaner
     }
@@ -25,7 +24,6 @@ impl LogSnapshot {
     /// with a record younger than `min.compaction.lag.ms`. It is due when the dirty ratio is
     /// reached, or the first dirty record is older than `max.compaction.lag.ms`, which also closes
     /// the active segment.
-    #[must_use]
     pub fn cleanable(
         &self,
         (compaction, segments): (&Compaction, &Retention),
@@ -71,19 +69,16 @@ impl LogSnapshot {
 
 impl PartitionLog {
     /// Changes whenever records are truncated or repaired, which voids a cleaning in progress.
-    #[must_use]
     pub const fn revision(&self) -> u64 {
         self.revision
     }
 
     /// How far this log is compacted.
-    #[must_use]
     pub fn cleaner_checkpoint(&self) -> &CleanerCheckpoint {
         &self.state.cleaner
     }
 
     /// The offset below which the log stays cleaned after a power loss.
-    #[must_use]
     pub fn durably_cleaned(&self) -> Offset {
         let (written, before) = self.state.cleaned_before;
         match self.store.committer.durable() >= written {

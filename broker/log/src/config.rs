@@ -42,7 +42,6 @@ pub struct LogConfig {
 
 impl LogConfig {
     /// Defaults for a log in `dir`.
-    #[must_use]
     pub fn new(dir: PathBuf) -> Self {
         Self {
             dir,
@@ -59,7 +58,6 @@ impl LogConfig {
     }
 
     /// The log settings of `broker`. A newly created log gets `id`, which must be unique.
-    #[must_use]
     pub fn of(broker: &BrokerConfig, id: Uuid) -> Self {
         Self {
             identity: Some(LogIdentity {

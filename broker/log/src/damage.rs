@@ -90,7 +90,6 @@ impl PartitionLog {
     }
 
     /// A follower's next fetch offset, and the epoch of the record before it.
-    #[must_use]
     pub fn fetch_position(&self) -> (Offset, Option<LeaderEpoch>) {
         let Some(damaged) = self.damaged.first() else {
             return (self.written_end(), self.last_epoch());
@@ -103,7 +102,6 @@ impl PartitionLog {
     }
 
     /// Whether any batches need to be refetched.
-    #[must_use]
     pub fn is_damaged(&self) -> bool {
         !self.damaged.is_empty()
     }
@@ -292,7 +290,6 @@ impl PartitionLog {
 impl LogSnapshot {
     /// Verifies about `bytes` of on-disk batches, starting at `from`. Returns the offset to resume
     /// at (the log end offset when finished), and an offset in the first corrupt extent, if any.
-    #[must_use]
     pub fn scrub(&self, from: Offset, bytes: usize) -> (Offset, Option<Offset>) {
         let (mut extents, mut left) = (self.extents(from), bytes);
         while let Some(extent) = extents.next_or_page(|_| true) {
@@ -305,26 +302,5 @@ impl LogSnapshot {
             }
         }
         (self.end(), None)
-    }
-}
-
-#[doc(hidden)]
-impl PartitionLog {
-    #[deprecated = "renamed to `repair`"]
-    pub fn mend(&mut self, records: &Bytes) -> Result<RepairOutcome, AppendError> {
-        self.repair(records)
-    }
-
-    #[deprecated = "renamed to `recheck_damage`"]
-    pub fn look_again(&mut self) {
-        self.recheck_damage();
-    }
-}
-
-#[doc(hidden)]
-impl LogSnapshot {
-    #[deprecated = "renamed to `scrub`"]
-    pub fn look_through(&self, from: Offset, bytes: usize) -> (Offset, Option<Offset>) {
-        self.scrub(from, bytes)
     }
 }

@@ -127,7 +127,6 @@ pub enum ReadError {
 
 impl ReadError {
     /// The corresponding Kafka error code.
-    #[must_use]
     pub const fn code(&self) -> i16 {
         match self {
             Self::OutOfRange { .. } => 1,
@@ -187,7 +186,6 @@ pub enum AppendError {
 
 impl AppendError {
     /// The corresponding Kafka error code.
-    #[must_use]
     pub const fn code(&self) -> i16 {
         match self {
             Self::DiskFull { .. } | Self::TooManyOpenFiles | Self::Closed { .. } => 56,

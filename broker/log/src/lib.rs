@@ -68,9 +68,5 @@ pub use crate::retention::Arrivals;
 pub use crate::snapshot::{LogSnapshot, Records, TimestampOffset};
 pub use crate::store::LogStore;
 
-#[doc(hidden)]
-#[deprecated = "renamed to `RepairOutcome`"]
-pub use crate::damage::RepairOutcome as Mended;
-
 #[cfg(test)]
 mod tests;

@@ -23,7 +23,6 @@ impl Counter {
     }
 
     /// The current value.
-    #[must_use]
     pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
@@ -58,7 +57,6 @@ impl Histogram {
     }
 
     /// Returns the current counts.
-    #[must_use]
     pub fn snapshot(&self) -> HistogramSnapshot {
         let mut count = 0;
         let mut cumulative = Vec::with_capacity(Self::BUCKETS);
@@ -85,7 +83,6 @@ impl Default for Histogram {
 
 impl HistogramSnapshot {
     /// The upper bound of the bucket that contains `quantile` (0 to 1); 0 if there are no values.
-    #[must_use]
     pub fn quantile(&self, quantile: f64) -> u64 {
         let rank = (self.count as f64 * quantile).ceil() as u64;
         let reached = self.cumulative.iter().find(|(_, count)| *count >= rank);

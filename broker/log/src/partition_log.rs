@@ -97,19 +97,16 @@ impl PartitionLog {
     }
 
     /// The partition of this log.
-    #[must_use]
     pub const fn topic_partition(&self) -> TopicPartition {
         self.tp
     }
 
     /// The log start offset.
-    #[must_use]
     pub const fn log_start(&self) -> Offset {
         self.state.log_start
     }
 
     /// The held log start offset. Records below it stay deleted after a restart.
-    #[must_use]
     pub fn held_log_start(&self) -> Offset {
         let held = self.store.committer.held();
         match self.moved_start {
@@ -119,13 +116,11 @@ impl PartitionLog {
     }
 
     /// Offset of the next record to be appended (the LEO).
-    #[must_use]
     pub const fn written_end(&self) -> Offset {
         self.state.end
     }
 
     /// The end offset of what this replica holds under its durability mode.
-    #[must_use]
     pub fn held_end(&self) -> Offset {
         if self.store.bugs.has(SeededBug::AckBeforeFsync) {
             return self.state.end;
@@ -134,25 +129,21 @@ impl PartitionLog {
     }
 
     /// Whether all changes to this log, including truncations, are held.
-    #[must_use]
     pub fn is_settled(&self) -> bool {
         self.pending.is_settled_at(self.store.committer.held())
     }
 
     /// Epoch of the last batch, even if it has been deleted.
-    #[must_use]
     pub fn last_epoch(&self) -> Option<LeaderEpoch> {
         self.state.epochs.last()
     }
 
     /// Whether the epoch of the record before the log start offset is known.
-    #[must_use]
     pub fn knows_before_start(&self) -> bool {
         self.state.epochs.knows_before(self.log_start())
     }
 
     /// The end offset of `epoch` in this log.
-    #[must_use]
     pub fn end_offset_for(&self, epoch: LeaderEpoch) -> EpochEnd {
         self.state.epochs.end_offset_for(epoch, self.state.end)
     }
@@ -421,7 +412,6 @@ impl PartitionLog {
     }
 
     /// The partition epoch at which this broker became a replica; `None` after its removal.
-    #[must_use]
     pub fn assignment_epoch(&self) -> Option<PartitionEpoch> {
         Some(self.state.assignment).filter(|epoch| *epoch != REMOVED)
     }
@@ -535,7 +525,6 @@ impl PartitionLog {
 
     /// The last checkpointed high watermark, clamped to the log's bounds; the log start offset if
     /// there is none.
-    #[must_use]
     pub fn checkpointed_high_watermark(&self) -> Offset {
         let noted = Offset(self.owner.high_watermark.load(Ordering::Relaxed));
         noted.max(self.state.log_start).min(self.state.end)
@@ -548,7 +537,6 @@ impl PartitionLog {
     }
 
     /// Returns an immutable view for readers, cheap to create and to clone.
-    #[must_use]
     pub fn snapshot(&self) -> LogSnapshot {
         LogSnapshot {
             tp: self.tp,
@@ -601,13 +589,5 @@ impl LogFacts for PartitionLog {
 
     fn end_offset_for(&self, epoch: LeaderEpoch) -> EpochEnd {
         PartitionLog::end_offset_for(self, epoch)
-    }
-}
-
-#[doc(hidden)]
-impl PartitionLog {
-    #[deprecated = "renamed to `replace_suffix`"]
-    pub fn end_with(&mut self, records: &Bytes) -> Result<(), AppendError> {
-        self.replace_suffix(records)
     }
 }

@@ -68,7 +68,6 @@ pub(super) struct Segment {
 impl LogSnapshot {
     /// The log start offset after applying `retention` at `now` (milliseconds since 1970). Never
     /// above `committed`.
-    #[must_use]
     pub fn start_to_keep(&self, retention: &Retention, now: i64, committed: Offset) -> Offset {
         let mut kept = self.log_start();
         let mut size = i64::try_from(self.state.index.bytes()).unwrap_or(i64::MAX);
@@ -90,7 +89,6 @@ impl LogSnapshot {
 
     /// The log start offset after deleting the leading records without a timestamp that are below
     /// `old`.
-    #[must_use]
     pub fn start_after_untimestamped(&self, old: Offset) -> Offset {
         let (mut extents, mut start) = (self.extents(self.log_start()), self.log_start());
         let goes = |extent: &Extent| extent.max_timestamp < 0 && extent.next <= old;
@@ -126,13 +124,5 @@ impl LogSnapshot {
             segment.max_timestamp = segment.max_timestamp.max(extent.max_timestamp);
             segment.next = extent.next;
         }
-    }
-}
-
-#[doc(hidden)]
-impl LogSnapshot {
-    #[deprecated = "renamed to `start_after_untimestamped`"]
-    pub fn start_after_timeless(&self, old: Offset) -> Offset {
-        self.start_after_untimestamped(old)
     }
 }

@@ -37,7 +37,6 @@ pub struct Records {
 
 impl Records {
     /// Returns one contiguous buffer for a Fetch response. Copies only if there are several chunks.
-    #[must_use]
     pub fn into_bytes(mut self) -> Bytes {
         if self.chunks.len() <= 1 {
             return self.chunks.pop().unwrap_or_default();
@@ -50,7 +49,6 @@ impl Records {
     }
 
     /// Shortens a leading gap so that it begins at `from`, where a follower's log ends.
-    #[must_use]
     pub fn starting_at(mut self, from: Offset) -> Self {
         if let Some(chunk) = self.chunks.first_mut()
             && let Ok(header) = BatchHeader::parse(chunk)
@@ -65,7 +63,6 @@ impl Records {
 
     /// Removes the batches without records, but for one that ends at `keep`. A consumer needs the
     /// last one to advance, and kafka-go panics at several in a row.
-    #[must_use]
     pub fn without_gaps(mut self, keep: Offset) -> Self {
         for mut chunk in std::mem::take(&mut self.chunks) {
             let mut at = 0;
@@ -123,19 +120,16 @@ struct Budget {
 
 impl LogSnapshot {
     /// The partition of this log.
-    #[must_use]
     pub const fn topic_partition(&self) -> TopicPartition {
         self.tp
     }
 
     /// The log start offset.
-    #[must_use]
     pub const fn log_start(&self) -> Offset {
         self.state.log_start
     }
 
     /// The log end offset (LEO).
-    #[must_use]
     pub const fn end(&self) -> Offset {
         self.state.end
     }
@@ -150,20 +144,17 @@ impl LogSnapshot {
     }
 
     /// Epoch of the last batch, even if it has been deleted.
-    #[must_use]
     pub fn last_epoch(&self) -> Option<LeaderEpoch> {
         self.state.epochs.last()
     }
 
     /// Leader epoch of the log start offset, unless the log is empty.
-    #[must_use]
     pub fn first_epoch(&self) -> Option<LeaderEpoch> {
         let start = self.log_start();
         self.state.epochs.at(start).filter(|_| start < self.end())
     }
 
     /// The end offset of `epoch` in this log.
-    #[must_use]
     pub fn end_offset_for(&self, epoch: LeaderEpoch) -> EpochEnd {
         self.state.epochs.end_offset_for(epoch, self.state.end)
     }
@@ -361,7 +352,6 @@ impl LogSnapshot {
 
     /// Estimates the bytes in `from..up_to` without IO, capped at `enough` (for `min_bytes`). It
     /// counts whole extents, so it may overestimate.
-    #[must_use]
     pub fn available(&self, from: Offset, up_to: Offset, enough: usize) -> usize {
         let mut found = 0;
         if from >= up_to {
@@ -397,7 +387,6 @@ impl LogSnapshot {
     }
 
     /// Total size of the log's batches.
-    #[must_use]
     pub const fn size(&self) -> u64 {
         self.state.index.bytes()
     }

@@ -231,13 +231,11 @@ impl LogStore {
     }
 
     /// Every partition that has a log here, in order. That of a removed replica is empty.
-    #[must_use]
     pub fn partitions(&self) -> Vec<TopicPartition> {
         self.inner.partitions().slots.keys().copied().collect()
     }
 
     /// Whether `tp` is among [`Self::partitions`].
-    #[must_use]
     pub fn contains(&self, tp: TopicPartition) -> bool {
         self.inner.partitions().slots.contains_key(&tp)
     }
@@ -262,7 +260,6 @@ impl LogStore {
 
     /// Requests the erasure of files with bytes of deleted topics, if the caller has `waited` long
     /// enough for its cost and the disk has space. Returns whether an erasure must keep waiting.
-    #[must_use]
     pub fn erase_deleted(&self, waited: Duration) -> bool {
         /// Copying runs ahead of removal by fewer files than this.
         const FILES_AHEAD: u64 = 3;
@@ -283,19 +280,16 @@ impl LogStore {
     }
 
     /// Free bytes on the log's disk, if known.
-    #[must_use]
     pub fn free_space(&self) -> Option<u64> {
         self.inner.storage.free_space(&self.inner.dir).ok()
     }
 
     /// Capacity of the log's disk in bytes, if known.
-    #[must_use]
     pub fn total_space(&self) -> Option<u64> {
         self.inner.storage.total_space(&self.inner.dir)
     }
 
     /// Checks now whether the log's disk has too little free space for appends.
-    #[must_use]
     pub fn disk_is_full(&self) -> bool {
         self.inner.committer.disk_is_full()
     }
@@ -337,19 +331,16 @@ impl LogStore {
 
     /// The previous incarnation's broker epoch, if it shut down cleanly. `open` has already removed
     /// the marker from disk.
-    #[must_use]
     pub fn clean_shutdown(&self) -> Option<BrokerEpoch> {
         self.inner.clean_shutdown
     }
 
     /// The log's id and state at the time of `open`.
-    #[must_use]
     pub fn found(&self) -> LogFound {
         self.inner.found
     }
 
     /// The tail that `open` truncated, if the previous incarnation crashed while writing.
-    #[must_use]
     pub fn torn_tail(&self) -> Option<&TornTail> {
         self.inner.torn_tail.as_ref()
     }
@@ -367,7 +358,6 @@ impl LogStore {
     }
 
     /// The store's metrics.
-    #[must_use]
     pub fn metrics(&self) -> &LogMetrics {
         &self.inner.metrics
     }

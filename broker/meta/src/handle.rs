@@ -66,7 +66,6 @@ pub struct MetadataHandle {
 
 impl MetadataHandle {
     /// Builds a handle from channels whose other ends the actor keeps.
-    #[must_use]
     pub fn new(
         proposals: mpsc::Sender<Proposal>,
         image: Latest<Arc<MetadataImage>>,
@@ -94,7 +93,6 @@ impl MetadataHandle {
     }
 
     /// How to connect to the brokers of the image.
-    #[must_use]
     pub const fn transport(&self) -> &Transport {
         &self.transport
     }
@@ -105,7 +103,6 @@ impl MetadataHandle {
     }
 
     /// Whether this broker's logs may have lost an unsynced tail before it started.
-    #[must_use]
     pub fn started_uncleanly(&self) -> bool {
         self.started_uncleanly
     }
@@ -118,31 +115,26 @@ impl MetadataHandle {
     }
 
     /// The latest applied image. Lock-free.
-    #[must_use]
     pub fn image(&self) -> Arc<MetadataImage> {
         self.image.get()
     }
 
     /// Subscribes to new images.
-    #[must_use]
     pub fn watch_image(&self) -> watch::Receiver<Arc<MetadataImage>> {
         self.image.watch()
     }
 
     /// This broker's epoch, once it is registered.
-    #[must_use]
     pub fn broker_epoch(&self) -> Option<BrokerEpoch> {
         self.broker_epoch.get()
     }
 
     /// Subscribes to changes of the broker epoch.
-    #[must_use]
     pub fn watch_broker_epoch(&self) -> watch::Receiver<Option<BrokerEpoch>> {
         self.broker_epoch.watch()
     }
 
     /// The active controller as far as this broker knows.
-    #[must_use]
     pub fn controller(&self) -> Option<BrokerId> {
         self.controller.get()
     }

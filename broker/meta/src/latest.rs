@@ -23,7 +23,6 @@ pub struct Latest<T> {
 }
 
 /// Creates a channel with the initial value `first`.
-#[must_use]
 pub fn channel<T: Clone>(first: T) -> (Publisher<T>, Latest<T>) {
     let publisher = Publisher::new(first);
     let latest = publisher.subscribe();
@@ -51,7 +50,6 @@ impl<T: Clone> Publisher<T> {
     }
 
     /// Creates another receiver.
-    #[must_use]
     pub fn subscribe(&self) -> Latest<T> {
         Latest {
             newest: self.newest.clone(),
@@ -62,13 +60,11 @@ impl<T: Clone> Publisher<T> {
 
 impl<T: Clone> Latest<T> {
     /// The latest value. Lock-free.
-    #[must_use]
     pub fn get(&self) -> T {
         T::clone(&self.newest.load())
     }
 
     /// Subscribes to changes.
-    #[must_use]
     pub fn watch(&self) -> watch::Receiver<T> {
         self.changes.clone()
     }

@@ -32,20 +32,17 @@ pub struct MetaNode {
 
 impl MetaNode {
     /// Returns a handle for the rest of the broker.
-    #[must_use]
     pub fn handle(&self) -> MetadataHandle {
         self.handle.clone()
     }
 
     /// The values for `/metrics`.
-    #[must_use]
     pub fn metrics(&self) -> watch::Receiver<MetaMetrics> {
         self.metrics.clone()
     }
 
     /// Becomes `Some` on a fatal error, such as a failed store or another process with this
     /// broker's id. The process must then report it and stop.
-    #[must_use]
     pub fn ended(&self) -> watch::Receiver<Option<MetaError>> {
         self.ended.clone()
     }

@@ -28,7 +28,6 @@ pub struct MetaOptions {
 impl MetaOptions {
     /// Options for a real process: the real disk and a random incarnation id. The id does not come
     /// from the seed, because a restart with the same seed must get a different one.
-    #[must_use]
     pub fn new(config: Arc<BrokerConfig>, recovered: bool) -> Self {
         Self {
             config,

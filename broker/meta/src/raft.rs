@@ -104,7 +104,6 @@ pub struct Core {
 
 impl Core {
     /// Assembles the shared state.
-    #[must_use]
     pub fn new(
         config: Arc<BrokerConfig>,
         raft: Raft,
@@ -136,13 +135,11 @@ impl Core {
     }
 
     /// Time since the start.
-    #[must_use]
     pub fn now(&self) -> Duration {
         self.started.elapsed()
     }
 
     /// The newest applied image.
-    #[must_use]
     pub fn image(&self) -> Arc<MetadataImage> {
         self.images.get()
     }
@@ -153,20 +150,17 @@ impl Core {
     }
 
     /// The Raft leader, as far as this broker knows.
-    #[must_use]
     pub fn leader(&self) -> Option<BrokerId> {
         self.metrics.borrow().current_leader.map(broker_id)
     }
 
     /// Whether this broker is the Raft leader, as far as it knows.
-    #[must_use]
     pub fn leads(&self) -> bool {
         self.metrics.borrow().state == ServerState::Leader
     }
 
     /// The term in which this broker is the active controller: it is the leader and has applied an
     /// entry of its own term, and thus everything committed earlier.
-    #[must_use]
     pub fn controller_term(&self) -> Option<u64> {
         let metrics = self.metrics.borrow();
         let applied = metrics.last_applied?.leader_id.term;
@@ -175,19 +169,16 @@ impl Core {
     }
 
     /// Whether a majority recently acknowledged this broker as leader.
-    #[must_use]
     pub fn in_touch(&self) -> bool {
         self.peers.in_touch(self.lease())
     }
 
     /// How long after its last contact a leader counts as alive.
-    #[must_use]
     pub fn lease(&self) -> Duration {
         self.config.raft_election_timeout.0
     }
 
     /// When this broker last heard from a leader, or granted a vote.
-    #[must_use]
     pub fn last_contact(&self) -> Option<Duration> {
         *self.contact.lock()
     }
@@ -330,7 +321,6 @@ impl Core {
     }
 
     /// The recovery state of this voter's store. A recovering voter does not take part in Raft.
-    #[must_use]
     pub fn recovery_state(&self) -> RecoveryState {
         self.store.recovery_state()
     }
@@ -341,7 +331,6 @@ impl Core {
     }
 
     /// This voter's status, as reported to `requester`.
-    #[must_use]
     pub fn standing(&self, requester: BrokerId, store: Uuid) -> Standing {
         let recovery_state = self.recovery_state();
         Standing {

@@ -221,7 +221,6 @@ pub struct Peer {
 
 impl Peer {
     /// Creates a peer without connecting.
-    #[must_use]
     pub fn new(
         me: BrokerId,
         id: BrokerId,
@@ -301,7 +300,6 @@ impl Peer {
     }
 
     /// When the peer last acknowledged an append from this broker.
-    #[must_use]
     pub fn last_followed(&self) -> Option<Instant> {
         *self.followed.lock()
     }
@@ -321,7 +319,6 @@ pub struct Peers {
 
 impl Peers {
     /// The peers of `me`. `backoff` is Raft's delay before it retries an unreachable peer.
-    #[must_use]
     pub fn new(me: BrokerId, peers: Vec<Peer>, backoff: Duration) -> Self {
         let peers = peers.into_iter().map(|peer| (peer.id, Arc::new(peer)));
         Self {
@@ -332,7 +329,6 @@ impl Peers {
     }
 
     /// Looks up a peer.
-    #[must_use]
     pub fn get(&self, id: BrokerId) -> Option<&Arc<Peer>> {
         self.peers.get(&id)
     }
@@ -343,13 +339,11 @@ impl Peers {
     }
 
     /// The size of a majority of all voters.
-    #[must_use]
     pub fn majority(&self) -> usize {
         self.peers.len().div_ceil(2) + 1
     }
 
     /// Whether a majority, including this broker, has acknowledged it as leader within `span`.
-    #[must_use]
     pub fn in_touch(&self, span: Duration) -> bool {
         let fresh = |peer: &&Arc<Peer>| peer.last_followed().is_some_and(|at| at.elapsed() <= span);
         1 + self.iter().filter(fresh).count() >= self.majority()

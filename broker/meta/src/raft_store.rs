@@ -121,13 +121,11 @@ impl MetaStore {
     }
 
     /// The id of the last entry, or of the last purged one if the log is empty.
-    #[must_use]
     pub fn last_log_id(&self) -> Option<LogId> {
         self.memory().last_log_id()
     }
 
     /// The newest snapshot.
-    #[must_use]
     pub fn snapshot(&self) -> Option<StoredSnapshot> {
         self.memory().snapshot.clone()
     }
@@ -156,19 +154,16 @@ impl MetaStore {
     }
 
     /// The term of the last vote.
-    #[must_use]
     pub fn term(&self) -> u64 {
         self.vote().leader_id().term
     }
 
     /// The last vote.
-    #[must_use]
     pub fn vote(&self) -> Vote {
         self.memory().vote.unwrap_or_default()
     }
 
     /// The voter's recovery state.
-    #[must_use]
     pub fn recovery_state(&self) -> RecoveryState {
         self.memory()
             .recovery_state
@@ -194,7 +189,6 @@ impl MetaStore {
     }
 
     /// The state left by earlier incarnations.
-    #[must_use]
     pub fn startup_state(&self) -> StartupState {
         self.startup_state
     }

@@ -50,7 +50,6 @@ pub type StorageError = openraft::StorageError<u64>;
 ///
 /// # Panics
 /// If the broker id is negative, which the settings reject.
-#[must_use]
 pub fn node_id(id: BrokerId) -> u64 {
     u64::try_from(id.get()).expect("broker ids are not negative")
 }
@@ -59,7 +58,6 @@ pub fn node_id(id: BrokerId) -> u64 {
 ///
 /// # Panics
 /// If the node id did not come from [`node_id`] and is out of range.
-#[must_use]
 pub fn broker_id(node: u64) -> BrokerId {
     BrokerId(i32::try_from(node).expect("node numbers are broker ids"))
 }

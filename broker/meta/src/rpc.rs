@@ -165,7 +165,6 @@ pub enum RpcError {
 }
 
 /// Encodes one frame, including its length prefix.
-#[must_use]
 pub fn encode<T: Serialize>(call: u64, message: &T, tail: &[u8]) -> Bytes {
     let json = serde_json::to_vec(message).expect("messages are plain data with string keys");
     let length = HEAD + json.len() + tail.len();
@@ -180,7 +179,6 @@ pub fn encode<T: Serialize>(call: u64, message: &T, tail: &[u8]) -> Bytes {
 }
 
 /// Encodes a request. A snapshot chunk's bytes are sent raw instead of as JSON numbers.
-#[must_use]
 pub fn encode_request(call: u64, mut request: Request) -> Bytes {
     let tail = match &mut request {
         Request::Snapshot(chunk) => std::mem::take(&mut chunk.data),

@@ -53,7 +53,6 @@ pub struct HeartbeatResult {
 
 impl Sessions {
     /// Creates an empty set of sessions, each of which expires `timeout` after its last heartbeat.
-    #[must_use]
     pub fn new(timeout: Duration) -> Self {
         Self {
             timeout,
@@ -80,7 +79,6 @@ impl Sessions {
     }
 
     /// Enables the seeded `bugs`.
-    #[must_use]
     pub fn with_bugs(self, bugs: BugSet) -> Self {
         Self { bugs, ..self }
     }
@@ -127,7 +125,6 @@ impl Sessions {
 
     /// The reported profiles that `image` lacks. Empty while one of the `voters` may be on format 1
     /// and unable to read the command.
-    #[must_use]
     pub fn new_profiles(
         &self,
         voters: usize,
@@ -147,7 +144,6 @@ impl Sessions {
     }
 
     /// Whether the current registrations of all `voters` support metadata format 3.
-    #[must_use]
     pub fn all_read_users(&self, voters: usize, image: &MetadataImage) -> bool {
         self.common_version(voters, image) >= 3
     }

@@ -51,7 +51,6 @@ pub struct RecoveryState {
 
 impl RecoveryState {
     /// The state of a newly created store.
-    #[must_use]
     pub fn recovering(store: Uuid) -> Self {
         Self {
             store,
@@ -62,7 +61,6 @@ impl RecoveryState {
 
     /// The state of a legacy store, which has votes or entries but no recovery state. It has
     /// forgotten nothing.
-    #[must_use]
     pub fn legacy() -> Self {
         Self {
             floor: Some(Floor::default()),
@@ -72,31 +70,26 @@ impl RecoveryState {
     }
 
     /// Whether the voter may neither vote nor follow yet.
-    #[must_use]
     pub fn is_recovering(&self) -> bool {
         self.floor.is_none()
     }
 
     /// Whether the voter may vote for a candidate of `term` whose log ends at `last`.
-    #[must_use]
     pub fn may_vote(&self, term: u64, last: Option<LogId>) -> bool {
         self.may_elect(last) && self.floor.is_some_and(|floor| term > floor.term)
     }
 
     /// Like `may_vote` without the term check, for pre-votes and the voter's own candidacy.
-    #[must_use]
     pub fn may_elect(&self, last: Option<LogId>) -> bool {
         self.floor.is_some_and(|floor| last >= floor.last)
     }
 
     /// Whether the voter may accept entries from a leader of `term`.
-    #[must_use]
     pub fn may_follow(&self, term: u64) -> bool {
         self.floor.is_some_and(|floor| term >= floor.term)
     }
 
     /// Whether `id` had this `store` when the cluster was bootstrapped.
-    #[must_use]
     pub fn is_founder(&self, id: BrokerId, store: Uuid) -> bool {
         let founding = self.founding.as_ref();
         founding.is_some_and(|stores| stores.get(&id) == Some(&store))
@@ -143,7 +136,6 @@ pub enum Verdict {
 
 impl Recovery {
     /// Starts without any status.
-    #[must_use]
     pub fn new(others: impl IntoIterator<Item = BrokerId>) -> Self {
         Self {
             others: others.into_iter().collect(),
@@ -178,7 +170,6 @@ impl Recovery {
     }
 
     /// Decides whether `store` has recovered.
-    #[must_use]
     pub fn evaluate(&self, store: Uuid) -> Verdict {
         let recovered = |floor, founding| {
             Verdict::Grown(RecoveryState {
@@ -215,40 +206,9 @@ impl Recovery {
     }
 }
 
-// Released names.
-#[doc(hidden)]
-pub use {Recovery as Youth, RecoveryState as Age};
-#[doc(hidden)]
 impl RecoveryState {
-    pub fn young(store: Uuid) -> Self {
-        Self::recovering(store)
-    }
-
     pub fn is_young(&self) -> bool {
         self.is_recovering()
-    }
-
-    #[deprecated = "renamed to `legacy`"]
-    pub fn of_old() -> Self {
-        Self::legacy()
-    }
-
-    #[deprecated = "renamed to `is_founder`"]
-    pub fn knew(&self, id: BrokerId, store: Uuid) -> bool {
-        self.is_founder(id, store)
-    }
-}
-
-#[doc(hidden)]
-impl Recovery {
-    #[deprecated = "renamed to `observe`"]
-    pub fn hear(&mut self, status: &Standing) {
-        self.observe(status);
-    }
-
-    #[deprecated = "renamed to `evaluate`"]
-    pub fn judge(&self, store: Uuid) -> Verdict {
-        self.evaluate(store)
     }
 }
 

@@ -49,13 +49,11 @@ pub struct Budget {
 
 impl Budget {
     /// A budget of `bytes`.
-    #[must_use]
     pub fn new(bytes: usize) -> Self {
         Self::with_min_read_rate(bytes, MinReadRate::default())
     }
 
     /// A budget of `bytes` that enforces the given read rate when it is exhausted.
-    #[must_use]
     pub fn with_min_read_rate(bytes: usize, min_read_rate: MinReadRate) -> Self {
         let units = (bytes / UNIT).clamp(1, Semaphore::MAX_PERMITS);
         Self {
@@ -67,7 +65,6 @@ impl Budget {
     }
 
     /// Returns an empty reservation for a new request.
-    #[must_use]
     pub fn open(&self) -> Reservation {
         Reservation {
             budget: self.clone(),
@@ -77,19 +74,16 @@ impl Budget {
     }
 
     /// Returns the unreserved bytes.
-    #[must_use]
     pub fn free_bytes(&self) -> usize {
         self.units.available_permits() * UNIT
     }
 
     /// Whether a request is exceeding the budget.
-    #[must_use]
     pub fn is_exceeded(&self) -> bool {
         self.overdraft.available_permits() == 0
     }
 
     /// Returns the read rate that is enforced when the budget is exhausted.
-    #[must_use]
     pub const fn min_read_rate(&self) -> MinReadRate {
         self.min_read_rate
     }
@@ -130,7 +124,6 @@ impl Reservation {
     }
 
     /// Whether this holds memory while another request waits.
-    #[must_use]
     pub fn is_contended(&self) -> bool {
         let holds = self.units.is_some() || self.overdraft.is_some();
         holds && self.budget.waiting.load(Ordering::Acquire) > 0
@@ -169,7 +162,6 @@ pub struct ResponseBudget {
 
 impl ResponseBudget {
     /// A budget of `bytes`.
-    #[must_use]
     pub fn new(bytes: usize) -> Self {
         let units = (bytes / UNIT).clamp(1, Semaphore::MAX_PERMITS);
         Self {
@@ -178,13 +170,11 @@ impl ResponseBudget {
     }
 
     /// Returns the unreserved bytes.
-    #[must_use]
     pub fn free_bytes(&self) -> usize {
         self.units.available_permits() * UNIT
     }
 
     /// Reserves `bytes`, or as much as is available.
-    #[must_use]
     pub fn reserve(&self, bytes: usize) -> ResponseReservation {
         let mut wanted = bytes.div_ceil(UNIT);
         loop {
@@ -207,14 +197,12 @@ pub struct ResponseReservation {
 
 impl ResponseReservation {
     /// Returns the unused bytes.
-    #[must_use]
     pub fn bytes(&self) -> usize {
         self.units.num_permits() * UNIT
     }
 
     /// Charges `bytes` to this reservation until the last handle on the result is dropped.
     /// Oversized bytes (the first batch is always sent) take whatever is left.
-    #[must_use]
     pub fn fill(&mut self, bytes: Bytes) -> Bytes {
         let units = bytes.len().div_ceil(UNIT).min(self.units.num_permits());
         match self.units.split(units) {
@@ -236,44 +224,6 @@ struct Counted {
 impl AsRef<[u8]> for Counted {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
-    }
-}
-
-#[doc(hidden)]
-#[deprecated = "renamed to `ResponseBudget`"]
-pub type AnswerBudget = ResponseBudget;
-
-#[doc(hidden)]
-#[deprecated = "renamed to `Reservation`"]
-pub type Held = Reservation;
-
-#[doc(hidden)]
-#[deprecated = "renamed to `ResponseReservation`"]
-pub type Room = ResponseReservation;
-
-#[doc(hidden)]
-#[deprecated = "renamed to `MinReadRate`"]
-pub type Scarcity = MinReadRate;
-
-impl Budget {
-    #[doc(hidden)]
-    #[deprecated = "renamed to `with_min_read_rate`"]
-    pub fn with_scarcity(bytes: usize, rate: MinReadRate) -> Self {
-        Self::with_min_read_rate(bytes, rate)
-    }
-
-    #[doc(hidden)]
-    #[deprecated = "renamed to `min_read_rate`"]
-    pub const fn scarcity(&self) -> MinReadRate {
-        self.min_read_rate()
-    }
-}
-
-impl Reservation {
-    #[doc(hidden)]
-    #[deprecated = "renamed to `is_contended`"]
-    pub fn is_wanted(&self) -> bool {
-        self.is_contended()
     }
 }
 

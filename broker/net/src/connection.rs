@@ -162,7 +162,6 @@ pub enum End {
 
 impl End {
     /// Whether it counts as faulty, and is logged above debug level.
-    #[must_use]
     pub fn is_fault(&self) -> bool {
         match self {
             End::Closed | End::Idle(_) | End::Write(_) => false,
@@ -558,22 +557,6 @@ fn advance(buffers: &mut VecDeque<Bytes>, mut written: usize) {
         }
         written -= front.len();
         buffers.pop_front();
-    }
-}
-
-#[doc(hidden)]
-#[deprecated = "renamed to `Response`"]
-pub use Response as Answer;
-
-#[doc(hidden)]
-#[deprecated = "renamed to `PendingResponse`"]
-pub type PendingAnswer = PendingResponse;
-
-impl End {
-    #[doc(hidden)]
-    #[deprecated = "renamed to `is_fault`"]
-    pub fn is_complaint(&self) -> bool {
-        self.is_fault()
     }
 }
 

@@ -130,7 +130,6 @@ where
 }
 
 /// Returns the next capacity of a full `body`: at most twice the bytes received.
-#[must_use]
 pub fn next_capacity(body: &BytesMut, length: usize) -> usize {
     length.min((body.capacity() * 2).max(FIRST_ALLOCATION))
 }

@@ -48,7 +48,6 @@ pub enum TcpListener {
 
 impl TcpStream {
     /// Splits the connection into its read and write halves.
-    #[must_use]
     pub fn into_split(self) -> (OwnedReadHalf, OwnedWriteHalf) {
         match self {
             Self::Kernel(stream) => {
@@ -69,7 +68,6 @@ impl TcpStream {
 
 impl OwnedReadHalf {
     /// Returns the peer's address, if known.
-    #[must_use]
     pub fn peer(&self) -> Option<std::net::IpAddr> {
         match self {
             Self::Kernel(half) => half.peer_addr().ok().map(|address| address.ip()),

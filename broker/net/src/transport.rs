@@ -32,7 +32,6 @@ pub struct Transport(Option<Arc<dyn Handshake>>);
 
 impl Transport {
     /// Runs `handshake` on every connection.
-    #[must_use]
     pub fn secured(handshake: impl Handshake + 'static) -> Self {
         Self(Some(Arc::new(handshake)))
     }
@@ -79,7 +78,6 @@ impl std::fmt::Debug for Transport {
 }
 
 /// Splits a connection without any handshake.
-#[must_use]
 pub fn plaintext(stream: TcpStream) -> (ReadHalf, WriteHalf) {
     let (reader, writer) = stream.into_split();
     (Box::new(reader), Box::new(writer))

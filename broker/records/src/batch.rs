@@ -92,7 +92,6 @@ pub enum BatchError {
 
 impl BatchError {
     /// The Kafka error code to return to the client.
-    #[must_use]
     pub const fn code(&self) -> i16 {
         match self {
             Self::Incomplete { .. } | Self::BadLength { .. } | Self::CrcMismatch { .. } => 2,
@@ -172,19 +171,16 @@ impl BatchHeader {
     }
 
     /// Offset of the last record.
-    #[must_use]
     pub const fn last_offset(&self) -> Offset {
         self.base_offset.plus(self.last_offset_delta as i64)
     }
 
     /// Offset of the record that comes after this batch.
-    #[must_use]
     pub const fn next_offset(&self) -> Offset {
         self.base_offset.plus(self.last_offset_delta as i64 + 1)
     }
 
     /// Sequence number of the last record; numbers wrap from `i32::MAX` to 0 (KIP-98).
-    #[must_use]
     pub const fn last_sequence(&self) -> i32 {
         if self.base_sequence < 0 {
             return -1;
@@ -194,37 +190,31 @@ impl BatchHeader {
     }
 
     /// Its producer id and epoch.
-    #[must_use]
     pub const fn producer(&self) -> ProducerIdAndEpoch {
         ProducerIdAndEpoch::new(self.producer_id.get(), self.producer_epoch.get())
     }
 
     /// Whether an idempotent producer sent it.
-    #[must_use]
     pub const fn is_idempotent(&self) -> bool {
         self.producer_id.get() >= 0
     }
 
     /// Whether it belongs to a transaction.
-    #[must_use]
     pub const fn is_transactional(&self) -> bool {
         self.attributes & ATTRIBUTE_TRANSACTIONAL != 0
     }
 
     /// Whether it holds control records (transaction markers), which only brokers write.
-    #[must_use]
     pub const fn is_control(&self) -> bool {
         self.attributes & ATTRIBUTE_CONTROL != 0
     }
 
     /// Whether its timestamp type is `LogAppendTime`.
-    #[must_use]
     pub const fn is_log_append_time(&self) -> bool {
         self.attributes & ATTRIBUTE_LOG_APPEND_TIME != 0
     }
 
     /// Compression codec: 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd.
-    #[must_use]
     pub const fn compression(&self) -> i16 {
         self.attributes & ATTRIBUTE_COMPRESSION
     }
@@ -264,7 +254,6 @@ pub fn check(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
 }
 
 /// Invariant I26: whether `stored` equals `received` except for base offset and leader epoch.
-#[must_use]
 pub fn is_untouched(stored: &[u8], received: &[u8]) -> bool {
     let rest = |bytes: &[u8]| bytes.len() >= EPOCH_END;
     rest(stored)
@@ -275,7 +264,6 @@ pub fn is_untouched(stored: &[u8], received: &[u8]) -> bool {
 
 /// Iterates over the headers of consecutive batches in `bytes`, without checking CRCs. Stops after
 /// the first error.
-#[must_use]
 pub fn headers(bytes: &[u8]) -> Headers<'_> {
     Headers { rest: bytes }
 }
@@ -354,7 +342,6 @@ impl ProducedBatch {
     }
 
     /// Stamps the batch with the append time, if its topic uses `LogAppendTime`.
-    #[must_use]
     pub fn stamped(self, now: impl FnOnce() -> i64) -> Self {
         if !self.wants_append_time {
             return self;
@@ -399,19 +386,16 @@ impl ProducedBatch {
     }
 
     /// The header as sent by the producer: base offset and leader epoch are not assigned yet.
-    #[must_use]
     pub const fn header(&self) -> &BatchHeader {
         &self.header
     }
 
     /// The size of the whole batch.
-    #[must_use]
     pub const fn size(&self) -> usize {
         self.header.size
     }
 
     /// The bytes as the producer sent them.
-    #[must_use]
     pub const fn bytes(&self) -> &Bytes {
         &self.bytes
     }

@@ -59,7 +59,6 @@ impl Codec {
     ];
 
     /// Looks up a codec by number.
-    #[must_use]
     pub fn of(number: i16) -> Option<Self> {
         Some(Self::NAMED.get(usize::try_from(number).ok()?)?.1)
     }
@@ -90,7 +89,6 @@ impl Codec {
     }
 
     /// Compresses, in the form that every client reads.
-    #[must_use]
     pub fn pack(self, plain: &[u8]) -> Vec<u8> {
         const TAKEN: &str = "a Vec takes every byte";
         match self {

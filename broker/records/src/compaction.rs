@@ -13,7 +13,6 @@ use crate::records::{self, Record, UNPACKED_MAX};
 /// Offsets of one leader epoch whose batches were all removed. It is stored and replicated as an
 /// empty batch without a producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Gap {
     base: Offset,
     next: Offset,
@@ -23,7 +22,6 @@ pub struct Gap {
 
 impl Gap {
     /// The gap that removing this batch leaves.
-    #[must_use]
     pub const fn instead_of(header: &BatchHeader) -> Self {
         Self {
             base: header.base_offset,
@@ -34,13 +32,11 @@ impl Gap {
     }
 
     /// The gap that this batch stands for, if it does.
-    #[must_use]
     pub fn of(header: &BatchHeader) -> Option<Self> {
         (header.record_count == 0 && !header.is_idempotent()).then(|| Self::instead_of(header))
     }
 
     /// Joins the gap with the one that follows it, if one batch can stand for both.
-    #[must_use]
     pub fn join(self, later: Self) -> Option<Self> {
         let fits = later.next.get() - self.base.get() <= i64::from(i32::MAX);
         (self.next == later.base && self.epoch == later.epoch && fits).then(|| Self {
@@ -51,7 +47,6 @@ impl Gap {
     }
 
     /// The part within `from..to`, which must overlap it.
-    #[must_use]
     pub fn within(self, from: Offset, to: Offset) -> Self {
         Self {
             base: self.base.max(from),
@@ -61,7 +56,6 @@ impl Gap {
     }
 
     /// Encodes the gap as a batch.
-    #[must_use]
     pub fn batch(&self) -> Bytes {
         let delta = i32::try_from(self.next.get() - self.base.get() - 1).expect("checked by join");
         without_records(self.base, delta, self.epoch, self.max_timestamp, &[])
@@ -69,7 +63,6 @@ impl Gap {
 }
 
 /// Wraps `body` in a batch header, so that whatever verifies and repairs batches covers it too.
-#[must_use]
 pub fn envelope(base: Offset, body: &[u8]) -> Bytes {
     without_records(base, 0, LeaderEpoch(-1), -1, body)
 }
@@ -101,7 +94,6 @@ fn without_records(
 
 /// What is left of a batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Filtered {
     /// Every record.
     All,
@@ -112,7 +104,6 @@ pub enum Filtered {
 }
 
 /// Removes the records that `keep` rejects. A batch that cannot be decoded is left whole.
-#[must_use]
 pub fn filter(
     header: &BatchHeader,
     batch: &[u8],
@@ -151,14 +142,12 @@ pub fn filter(
 
 /// The batch without its records, which still tells its producer's epoch and sequence numbers. It
 /// belongs to no transaction.
-#[must_use]
 pub fn emptied(header: &BatchHeader, batch: &[u8]) -> Bytes {
     let attributes = header.attributes & !(ATTRIBUTE_COMPRESSION | ATTRIBUTE_TRANSACTIONAL);
     rebuilt(batch, attributes, header.max_timestamp, 0, &[])
 }
 
 /// The batch of a committed transaction as an ordinary one, which needs no marker.
-#[must_use]
 pub fn non_transactional(batch: &[u8]) -> Bytes {
     let mut bytes = batch.to_vec();
     bytes[22] &= !ATTRIBUTE_TRANSACTIONAL.to_be_bytes()[1];
@@ -166,7 +155,6 @@ pub fn non_transactional(batch: &[u8]) -> Bytes {
 }
 
 /// The batch as if its producer had not been idempotent.
-#[must_use]
 pub fn without_producer(batch: &[u8]) -> Bytes {
     /// The producer's id and epoch, and the base sequence. Each is -1 if there is none.
     const PRODUCER_FIELDS: std::ops::Range<usize> = 43..57;

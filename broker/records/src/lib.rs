@@ -5,7 +5,6 @@ pub mod admission;
 pub mod batch;
 pub mod codec;
 pub mod compaction;
-#[doc(hidden)]
 pub mod fields;
 pub mod marker;
 pub mod records;

@@ -22,7 +22,6 @@ pub const MARKER_SIZE: usize = HEADER_LEN + 1 + RECORD_LEN as usize;
 
 /// The end of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[non_exhaustive]
 pub struct Marker {
     /// The producer. Batches with a lower epoch are refused from here on.
     pub producer: ProducerIdAndEpoch,
@@ -36,7 +35,6 @@ pub struct Marker {
 
 impl Marker {
     /// Creates a marker.
-    #[must_use]
     pub const fn new(
         producer: ProducerIdAndEpoch,
         committed: bool,
@@ -52,7 +50,6 @@ impl Marker {
     }
 
     /// Encodes the marker as a batch with this timestamp.
-    #[must_use]
     pub fn batch(&self, unix_millis: i64) -> ProducedBatch {
         let mut out = Vec::with_capacity(MARKER_SIZE);
         // Base offset, length and leader epoch.
@@ -82,7 +79,6 @@ impl Marker {
     }
 
     /// Decodes the batch at the start of `bytes`, which has `header`; `None` if it is no marker.
-    #[must_use]
     pub fn parse(header: &BatchHeader, bytes: &[u8]) -> Option<Self> {
         if !header.is_control() {
             return None;

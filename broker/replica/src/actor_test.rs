@@ -10,7 +10,7 @@ use broker_log::{LogConfig, LogStore};
 use broker_meta::handle::MetadataHandle;
 use broker_replication::cluster::{PartitionMeta, Peer};
 use broker_replication::core::Settings;
-use broker_replication::follower::{FetchAnswer, LeaderSaid};
+use broker_replication::follower::{FetchAnswer, LeaderResponse};
 use broker_storage::memory::MemoryStorage;
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::records::{
@@ -217,7 +217,7 @@ impl Bench {
     }
 
     /// Broker 2, as leader, responds to the pending fetch.
-    fn respond(&mut self, said: LeaderSaid, records: Bytes, log_start: i64) {
+    fn respond(&mut self, said: LeaderResponse, records: Bytes, log_start: i64) {
         let asked = self.actor.core.position(&self.actor.log);
         let (taken, _) = oneshot::channel();
         self.turn(vec![Message::Fetched {
@@ -407,7 +407,7 @@ fn a_follower_with_a_full_disk_adopts_the_log_start_offset() {
     let store = LogStore::open_manual(config, Arc::new(disk.clone()), on_fatal).unwrap();
     let mut bench = bench_on(store, BugSet::NONE);
     bench.image(meta(2, 1, 1, &[1, 2]));
-    let said = |first, leader_hw| LeaderSaid::Records {
+    let said = |first, leader_hw| LeaderResponse::Records {
         first: Some((Offset(first), LeaderEpoch(1))),
         leader_hw: Offset(leader_hw),
     };
@@ -424,7 +424,7 @@ fn a_follower_with_a_full_disk_adopts_the_log_start_offset() {
 fn a_repair_fetch_implies_nothing_about_later_records() {
     let mut bench = damaged();
     bench.image(meta(2, 2, 2, &[1, 2]));
-    let said = LeaderSaid::Records {
+    let said = LeaderResponse::Records {
         first: Some((Offset(0), LeaderEpoch(1))),
         leader_hw: Offset(300),
     };
@@ -436,7 +436,7 @@ fn a_repair_fetch_implies_nothing_about_later_records() {
         epoch: LeaderEpoch(1),
         end: Offset(2),
     };
-    bench.respond(LeaderSaid::Diverging(end), Bytes::new(), 0);
+    bench.respond(LeaderResponse::Diverging(end), Bytes::new(), 0);
     assert_eq!(bench.end(), 2);
     // The batch's producer is known again, although it was unreadable at first.
     bench.image(meta(1, 3, 3, &[1, 2]));
@@ -448,7 +448,7 @@ fn a_repair_fetch_implies_nothing_about_later_records() {
 fn the_leaders_log_diverges_at_the_damage() {
     let mut bench = damaged();
     bench.image(meta(2, 2, 2, &[1, 2]));
-    let said = LeaderSaid::Records {
+    let said = LeaderResponse::Records {
         first: Some((Offset(0), LeaderEpoch(2))),
         leader_hw: Offset(0),
     };
@@ -462,7 +462,7 @@ fn damage_that_the_leader_has_deleted_is_deleted_here() {
     let mut bench = damaged();
     bench.image(meta(2, 2, 2, &[1, 2]));
     let log_start = Offset(4);
-    bench.respond(LeaderSaid::OutOfRange { log_start }, Bytes::new(), 4);
+    bench.respond(LeaderResponse::OutOfRange { log_start }, Bytes::new(), 4);
     assert!(!bench.actor.log.is_damaged());
     assert_eq!((bench.actor.log.log_start(), bench.end()), (log_start, 6));
 }
@@ -527,7 +527,7 @@ fn producer_state_of_deleted_batches_survives_truncation_without_a_log_read() {
         epoch: LeaderEpoch(1),
         end: Offset(2),
     };
-    bench.respond(LeaderSaid::Diverging(end), Bytes::new(), 2);
+    bench.respond(LeaderResponse::Diverging(end), Bytes::new(), 2);
     assert_eq!(bench.end(), 2);
     bench.image(meta(1, 3, 3, &[1, 2]));
     bench.produce(Acks::All, &[2]);
@@ -542,7 +542,7 @@ fn producer_state_survives_a_commit_and_deletion_in_one_response() {
     let disk = MemoryStorage::new();
     let mut bench = started(&disk, BugSet::NONE);
     bench.image(meta(2, 1, 1, &[1, 2]));
-    let said = |first, leader_hw| LeaderSaid::Records {
+    let said = |first, leader_hw| LeaderResponse::Records {
         first,
         leader_hw: Offset(leader_hw),
     };
@@ -602,7 +602,7 @@ fn a_fully_truncated_log_does_not_trust_earlier_epochs() {
     let mut bench = started(&MemoryStorage::new(), BugSet::NONE);
     bench.image(meta(2, 1, 1, &[1, 2]));
     let log_start = Offset(1);
-    bench.respond(LeaderSaid::OutOfRange { log_start }, Bytes::new(), 1);
+    bench.respond(LeaderResponse::OutOfRange { log_start }, Bytes::new(), 1);
     bench.image(meta(1, 2, 2, &[1, 2]));
     let anew = FetchOutcome::OutOfRange { log_start };
     assert_eq!(fetch_outcome(&mut bench, 2, 1, Some(1)), anew);
@@ -617,8 +617,8 @@ fn a_log_that_begins_within_a_batch_begins_with_that_batch() {
     let mut bench = started(&MemoryStorage::new(), BugSet::NONE);
     bench.image(meta(2, 1, 1, &[1, 2]));
     let log_start = Offset(1);
-    bench.respond(LeaderSaid::OutOfRange { log_start }, Bytes::new(), 1);
-    let said = LeaderSaid::Records {
+    bench.respond(LeaderResponse::OutOfRange { log_start }, Bytes::new(), 1);
+    let said = LeaderResponse::Records {
         first: Some((Offset(0), LeaderEpoch(1))),
         leader_hw: Offset(2),
     };

@@ -67,7 +67,6 @@ pub struct ViewWatch {
 
 impl ViewWatch {
     /// Whether there may be a newer view.
-    #[must_use]
     pub fn has_changed(&self) -> bool {
         self.counter.get() != self.seen
     }

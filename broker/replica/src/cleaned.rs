@@ -12,7 +12,6 @@ const TAG: i32 = 10_000;
 
 /// How far a replica has compacted a partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Cleaned {
     /// Its log is durably cleaned below this offset.
     pub here: Offset,
@@ -22,7 +21,6 @@ pub struct Cleaned {
 
 impl Cleaned {
     /// Reads it from a message's tagged fields. Without the field, nothing is cleaned.
-    #[must_use]
     pub fn of(tagged: &BTreeMap<i32, Bytes>) -> Self {
         let parse = |mut field: &[u8]| {
             Some(Self {
@@ -35,7 +33,6 @@ impl Cleaned {
     }
 
     /// Encodes it as tagged fields.
-    #[must_use]
     pub fn tagged(self) -> BTreeMap<i32, Bytes> {
         if self == Self::default() {
             return BTreeMap::new();
@@ -47,7 +44,6 @@ impl Cleaned {
     }
 
     /// Whether either offset is above that of `other`.
-    #[must_use]
     pub fn is_ahead_of(self, other: Self) -> bool {
         self.here > other.here || self.everywhere > other.everywhere
     }

@@ -21,7 +21,7 @@ use broker_meta::handle::MetadataHandle;
 use broker_net::client::{CallError, Connection};
 use broker_records::batch;
 use broker_replication::core::Settings;
-use broker_replication::follower::{FetchAnswer, FetchPosition, LeaderSaid};
+use broker_replication::follower::{FetchAnswer, FetchPosition, LeaderResponse};
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::fetch_request::{
@@ -442,7 +442,9 @@ impl Fetcher {
         // The WAL record that stores them would prevent a downgrade.
         let producers = producers.filter(|_| self.parts.meta.image().moves_replicas());
         let (said, records) = match parse_response(data) {
-            Ok((said @ LeaderSaid::OutOfRange { .. }, _)) => (said, producers.unwrap_or_default()),
+            Ok((said @ LeaderResponse::OutOfRange { .. }, _)) => {
+                (said, producers.unwrap_or_default())
+            }
             Ok(parsed) => parsed,
             Err(error) => {
                 debug!(partition = %tp, leader = %self.parts.leader, error, "fetch refused");
@@ -450,11 +452,11 @@ impl Fetcher {
                 return None;
             }
         };
-        if let LeaderSaid::Records { .. } = said {
+        if let LeaderResponse::Records { .. } = said {
             partition.report_cleaned(fetch.position.leader_epoch, self.parts.leader, cleaned);
         }
         let has_update = match said {
-            LeaderSaid::Records {
+            LeaderResponse::Records {
                 first: None,
                 leader_hw,
             } => leader_hw != fetch.hw || log_start > fetch.log_start,
@@ -484,10 +486,10 @@ impl Fetcher {
 
 /// Translates one partition's response for the core. Returns it with its records, or the error
 /// code.
-fn parse_response(data: PartitionData) -> Result<(LeaderSaid, Bytes), i16> {
+fn parse_response(data: PartitionData) -> Result<(LeaderResponse, Bytes), i16> {
     if data.error_code == ResponseError::OffsetOutOfRange.code() {
         let log_start = Offset(data.log_start_offset);
-        return Ok((LeaderSaid::OutOfRange { log_start }, Bytes::new()));
+        return Ok((LeaderResponse::OutOfRange { log_start }, Bytes::new()));
     }
     if data.error_code != 0 {
         return Err(data.error_code);
@@ -497,7 +499,7 @@ fn parse_response(data: PartitionData) -> Result<(LeaderSaid, Bytes), i16> {
             epoch: LeaderEpoch(data.diverging_epoch.epoch),
             end: Offset(data.diverging_epoch.end_offset),
         };
-        return Ok((LeaderSaid::Diverging(end), Bytes::new()));
+        return Ok((LeaderResponse::Diverging(end), Bytes::new()));
     }
     let records = data.records.unwrap_or_default();
     let first = match batch::headers(&records).next() {
@@ -506,5 +508,5 @@ fn parse_response(data: PartitionData) -> Result<(LeaderSaid, Bytes), i16> {
         Some(Err(error)) => return Err(error.code()),
     };
     let leader_hw = Offset(data.high_watermark);
-    Ok((LeaderSaid::Records { first, leader_hw }, records))
+    Ok((LeaderResponse::Records { first, leader_hw }, records))
 }

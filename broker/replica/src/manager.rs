@@ -37,7 +37,6 @@ pub struct ReplicaManager {
 
 impl ReplicaManager {
     /// Creates a manager, which has no partitions until [`ReplicaManager::run`] applies an image.
-    #[must_use]
     pub fn new(config: Arc<BrokerConfig>, meta: MetadataHandle, store: LogStore) -> Arc<Self> {
         Arc::new(Self {
             config,
@@ -53,7 +52,6 @@ impl ReplicaManager {
     }
 
     /// The current routing table. Lock-free.
-    #[must_use]
     pub fn routing(&self) -> Arc<Routing> {
         self.routing.load_full()
     }
@@ -69,19 +67,16 @@ impl ReplicaManager {
     }
 
     /// The logs of all partitions.
-    #[must_use]
     pub fn store(&self) -> &LogStore {
         &self.store
     }
 
     /// Whether this broker's disk has too little free space for new data.
-    #[must_use]
     pub fn disk_is_full(&self) -> bool {
         self.store.disk_is_full()
     }
 
     /// Counts of fired alarms, over all partitions.
-    #[must_use]
     pub fn alarms(&self) -> &AlarmCounts {
         &self.alarms
     }

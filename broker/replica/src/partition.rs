@@ -172,7 +172,6 @@ pub struct Inbox {
 
 impl Inbox {
     /// Creates an inbox with a soft limit of `limit` bytes.
-    #[must_use]
     pub fn new(limit: usize) -> Self {
         Self {
             waiting: AtomicUsize::new(0),
@@ -196,14 +195,12 @@ impl Inbox {
     }
 
     /// Bytes currently queued.
-    #[must_use]
     pub fn waiting(&self) -> usize {
         self.waiting.load(Ordering::Acquire)
     }
 
     /// Counts `bytes` until the share is dropped, which happens when the batch leaves its mailbox
     /// or the mailbox is dropped.
-    #[must_use]
     pub fn share(self: &Arc<Self>, bytes: usize) -> Share {
         self.waiting.fetch_add(bytes, Ordering::AcqRel);
         Share {
@@ -280,44 +277,37 @@ impl Partition {
     }
 
     /// The topic id and partition number.
-    #[must_use]
     pub fn tp(&self) -> TopicPartition {
         self.tp
     }
 
     /// The topic's name.
-    #[must_use]
     pub fn topic(&self) -> &str {
         &self.topic
     }
 
     /// The latest view. Lock-free.
-    #[must_use]
     pub fn view(&self) -> Arc<PartitionView> {
         self.view.load()
     }
 
     /// The latest view, and a watch for later ones. Lock-free.
-    #[must_use]
     pub fn watched_view(&self) -> (ViewWatch, Arc<PartitionView>) {
         (self.counter.watch(), self.view())
     }
 
     /// Registers `wake` to be notified by the next view that differs from `seen`. Returns the
     /// latest view, which may already differ. Lock-free.
-    #[must_use]
     pub fn park(&self, seen: Seen, wake: &Arc<Notify>) -> Arc<PartitionView> {
         self.view.park(seen, wake)
     }
 
     /// Number of fetches parked on this partition, including abandoned ones.
-    #[must_use]
     pub fn parked(&self) -> usize {
         self.view.parked()
     }
 
     /// Enqueues a producer's batch without waiting. One caller's batches keep their order.
-    #[must_use]
     pub fn append(&self, batch: ProducedBatch, acks: Acks) -> oneshot::Receiver<ProduceOutcome> {
         let (reply, response) = oneshot::channel();
         let share = self.inbox.share(batch.size());
@@ -331,7 +321,6 @@ impl Partition {
     }
 
     /// Like [`Partition::append`], but fails unless the batch gets the offset `at`.
-    #[must_use]
     pub fn append_at(
         &self,
         at: Offset,
@@ -350,7 +339,6 @@ impl Partition {
 
     /// Rejects a batch, unless it duplicates one in the log. Clocks and settings can change between
     /// a batch and its retry, and a rejection tells the client that nothing was written.
-    #[must_use]
     pub fn refuse(
         &self,
         header: BatchHeader,
@@ -368,7 +356,6 @@ impl Partition {
     }
 
     /// Enqueues a follower's fetch without waiting.
-    #[must_use]
     pub fn fetch(
         &self,
         fetch: FollowerFetch,
@@ -385,7 +372,6 @@ impl Partition {
 
     /// Enqueues the deletion of records below `before` (`None`: all committed ones) without
     /// waiting.
-    #[must_use]
     pub fn delete_records(
         &self,
         before: Option<Offset>,
@@ -405,10 +391,6 @@ impl Partition {
         let _ = self.mailbox.send(message);
     }
 }
-
-#[doc(hidden)]
-#[deprecated = "renamed to `FollowOutcome`"]
-pub use FollowOutcome as Taken;
 
 #[cfg(test)]
 mod tests {

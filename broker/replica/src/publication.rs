@@ -142,7 +142,3 @@ impl<V: Observable, W: Wake> Publication<V, W> {
         height
     }
 }
-
-#[doc(hidden)]
-#[deprecated = "renamed to `Observable`"]
-pub use Observable as Shows;

@@ -45,19 +45,16 @@ pub struct Routing {
 
 impl Routing {
     /// A topic by its name.
-    #[must_use]
     pub fn topic(&self, name: &str) -> Option<&Arc<TopicRoute>> {
         self.by_name.get(name)
     }
 
     /// A partition by its topic's name.
-    #[must_use]
     pub fn by_name(&self, topic: &str, partition: i32) -> Found<'_> {
         find(self.by_name.get(topic), partition)
     }
 
     /// A partition by its topic's id.
-    #[must_use]
     pub fn by_id(&self, topic: TopicId, partition: i32) -> Found<'_> {
         find(self.by_id.get(&topic), partition)
     }

@@ -124,7 +124,6 @@ impl PartitionView {
     ///
     /// # Panics
     /// If its offsets are inconsistent (invariant I4).
-    #[must_use]
     pub fn new(parts: ViewParts, bugs: BugSet) -> Self {
         let view = Self {
             tp: parts.log.topic_partition(),
@@ -169,7 +168,6 @@ impl PartitionView {
     }
 
     /// Whether some of this replica's records cannot be read.
-    #[must_use]
     pub fn is_damaged(&self) -> bool {
         self.is_damaged
     }
@@ -181,7 +179,6 @@ impl PartitionView {
     /// Where to note a repetition of `fetch`, which the actor has accepted before. `None` unless
     /// the follower is in the ISR and at the log end offset, where nothing but the time is new; the
     /// fetch must then be sent to the actor.
-    #[must_use]
     pub fn repeatable(&self, fetch: &leader::FollowerFetch) -> Option<&RepeatedFetch> {
         let leadership = self.leadership.as_ref()?;
         let is_recorded =
@@ -202,7 +199,6 @@ impl PartitionView {
     }
 
     /// How far this replica has compacted its log.
-    #[must_use]
     pub fn cleaned(&self) -> Cleaned {
         self.cleaning.as_ref().map(|it| it.own).unwrap_or_default()
     }
@@ -258,52 +254,44 @@ impl PartitionView {
     }
 
     /// Whether this replica leads.
-    #[must_use]
     pub fn is_leader(&self) -> bool {
         self.leadership.is_some()
     }
 
     /// The log start offset.
-    #[must_use]
     pub fn log_start(&self) -> Offset {
         self.log.log_start()
     }
 
     /// The producer state of the batches below the log start offset; empty if it is unknown.
-    #[must_use]
     pub fn deleted_producers(&self) -> bytes::Bytes {
         let oldest = self.log.producers().last();
         oldest.map(|(_, known)| known.clone()).unwrap_or_default()
     }
 
     /// The leader epoch of the log start offset. In an empty log that is the current one.
-    #[must_use]
     pub fn log_start_epoch(&self) -> LeaderEpoch {
         self.log.first_epoch().unwrap_or(self.epoch)
     }
 
     /// Total size of this replica's batches.
-    #[must_use]
     pub fn size(&self) -> u64 {
         self.log.size()
     }
 
     /// The log end offset (LEO).
-    #[must_use]
     pub fn end(&self) -> Offset {
         self.log.end()
     }
 
     /// The last stable offset: the first offset of the oldest transaction whose marker is not
     /// committed, or else the high watermark.
-    #[must_use]
     pub fn lso(&self) -> Offset {
         self.lso
     }
 
     /// Whether the high watermark may still be below what an earlier leader acknowledged. It must
     /// not be reported as the latest offset then.
-    #[must_use]
     pub fn is_hw_stale(&self) -> bool {
         let leadership = self.leadership.as_ref();
         let reports_stale = self.bugs.has(SeededBug::LatestBeforeLeso);
@@ -326,7 +314,6 @@ impl PartitionView {
 
     /// Whether a fetch at `offset` is out of range. A fetch between the high watermark and the log
     /// end offset is empty, not an error.
-    #[must_use]
     pub fn is_out_of_range(&self, offset: Offset) -> bool {
         let end = match self.bugs.has(SeededBug::RangeErrorAboveHw) {
             false => self.end(),
@@ -336,33 +323,28 @@ impl PartitionView {
     }
 
     /// Whether this view differs from `seen`. A reader checks this after registering for wakeups.
-    #[must_use]
     pub fn has_changed_since(&self, seen: Seen) -> bool {
         self.shows_else(&seen) && !self.bugs.has(SeededBug::LostWakeup)
     }
 
     /// R3: the diverging epoch, if any, for a fetcher whose record before `offset` has
     /// `last_epoch`.
-    #[must_use]
     pub fn diverged(&self, last_epoch: LeaderEpoch, offset: Offset) -> Option<EpochEnd> {
         let own = self.log.end_offset_for(last_epoch);
         leader::diverged(self.bugs, last_epoch, offset, own)
     }
 
     /// Verifies on-disk batches without exposing their bytes; see [`LogSnapshot::scrub`].
-    #[must_use]
     pub fn scrub(&self, from: Offset, bytes: usize) -> (Offset, Option<Offset>) {
         self.log.scrub(from, bytes)
     }
 
     /// The end offset of `epoch`.
-    #[must_use]
     pub fn end_offset_for(&self, epoch: LeaderEpoch) -> EpochEnd {
         self.log.end_offset_for(epoch)
     }
 
     /// The read bound for `isolation`, which is the only access to records.
-    #[must_use]
     pub fn bound(&self, isolation: Isolation) -> ReadBound<'_> {
         let up_to = match isolation {
             Isolation::Replica => self.end(),
@@ -388,7 +370,6 @@ pub struct ReadBound<'a> {
 
 impl ReadBound<'_> {
     /// The exclusive upper bound of readable offsets.
-    #[must_use]
     pub fn up_to(&self) -> Offset {
         self.up_to
     }
@@ -428,7 +409,6 @@ impl ReadBound<'_> {
 
     /// The aborted transactions that a consumer of `from..to` must know, if it reads committed
     /// ones.
-    #[must_use]
     pub fn aborted(&self, from: Offset, to: Offset) -> Vec<AbortedTransaction> {
         // Below that offset no aborted record is left, and a marker may not be either.
         let from = from.max(self.view.log.cleaner_checkpoint().cleaned_everywhere());
@@ -439,7 +419,6 @@ impl ReadBound<'_> {
     }
 
     /// Estimates the readable bytes without IO, capped at `enough`.
-    #[must_use]
     pub fn available(&self, from: Offset, enough: usize) -> usize {
         if from >= self.up_to || from < self.view.log_start() {
             return 0;
@@ -488,7 +467,6 @@ const SYNC_PERIOD: Duration = Duration::from_secs(5);
 
 impl VisibleHw {
     /// The initial state at a start.
-    #[must_use]
     pub fn new(hw: Offset, now: Duration) -> Self {
         Self {
             synced: hw,
@@ -532,7 +510,6 @@ pub struct Seen {
 
 impl Seen {
     /// The state of `view` that is visible at `isolation`.
-    #[must_use]
     pub fn of(view: &PartitionView, isolation: Isolation) -> Self {
         Self {
             isolation,
@@ -550,19 +527,6 @@ impl Observable for PartitionView {
 
     fn shows_else(&self, seen: &Seen) -> bool {
         Seen::of(self, seen.isolation) != *seen
-    }
-}
-
-#[doc(hidden)]
-impl PartitionView {
-    #[deprecated = "renamed to `has_changed_since`"]
-    pub fn is_news_to(&self, seen: Seen) -> bool {
-        self.has_changed_since(seen)
-    }
-
-    #[deprecated = "renamed to `scrub`"]
-    pub fn look_through(&self, from: Offset, bytes: usize) -> (Offset, Option<Offset>) {
-        self.scrub(from, bytes)
     }
 }
 

@@ -79,13 +79,11 @@ impl<T> ProduceWaiters<T> {
     }
 
     /// Number of parked requests.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.held.len() + self.committed.len()
     }
 
     /// Whether no request is parked.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }

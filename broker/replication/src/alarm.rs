@@ -85,13 +85,11 @@ impl AlarmWatch {
     }
 
     /// Whether the high watermark is stalled.
-    #[must_use]
     pub fn is_stalled(&self) -> bool {
         self.stalled
     }
 
     /// How many followers are far behind.
-    #[must_use]
     pub fn behind(&self) -> usize {
         self.behind.len()
     }
@@ -114,15 +112,6 @@ impl AlarmCounts {
             Change::Behind(..) => self.behind.fetch_add(1, Ordering::Relaxed),
             Change::Moves | Change::CaughtUp(_) => 0,
         };
-    }
-}
-
-// Released names.
-impl AlarmWatch {
-    #[doc(hidden)]
-    #[deprecated = "renamed to `check`"]
-    pub fn look(&mut self, limits: Limits, facts: &Facts, now: Duration) -> Vec<Change> {
-        self.check(limits, facts, now)
     }
 }
 

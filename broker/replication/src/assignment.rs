@@ -9,7 +9,6 @@ use broker_base::types::PartitionEpoch;
 
 /// R10: whether a log of assignment epoch `stored` must be emptied before the broker acts on an
 /// image that gives it `assigned`. `None` stands for a broker that is no replica.
-#[must_use]
 pub fn must_discard(
     stored: Option<PartitionEpoch>,
     assigned: Option<PartitionEpoch>,

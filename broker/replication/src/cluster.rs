@@ -40,7 +40,6 @@ pub struct PartitionMeta {
 
 impl PartitionMeta {
     /// The partition in `image`, if it exists there.
-    #[must_use]
     pub fn of(image: &MetadataImage, tp: TopicPartition) -> Option<Self> {
         let partition = image.partition(tp)?;
         let min_isr = image.topics.get(&tp.topic)?.min_isr(partition);

@@ -39,7 +39,6 @@ pub struct ReplicaCore {
 
 impl ReplicaCore {
     /// Creates a replica at startup: a follower with no leader until it receives an image.
-    #[must_use]
     pub fn new(settings: Settings, checkpoint_hw: Offset, log: &impl LogFacts) -> Self {
         let hw = FollowerHw::recovered(checkpoint_hw, log.log_start(), log.held_end());
         let role = Role::Follower(Follower::begin(
@@ -56,19 +55,16 @@ impl ReplicaCore {
     }
 
     /// The replica's fixed settings.
-    #[must_use]
     pub fn settings(&self) -> &Settings {
         &self.settings
     }
 
     /// Leader or follower.
-    #[must_use]
     pub fn role(&self) -> &Role {
         &self.role
     }
 
     /// The leader state, if this replica is the leader.
-    #[must_use]
     pub fn as_leader(&self) -> Option<&Leader> {
         match &self.role {
             Role::Leader(leader) => Some(leader),
@@ -77,7 +73,6 @@ impl ReplicaCore {
     }
 
     /// The current leader epoch.
-    #[must_use]
     pub fn epoch(&self) -> LeaderEpoch {
         match &self.role {
             Role::Leader(leader) => leader.epoch(),
@@ -86,7 +81,6 @@ impl ReplicaCore {
     }
 
     /// The latest partition epoch that this replica knows.
-    #[must_use]
     pub fn partition_epoch(&self) -> PartitionEpoch {
         match &self.role {
             Role::Leader(leader) => leader.isr().partition_epoch(),
@@ -95,7 +89,6 @@ impl ReplicaCore {
     }
 
     /// The leader, as far as this replica knows.
-    #[must_use]
     pub fn leader_id(&self) -> Option<BrokerId> {
         match &self.role {
             Role::Leader(_) => Some(self.settings.me),
@@ -104,7 +97,6 @@ impl ReplicaCore {
     }
 
     /// The high watermark as this replica knows it.
-    #[must_use]
     pub fn hw(&self) -> Offset {
         match &self.role {
             Role::Leader(leader) => leader.hw().get(),
@@ -142,7 +134,6 @@ impl ReplicaCore {
     }
 
     /// Whether the partition is offline until its logs are compared. That needs ticks.
-    #[must_use]
     pub fn is_recovering(&self) -> bool {
         self.recovery.is_some()
     }
@@ -200,7 +191,6 @@ impl ReplicaCore {
 
     /// Whether records up to `last` (inclusive), appended in leader epoch `epoch`, may be
     /// acknowledged; `None` if that epoch has ended.
-    #[must_use]
     pub fn completion(
         &self,
         epoch: LeaderEpoch,
@@ -292,7 +282,6 @@ impl ReplicaCore {
     }
 
     /// Returns the next fetch position, if this replica follows a leader or reports its log.
-    #[must_use]
     pub fn position(&self, log: &impl LogFacts) -> Option<FetchPosition> {
         if let Some(recovery) = &self.recovery {
             return recovery.position(self.settings.me, log);
@@ -305,7 +294,6 @@ impl ReplicaCore {
 
     /// Returns the log operation that a fetch response requires. After performing it, call
     /// [`ReplicaCore::followed`].
-    #[must_use]
     pub fn follow(&self, response: &FetchAnswer, log: &impl LogFacts) -> FollowStep {
         match &self.role {
             Role::Leader(_) => FollowStep::Ignore,

@@ -82,7 +82,6 @@ pub struct Follower {
 
 impl Follower {
     /// R10: starts a new epoch. Responses to fetches from older epochs will be ignored.
-    #[must_use]
     pub fn begin(
         epoch: LeaderEpoch,
         partition_epoch: PartitionEpoch,
@@ -98,25 +97,21 @@ impl Follower {
     }
 
     /// The current leader epoch.
-    #[must_use]
     pub fn epoch(&self) -> LeaderEpoch {
         self.epoch
     }
 
     /// The latest known partition epoch.
-    #[must_use]
     pub fn partition_epoch(&self) -> PartitionEpoch {
         self.partition_epoch
     }
 
     /// The leader, if there is one.
-    #[must_use]
     pub fn leader(&self) -> Option<BrokerId> {
         self.leader
     }
 
     /// The follower's high watermark.
-    #[must_use]
     pub fn hw(&self) -> FollowerHw {
         self.hw
     }
@@ -127,7 +122,6 @@ impl Follower {
     }
 
     /// M08: the truncation offset at the start of an epoch, by the rule before KIP-101.
-    #[must_use]
     pub fn truncation_at_begin(&self, settings: &Settings, log: &impl LogFacts) -> Option<Offset> {
         let to_hw = settings.bugs.has(SeededBug::TruncateToHw) && self.leader.is_some();
         (to_hw && self.hw.get() < log.log_end()).then_some(self.hw.get())
@@ -135,7 +129,6 @@ impl Follower {
 
     /// Returns the next fetch position; `None` without a leader, or until the log's tail is held
     /// (in fsync mode, the fetch offset guarantees that everything below it is durable).
-    #[must_use]
     pub fn position(&self, settings: &Settings, log: &impl LogFacts) -> Option<FetchPosition> {
         let leader = self.leader.filter(|id| *id != settings.me)?;
         if !log.is_settled() {
@@ -151,7 +144,6 @@ impl Follower {
     }
 
     /// R10 to R12: returns the log operation that a response requires.
-    #[must_use]
     pub fn step(
         &self,
         settings: &Settings,
@@ -222,7 +214,3 @@ impl Follower {
         self.hw.learn(known, log.log_start(), log.held_end())
     }
 }
-
-// Released names.
-#[doc(hidden)]
-pub use LeaderResponse as LeaderSaid;

@@ -85,7 +85,6 @@ pub struct Isr {
 
 impl Isr {
     /// Creates the ISR from the state in a metadata image.
-    #[must_use]
     pub fn committed_at(committed: BTreeSet<BrokerId>, partition_epoch: PartitionEpoch) -> Self {
         Self {
             committed,
@@ -95,31 +94,26 @@ impl Isr {
     }
 
     /// The members that the controller has committed, as far as the leader knows.
-    #[must_use]
     pub fn committed(&self) -> &BTreeSet<BrokerId> {
         &self.committed
     }
 
     /// The partition epoch of the committed ISR.
-    #[must_use]
     pub fn partition_epoch(&self) -> PartitionEpoch {
         self.partition_epoch
     }
 
     /// The pending change, if any.
-    #[must_use]
     pub fn state(&self) -> &IsrState {
         &self.state
     }
 
     /// Whether no change is pending, so that another may be proposed.
-    #[must_use]
     pub fn is_settled(&self) -> bool {
         self.state == IsrState::Committed
     }
 
     /// The follower being added, if any.
-    #[must_use]
     pub fn joiner(&self) -> Option<BrokerId> {
         match &self.state {
             IsrState::PendingExpand { joiner, .. } => Some(*joiner),
@@ -128,7 +122,6 @@ impl Isr {
     }
 
     /// Whether an attempt of the pending proposal had an unknown outcome.
-    #[must_use]
     pub fn is_indeterminate(&self) -> bool {
         match &self.state {
             IsrState::Committed => false,
@@ -139,7 +132,6 @@ impl Isr {
     }
 
     /// R6: whether `id` counts for the high watermark.
-    #[must_use]
     pub fn counts(&self, id: BrokerId, bugs: BugSet) -> bool {
         match &self.state {
             IsrState::PendingExpand { joiner, .. } if *joiner == id => {
@@ -155,7 +147,6 @@ impl Isr {
     }
 
     /// R6: the maximal ISR.
-    #[must_use]
     pub fn maximal(&self) -> BTreeSet<BrokerId> {
         let mut maximal = self.committed.clone();
         if let IsrState::PendingExpand { joiner, .. } = self.state {
@@ -196,7 +187,6 @@ impl Isr {
     }
 
     /// Returns the ISR to propose if a proposal is due, and marks it as in flight.
-    #[must_use]
     pub fn take_due(&mut self) -> Option<BTreeSet<BrokerId>> {
         let mut proposed = self.committed.clone();
         let attempt = match &mut self.state {
@@ -265,15 +255,6 @@ impl Isr {
             AlterReply::Ineligible if attempt.indeterminate => {}
             AlterReply::Ineligible => self.state = IsrState::Committed,
         }
-    }
-}
-
-// Released names.
-impl Isr {
-    #[doc(hidden)]
-    #[deprecated = "renamed to `is_indeterminate`"]
-    pub fn is_doubtful(&self) -> bool {
-        self.is_indeterminate()
     }
 }
 

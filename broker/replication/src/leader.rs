@@ -97,7 +97,6 @@ pub struct Leader {
 
 impl Leader {
     /// Starts a leader epoch, with no knowledge of the followers' progress.
-    #[must_use]
     pub fn begin(
         settings: &Settings,
         meta: &PartitionMeta,
@@ -129,37 +128,31 @@ impl Leader {
     }
 
     /// The leader epoch.
-    #[must_use]
     pub fn epoch(&self) -> LeaderEpoch {
         self.epoch
     }
 
     /// The leader epoch start offset (LESO): the log end offset when the epoch began.
-    #[must_use]
     pub fn epoch_start(&self) -> Offset {
         self.epoch_start
     }
 
     /// The high watermark.
-    #[must_use]
     pub fn hw(&self) -> LeaderHw {
         self.hw
     }
 
     /// The in-sync replicas.
-    #[must_use]
     pub fn isr(&self) -> &Isr {
         &self.isr
     }
 
     /// The minimum ISR size needed to commit records.
-    #[must_use]
     pub fn min_isr(&self) -> usize {
         self.min_isr
     }
 
     /// The state of each follower.
-    #[must_use]
     pub fn progress(&self) -> &BTreeMap<BrokerId, Progress> {
         &self.progress
     }
@@ -193,7 +186,6 @@ impl Leader {
 
     /// Whether records up to `last` (inclusive) that were appended in this epoch may be
     /// acknowledged.
-    #[must_use]
     pub fn completion(
         &self,
         settings: &Settings,
@@ -255,7 +247,6 @@ impl Leader {
 
     /// Whether the passing of time alone changes nothing: no proposal is pending, and the whole log
     /// is committed and on every ISR member.
-    #[must_use]
     pub fn is_steady(&self, log: &impl LogFacts) -> bool {
         let end = log.log_end();
         let holds_all = |(id, progress): (&BrokerId, &Progress)| {

@@ -11,7 +11,6 @@ pub mod isr;
 pub mod leader;
 pub mod producers;
 pub mod progress;
-pub mod rules;
 mod settings;
 pub mod unclean_recovery;
 pub mod watermark;

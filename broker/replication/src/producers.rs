@@ -125,7 +125,6 @@ pub struct ProducerStates {
 
 impl SequencedBatch {
     /// Extracts the producer fields of `header`; `None` if the batch is not idempotent.
-    #[must_use]
     pub fn of(header: &BatchHeader) -> Option<Self> {
         (header.producer_id.get() >= 0).then(|| Self {
             producer_id: header.producer_id,
@@ -137,7 +136,6 @@ impl SequencedBatch {
     }
 
     /// Sequence number of the last record; 0 follows 2^31-1.
-    #[must_use]
     pub fn last_sequence(&self) -> i32 {
         advance(self.base_sequence, self.records - 1)
     }
@@ -152,7 +150,6 @@ fn advance(sequence: i32, by: i32) -> i32 {
 impl ProducerStates {
     /// Creates the state for a log that starts at `log_start`. Above 0, batches were deleted, and
     /// their producer state with them.
-    #[must_use]
     pub fn for_log_starting_at(log_start: Offset) -> Self {
         Self {
             has_lost: log_start > Offset::ZERO,
@@ -184,7 +181,6 @@ impl ProducerStates {
     }
 
     /// The lowest id among the [`NEWEST_PRODUCERS_KEPT`] highest, if there are that many.
-    #[must_use]
     pub fn lowest_kept(&self) -> Option<ProducerId> {
         let mut from_highest = self.producers.keys().rev();
         from_highest.nth(NEWEST_PRODUCERS_KEPT - 1).copied()
@@ -230,7 +226,6 @@ impl ProducerStates {
     }
 
     /// An empty state that accepts any first sequence, as left by M26.
-    #[must_use]
     pub fn forgetful() -> Self {
         Self {
             has_lost: true,
@@ -239,13 +234,11 @@ impl ProducerStates {
     }
 
     /// Returns the same state with `bugs` enabled.
-    #[must_use]
     pub fn with_bugs(self, bugs: BugSet) -> Self {
         Self { bugs, ..self }
     }
 
     /// Validates `batch` before a leader appends it. Does not change the state.
-    #[must_use]
     pub fn validate(&self, batch: &SequencedBatch) -> Verdict {
         if batch.base_sequence < 0 || batch.records < 1 || batch.producer_epoch.get() < 0 {
             return Verdict::Malformed;
@@ -293,7 +286,6 @@ impl ProducerStates {
 
     /// Invariant I19: whether `fold`, rebuilt from a log whose prefix may be deleted, matches the
     /// newest part of this state.
-    #[must_use]
     pub fn agrees_with(&self, fold: &ProducerStates) -> bool {
         // Compaction changes a batch's timestamp.
         let key = |batch: &AppendedBatch| AppendedBatch {
@@ -355,7 +347,6 @@ impl ProducerStates {
 
     /// Serializes the state for [`ProducerStates::restore`], omitting batches at or above `below`,
     /// which are rebuilt from the log.
-    #[must_use]
     pub fn store(&self, below: Offset) -> Bytes {
         let mut out = BytesMut::new();
         out.put_u8(STORED_VERSION);
@@ -385,7 +376,6 @@ impl ProducerStates {
     }
 
     /// Parses the output of [`ProducerStates::store`]; `None` if it is malformed.
-    #[must_use]
     pub fn restore(mut stored: &[u8]) -> Option<Self> {
         let from = &mut stored;
         if from.len() < 2 || from.get_u8() != STORED_VERSION {
@@ -426,13 +416,11 @@ impl ProducerStates {
     }
 
     /// Whether state was lost or dropped, so that some unknown producer may have written before.
-    #[must_use]
     pub fn may_have_forgotten(&self) -> bool {
         self.has_lost || self.has_dropped
     }
 
     /// The offset after the last retained batch.
-    #[must_use]
     pub fn end(&self) -> Offset {
         let newest = |entry: &ProducerEntry| entry.batches.back().map(|batch| batch.last_offset);
         let last = self.producers.values().filter_map(newest).max();
@@ -440,13 +428,11 @@ impl ProducerStates {
     }
 
     /// The number of known producers.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.producers.len()
     }
 
     /// Whether no producer is known.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.producers.is_empty()
     }
@@ -457,7 +443,6 @@ impl ProducerStates {
     }
 
     /// Returns the state of one producer.
-    #[must_use]
     pub fn get(&self, id: ProducerId) -> Option<&ProducerEntry> {
         self.producers.get(&id)
     }
@@ -465,7 +450,6 @@ impl ProducerStates {
 
 impl ProducerEntry {
     /// The newest epoch seen.
-    #[must_use]
     pub fn epoch(&self) -> ProducerEpoch {
         self.epoch
     }

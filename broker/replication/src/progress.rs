@@ -23,7 +23,6 @@ pub struct Progress {
 
 impl Progress {
     /// Creates the state at the start of an epoch. ISR members count as caught up as of `now`.
-    #[must_use]
     pub fn begin(registered: Option<Peer>, in_isr: bool, now: Duration) -> Self {
         Self {
             registered,
@@ -33,19 +32,16 @@ impl Progress {
     }
 
     /// Its last fetch offset in this epoch; `None` blocks the high watermark.
-    #[must_use]
     pub fn offset(&self) -> Option<Offset> {
         self.offset
     }
 
     /// Whether a fetch by `epoch` comes from an incarnation that has been replaced (KIP-903).
-    #[must_use]
     pub fn is_stale(&self, epoch: BrokerEpoch) -> bool {
         self.newest().is_some_and(|newest| epoch < newest)
     }
 
     /// The broker epoch to send for it in a proposal.
-    #[must_use]
     pub fn broker_epoch(&self) -> Option<BrokerEpoch> {
         self.fetched_by
             .or(self.registered.map(|peer| peer.broker_epoch))
@@ -53,7 +49,6 @@ impl Progress {
 
     /// Whether it may be in the ISR: it is not fenced or shutting down, and its fetches came from
     /// its current incarnation.
-    #[must_use]
     pub fn is_eligible(&self) -> bool {
         self.registered.is_some_and(|peer| {
             peer.eligible
@@ -110,20 +105,17 @@ impl Progress {
     }
 
     /// R8: whether it has been behind for longer than `lag_max`, and still is.
-    #[must_use]
     pub fn lags(&self, leader_end: Offset, now: Duration, lag_max: Duration) -> bool {
         self.offset.is_none_or(|offset| offset < leader_end) && !self.is_recent(now, lag_max)
     }
 
     /// Whether it was caught up within the last `lag_max`, by a fetch in this epoch.
-    #[must_use]
     pub fn is_caught_up(&self, leader_end: Offset, now: Duration, lag_max: Duration) -> bool {
         self.offset
             .is_some_and(|offset| offset >= leader_end || self.is_recent(now, lag_max))
     }
 
     /// Whether it fetched within the last `lag_max`, in this epoch.
-    #[must_use]
     pub fn is_fetching(&self, now: Duration, lag_max: Duration) -> bool {
         self.last_fetch
             .is_some_and(|(at, _)| now.saturating_sub(at) <= lag_max)

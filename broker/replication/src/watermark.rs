@@ -12,19 +12,16 @@ pub struct LeaderHw(Offset);
 
 impl LeaderHw {
     /// A new leader starts from its high watermark as a follower, which may be stale.
-    #[must_use]
     pub fn inherit(local: FollowerHw) -> Self {
         Self(local.0)
     }
 
     /// The offset.
-    #[must_use]
     pub fn get(self) -> Offset {
         self.0
     }
 
     /// Raises it to `to`; a lower value changes nothing. Returns whether it rose.
-    #[must_use]
     pub fn raise(&mut self, to: Offset) -> bool {
         let rises = to > self.0;
         if rises {
@@ -40,26 +37,22 @@ pub struct FollowerHw(Offset);
 
 impl FollowerHw {
     /// Recovers it from the checkpoint, which may be stale or, after a lost tail, beyond the log.
-    #[must_use]
     pub fn recovered(checkpoint: Offset, log_start: Offset, own_end: Offset) -> Self {
         Self(within(checkpoint, log_start, own_end))
     }
 
     /// Converts a leader's high watermark when its leadership ends.
-    #[must_use]
     pub fn deposed(leader: LeaderHw) -> Self {
         Self(leader.0)
     }
 
     /// The offset.
-    #[must_use]
     pub fn get(self) -> Offset {
         self.0
     }
 
     /// Adopts the leader's high watermark, clamped to the local log. Returns whether it changed, in
     /// either direction.
-    #[must_use]
     pub fn learn(&mut self, leader: Offset, log_start: Offset, own_end: Offset) -> bool {
         let next = within(leader, log_start, own_end);
         let moves = next != self.0;

@@ -1,7 +1,6 @@
 //! The wall clock, used only for record timestamps. All waits and timeouts use tokio's clock.
 
 /// Milliseconds since 1970. A simulation uses the machine's clock, which starts on a fixed date.
-#[must_use]
 pub fn unix_millis() -> i64 {
     #[cfg(feature = "simulation")]
     if let Some(world) = crate::sim::world::current() {

@@ -45,7 +45,6 @@ impl<F: Future> Future for Contained<F> {
 }
 
 /// Extracts a panic's message.
-#[must_use]
 pub fn message(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().copied();
     let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));

@@ -16,11 +16,9 @@ use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-mod page;
 mod registry;
 pub mod watchdog;
 
-pub use page::{page, rows};
 pub use registry::{Entry, Lock, REGISTRY};
 
 /// Counters shared by all locks of one name.
@@ -59,7 +57,6 @@ pub struct LockStats {
 }
 
 /// Returns the statistics so far.
-#[must_use]
 pub fn lock_stats(lock: Lock) -> LockStats {
     let stats = &STATS[lock as usize];
     let nanos = |value: &AtomicU64| Duration::from_nanos(value.load(Ordering::Relaxed));
@@ -154,7 +151,6 @@ mod order {
 }
 
 /// The number of locks this thread has ever acquired. Counted in debug builds only.
-#[must_use]
 pub fn taken_here() -> u64 {
     order::taken_here()
 }
@@ -397,13 +393,6 @@ impl<T> Drop for AsyncGuard<'_, T> {
         STATS[self.mutex.lock as usize].was_held(self.since.elapsed());
     }
 }
-
-// Released names.
-#[doc(hidden)]
-#[deprecated = "renamed to `LockStats`"]
-pub type Figures = LockStats;
-#[doc(hidden)]
-pub use lock_stats as figures;
 
 #[cfg(test)]
 #[path = "locks/locks_test.rs"]

@@ -31,7 +31,6 @@ pub enum Moment {
 
 impl Moment {
     /// The name of this step of a metadata commit; `None` for other points.
-    #[must_use]
     pub fn of_commit(self) -> Option<&'static str> {
         match self {
             Self::MetaAppended => Some("meta-appended"),

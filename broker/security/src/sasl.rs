@@ -29,7 +29,6 @@ pub struct Challenge {
 }
 
 /// Handles the client's first message. `None` means failure, deliberately without a reason.
-#[must_use]
 pub fn begin(mechanism: Mechanism, users: &Users, message: &[u8]) -> Option<Step> {
     let message = str::from_utf8(message).ok()?;
     match mechanism {
@@ -86,7 +85,6 @@ fn challenge(hash: ScramHash, users: &Users, message: &str, server_nonce: &str) 
 
 impl Challenge {
     /// Verifies the client's proof against the current credentials.
-    #[must_use]
     pub fn finish(self, users: &Users, message: &[u8]) -> Option<Step> {
         let (signed, proof) = str::from_utf8(message).ok()?.rsplit_once(",p=")?;
         let mut attributes = signed.split(',');

@@ -29,7 +29,6 @@ fn algorithms(hash: ScramHash) -> (hmac::Algorithm, pbkdf2::Algorithm) {
 }
 
 /// Returns the length in bytes of a salted password, a key or a proof.
-#[must_use]
 pub fn length(hash: ScramHash) -> usize {
     algorithms(hash).0.digest_algorithm().output_len()
 }
@@ -52,7 +51,6 @@ fn equal(one: &[u8], other: &[u8]) -> bool {
 }
 
 /// Builds a credential from a salted password, as AlterUserScramCredentials carries it.
-#[must_use]
 pub fn from_salted(hash: ScramHash, salted: &[u8], salt: &[u8], iterations: u16) -> Credential {
     Credential {
         salt: salt.to_vec(),
@@ -76,7 +74,6 @@ pub(crate) fn derive(hash: ScramHash, password: &str, salt: &[u8], iterations: u
 }
 
 /// Derives a credential from a password, with a new salt.
-#[must_use]
 pub fn from_password(hash: ScramHash, password: &str) -> Credential {
     derive(hash, password, &random(), *ITERATIONS.start())
 }
@@ -89,7 +86,6 @@ pub(crate) fn decoy(hash: ScramHash, name: &str) -> Credential {
 }
 
 /// Whether `credential` was derived from `password`.
-#[must_use]
 pub fn is_password(hash: ScramHash, credential: &Credential, password: &str) -> bool {
     let derived = derive(hash, password, &credential.salt, credential.iterations);
     equal(&derived.stored_key, &credential.stored_key)

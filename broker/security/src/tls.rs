@@ -35,7 +35,6 @@ impl Tls {
     }
 
     /// Returns the acceptor for one connection.
-    #[must_use]
     pub fn acceptor(&self) -> TlsAcceptor {
         self.0.load_full().into()
     }

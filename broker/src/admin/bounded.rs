@@ -21,7 +21,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Sleep;
 
-use crate::net::TcpListener;
+use broker_net::TcpListener;
 
 /// Maximum concurrent connections.
 const MAX_CONNECTIONS: usize = 64;
@@ -43,7 +43,6 @@ pub struct BoundedListener {
 
 impl BoundedListener {
     /// Wraps `socket`.
-    #[must_use]
     pub fn new(socket: TcpListener) -> Self {
         Self {
             socket,

@@ -18,9 +18,9 @@ use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 
 use super::Shared;
-use crate::meta::command::{Applied, Command};
-use crate::meta::image::Endpoint;
-use crate::types::{BrokerId, TopicPartition};
+use broker_base::types::{BrokerId, TopicPartition};
+use broker_controller::command::{Applied, Command};
+use broker_controller::image::Endpoint;
 
 /// A request for an unclean election.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -138,7 +138,6 @@ async fn post(transport: &Transport, admin: &Endpoint, order: &Order) -> Result<
 }
 
 /// Whether a topic name can appear in a URL without escaping.
-#[must_use]
 pub fn is_plain(topic: &str) -> bool {
     let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
     !topic.is_empty() && topic.chars().all(plain)

@@ -16,16 +16,16 @@ use prometheus_client::registry::Unit;
 use tokio::sync::watch;
 
 use super::process;
-use crate::api::Context;
-use crate::locks;
-use crate::log::LogStore;
-use crate::log::metrics::{Histogram, LogMetrics};
-use crate::meta::node::MetaMetrics;
-use crate::metrics::RequestMetrics;
-use crate::net::ListenerKind;
-use crate::net::connection::Budget;
-use crate::net::listener::ListenerCounts;
-use crate::replica::view::PartitionView;
+use broker_api::Context;
+use broker_api::metrics::RequestMetrics;
+use broker_log::LogStore;
+use broker_log::metrics::{Histogram, LogMetrics};
+use broker_meta::node::MetaMetrics;
+use broker_net::ListenerKind;
+use broker_net::connection::Budget;
+use broker_net::listener::ListenerCounts;
+use broker_replica::view::PartitionView;
+use broker_runtime::locks;
 
 /// One listener's metrics.
 pub struct ListenerSources {
@@ -65,7 +65,6 @@ impl fmt::Debug for Exposition {
 
 impl Exposition {
     /// Creates a collector that reads `sources`.
-    #[must_use]
     pub fn new(sources: Arc<Sources>) -> Self {
         Self { sources }
     }
@@ -305,11 +304,10 @@ fn alarms(sources: &Sources, encoder: &mut DescriptorEncoder<'_>) -> Encoded {
 
 fn locks(encoder: &mut DescriptorEncoder<'_>) -> Encoded {
     type Figure = fn(&locks::LockStats) -> u64;
-    let micros = |span: std::time::Duration| u64::try_from(span.as_micros()).unwrap_or(u64::MAX);
     let of = |figure: &dyn Fn(&locks::LockStats) -> u64| {
         let sample = |entry: &locks::Entry| {
             let labels = vec![("lock", entry.name.to_owned())];
-            (labels, figure(&locks::figures(entry.lock)))
+            (labels, figure(&locks::lock_stats(entry.lock)))
         };
         locks::REGISTRY.iter().map(sample).collect::<Vec<_>>()
     };
@@ -326,36 +324,33 @@ fn locks(encoder: &mut DescriptorEncoder<'_>) -> Encoded {
     for (name, help, figure) in counts {
         counters(encoder, name, help, of(&figure))?;
     }
-    // Prometheus recommends seconds. The names in microseconds stay for compatibility.
-    let seconds = |samples: &[(Labels, u64)]| -> Vec<_> {
-        samples
-            .iter()
-            .map(|(labels, micros)| (labels.clone(), *micros as f64 / 1e6))
-            .collect()
+    let seconds = |span: fn(&locks::LockStats) -> std::time::Duration| {
+        locks::REGISTRY.iter().map(move |entry| {
+            let labels = vec![("lock", entry.name.to_owned())];
+            (labels, span(&locks::lock_stats(entry.lock)).as_secs_f64())
+        })
     };
-    let waited = of(&|figures| micros(figures.wait));
     let help = "Time spent waiting for the lock";
-    counters(encoder, "broker_lock_wait_seconds", help, seconds(&waited))?;
-    counters(encoder, "broker_lock_wait_microseconds", help, waited)?;
-    let longest = [
-        (
-            "broker_lock_longest_wait",
-            "Longest wait for the lock since the start",
-            of(&|figures| micros(figures.longest_wait)),
-        ),
-        (
-            "broker_lock_longest_hold",
-            "Longest time that the lock was held since the start",
-            of(&|figures| micros(figures.longest_hold)),
-        ),
-    ];
-    for (name, help, samples) in longest {
-        gauges(encoder, &format!("{name}_seconds"), help, seconds(&samples))?;
-        let samples = samples
-            .into_iter()
-            .map(|(labels, value)| (labels, signed(value)));
-        gauges(encoder, &format!("{name}_microseconds"), help, samples)?;
-    }
+    counters(
+        encoder,
+        "broker_lock_wait_seconds",
+        help,
+        seconds(|it| it.wait),
+    )?;
+    let help = "Longest wait for the lock since the start";
+    gauges(
+        encoder,
+        "broker_lock_longest_wait_seconds",
+        help,
+        seconds(|it| it.longest_wait),
+    )?;
+    let help = "Longest time that the lock was held since the start";
+    gauges(
+        encoder,
+        "broker_lock_longest_hold_seconds",
+        help,
+        seconds(|it| it.longest_hold),
+    )?;
     Ok(())
 }
 

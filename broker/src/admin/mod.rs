@@ -26,7 +26,8 @@ use tokio::sync::watch;
 
 use crate::admin::bounded::{BoundedListener, Caller};
 use crate::admin::exposition::{Exposition, Sources};
-use crate::net::{self, TcpListener};
+use broker_net;
+use broker_net::TcpListener;
 
 const UNAVAILABLE: &str = "unavailable";
 const PARTITIONS_LISTED: usize = 20;
@@ -79,7 +80,7 @@ pub(crate) fn serve_with(
         .with_state(shared)
         .into_make_service_with_connect_info::<Caller>();
     let stopped = async move {
-        net::stopped(&mut stop).await;
+        broker_net::stopped(&mut stop).await;
     };
     async move {
         let listener = BoundedListener::new(socket).with_tls(tls);
@@ -103,7 +104,6 @@ async fn authorize(
 }
 
 /// Checks whether the broker can serve clients.
-#[must_use]
 pub fn health(sources: &Sources) -> Health {
     let mut why = Vec::new();
     let id = sources.context.config.id;

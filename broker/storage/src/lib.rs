@@ -124,7 +124,6 @@ pub trait Storage: Send + Sync {
 
 /// Whether `error` means that the disk is full. Earlier writes are intact, and the operation can be
 /// retried.
-#[must_use]
 pub fn is_no_space(error: &io::Error) -> bool {
     matches!(
         error.kind(),
@@ -134,7 +133,6 @@ pub fn is_no_space(error: &io::Error) -> bool {
 
 /// Whether `error` means that the process or the machine is out of file descriptors. The operation
 /// can be retried once some are closed.
-#[must_use]
 pub fn is_no_handle(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE))
 }

@@ -146,7 +146,6 @@ fn torn(mut content: Vec<u8>, unsynced: &[Change], rng: &mut impl Rng) -> Vec<u8
 
 impl MemoryStorage {
     /// An empty, healthy disk without limits.
-    #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
@@ -165,7 +164,6 @@ impl MemoryStorage {
     }
 
     /// Mounts the same disk for the next process.
-    #[must_use]
     pub fn remount(&self) -> Self {
         Self {
             state: self.state.clone(),
@@ -174,7 +172,6 @@ impl MemoryStorage {
     }
 
     /// Returns a separate disk with the same durable content.
-    #[must_use]
     pub fn copy(&self) -> Self {
         let other = Self::new();
         let state = self.state();
@@ -214,7 +211,6 @@ impl MemoryStorage {
     }
 
     /// Whether the fuse has blown.
-    #[must_use]
     pub fn is_dead(&self) -> bool {
         self.state().fuse == Some(0)
     }
@@ -242,7 +238,6 @@ impl MemoryStorage {
     }
 
     /// Whether an injected datasync failure is still pending.
-    #[must_use]
     pub fn will_fail_datasync(&self) -> bool {
         self.state().fail_datasync
     }
@@ -264,7 +259,6 @@ impl MemoryStorage {
     }
 
     /// Reads that have failed since [`Self::fail_reads`] was last called.
-    #[must_use]
     pub fn failed_reads(&self) -> u64 {
         self.state().failed_reads
     }
@@ -313,7 +307,6 @@ impl MemoryStorage {
     }
 
     /// Every file with its size, sorted.
-    #[must_use]
     pub fn files(&self) -> Vec<(PathBuf, usize)> {
         let state = self.state();
         let sized = |(path, inode): (&PathBuf, &Arc<Mutex<Inode>>)| {
@@ -560,24 +553,6 @@ impl Storage for MemoryStorage {
             return Err(io::ErrorKind::WouldBlock.into());
         }
         Ok(Box::new(holder.clone()))
-    }
-}
-
-#[doc(hidden)]
-impl MemoryStorage {
-    #[deprecated = "renamed to `clear_faults`"]
-    pub fn mend(&self) {
-        self.clear_faults();
-    }
-
-    #[deprecated = "renamed to `cancel_datasync_failure`"]
-    pub fn spare_next_datasync(&self) -> bool {
-        self.cancel_datasync_failure()
-    }
-
-    #[deprecated = "renamed to `add_bad_sector`"]
-    pub fn wear_out(&self, path: &Path, at: u64) {
-        self.add_bad_sector(path, at);
     }
 }
 

@@ -54,7 +54,6 @@ impl RedbFile {
     }
 
     /// The policy for a full disk.
-    #[must_use]
     pub fn room(&self) -> Arc<Room> {
         self.room.clone()
     }

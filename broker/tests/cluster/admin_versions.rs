@@ -4,8 +4,8 @@
 #[allow(dead_code, reason = "other tests use the rest")]
 mod samples;
 
-use broker::net::ListenerKind;
-use broker::wire::versions;
+use broker_net::ListenerKind;
+use broker_wire::versions;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::Request;
 

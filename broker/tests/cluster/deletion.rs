@@ -1,7 +1,7 @@
 //! Retention and DeleteRecords remove the right records, and only those, from the leader and the
 //! followers.
 
-use broker::clock::unix_millis;
+use broker_runtime::clock::unix_millis;
 
 use super::disks::{OFFSET_OUT_OF_RANGE, start_at_the_next_leader};
 use crate::support::nodes::Nodes;

@@ -1,6 +1,6 @@
 //! The simulated tests cannot flake as long as their seed decides everything.
 
-use broker::clock::unix_millis;
+use broker_runtime::clock::unix_millis;
 
 use crate::platform::new_uuid;
 use crate::support::nodes::Nodes;

@@ -1,9 +1,9 @@
 //! Committed offsets while coordinators fail.
 
-use broker::chaos::seeded_bug::{BugSet, SeededBug};
-use broker::group::router::{OFFSETS_TOPIC, partition_of};
-use broker::group::turn::text;
-use broker::invariants::{Invariant, tripped};
+use broker_base::invariants::{Invariant, tripped};
+use broker_base::seeded_bug::{BugSet, SeededBug};
+use broker_coordinator::router::{OFFSETS_TOPIC, partition_of};
+use broker_group::turn::text;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };

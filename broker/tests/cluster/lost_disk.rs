@@ -1,7 +1,7 @@
 //! Both replicas of a partition are killed, and the last leader returns with an empty disk.
 
-use broker::chaos::seeded_bug::{BugSet, SeededBug};
-use broker::types::{BrokerId, Durability, TopicPartition};
+use broker_base::seeded_bug::{BugSet, SeededBug};
+use broker_base::types::{BrokerId, Durability, TopicPartition};
 use kafka_protocol::messages::ElectLeadersRequest;
 
 use crate::support::nodes::Nodes;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use broker::chaos::seeded_bug::{BugSet, SeededBug};
-use broker::log::dump::{Found, scan_log_on};
-use broker::meta::image::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
+use broker_base::seeded_bug::{BugSet, SeededBug};
+use broker_controller::image::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
+use broker_log::dump::{Found, scan_log_on};
 use kafka_protocol::ResponseError::*;
 use kafka_protocol::messages::*;
 

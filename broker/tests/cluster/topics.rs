@@ -6,8 +6,8 @@ mod samples;
 
 use std::time::Duration;
 
-use broker::chaos::seeded_bug::{BugSet, SeededBug};
-use broker::meta::image::OFFSETS_TOPIC;
+use broker_base::seeded_bug::{BugSet, SeededBug};
+use broker_controller::image::OFFSETS_TOPIC;
 use kafka_protocol::messages::*;
 
 use crate::support::admin::{SET, TOPIC};

@@ -7,13 +7,13 @@
 mod publication;
 mod sync;
 
-use publication::{Publication, Shows, Wake};
+use publication::{Observable, Publication, Wake};
 use std::sync::Arc;
 
 /// The published value: an increasing number.
 struct End(u32);
 
-impl Shows for End {
+impl Observable for End {
     type Seen = u32;
 
     fn shows_else(&self, seen: &u32) -> bool {

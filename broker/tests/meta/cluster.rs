@@ -6,11 +6,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::config::{BrokerConfig, Voter};
-use broker::meta::MetaNode;
-use broker::meta::handle::MetadataHandle;
-use broker::meta::image::MetadataImage;
-use broker::types::BrokerId;
+use broker_base::types::BrokerId;
+use broker_config::{BrokerConfig, Voter};
+use broker_controller::image::MetadataImage;
+use broker_meta::MetaNode;
+use broker_meta::handle::MetadataHandle;
 
 use crate::platform::{Disk, HOST, QuorumMember, free_port};
 use crate::support::nodes::endpoint;

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::meta::command::{Command, LogClaim, Rejected};
-use broker::meta::handle::ProposeError;
-use broker::meta::image::{Endpoint, MIN_INSYNC_REPLICAS, MetadataImage};
-use broker::meta::{MetaError, MetaOptions, start_here};
-use broker::storage::memory::MemoryStorage;
-use broker::types::{BrokerEpoch, BrokerId, Durability};
+use broker_base::types::{BrokerEpoch, BrokerId, Durability};
+use broker_controller::command::{Command, LogClaim, Rejected};
+use broker_controller::image::{Endpoint, MIN_INSYNC_REPLICAS, MetadataImage};
+use broker_meta::handle::ProposeError;
+use broker_meta::{MetaError, MetaOptions, start_here};
+use broker_storage::memory::MemoryStorage;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::cluster::Cluster;
@@ -350,7 +350,7 @@ fn invalid_traffic_on_the_controller_port_is_harmless() {
         ];
         for attack in attacks {
             let endpoint = &cluster.configs[&1].voters[0].controller;
-            let mut stream = broker::net::connect(endpoint, TIMEOUT).await.expect("open");
+            let mut stream = broker_net::connect(endpoint, TIMEOUT).await.expect("open");
             stream.write_all(&attack).await.expect("sent");
             stream.shutdown().await.expect("closed");
             let mut response = Vec::new();

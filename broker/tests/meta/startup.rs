@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::meta::{MetaOptions, start_here};
-use broker::types::BrokerId;
+use broker_base::types::BrokerId;
+use broker_meta::{MetaOptions, start_here};
 
 use super::cluster::{self, Cluster};
 use super::topics::create;
@@ -14,8 +14,8 @@ use crate::support::wait::TIMEOUT;
 async fn contradictory_settings_and_a_taken_port_are_refused_with_the_reason() {
     let mut cluster = Cluster::new(1);
     let config = cluster.configs[&1].clone();
-    let attempt = async |config: broker::config::BrokerConfig| {
-        let started = broker::meta::start(Arc::new(config), true).await;
+    let attempt = async |config: broker_config::BrokerConfig| {
+        let started = broker_meta::start(Arc::new(config), true).await;
         started.err().expect("refused").to_string()
     };
     let mut stranger = config.clone();

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use broker::meta::command::{Applied, Command, Rejected};
-use broker::meta::handle::{MetadataHandle, ProposeError};
-use broker::types::TopicId;
+use broker_base::types::TopicId;
+use broker_controller::command::{Applied, Command, Rejected};
+use broker_meta::handle::{MetadataHandle, ProposeError};
 
 use crate::platform::new_uuid;
 use crate::support::wait::wait_for;

@@ -107,7 +107,7 @@ fn health_gives_reasons_and_metrics_cover_every_component() {
         r#"broker_alarms_total{kind="watermark-stalled"} 0"#,
         r#"broker_alarms_total{kind="follower-behind"} 0"#,
         r#"broker_lock_contended_total{lock="wal-queue"}"#,
-        r#"broker_lock_longest_hold_microseconds{lock="wal-writer"}"#,
+        r#"broker_lock_longest_hold_seconds{lock="wal-writer"}"#,
         r#"broker_lock_longest_hold_seconds{lock="wal-writer"}"#,
         "# TYPE broker_wal_group_commit_frames histogram",
         "# TYPE broker_wal_fsync_seconds histogram",

@@ -191,6 +191,6 @@ fn a_file_that_cannot_be_used_is_named_and_not_quoted() {
             text.contains(expected) && !text.contains("secret"),
             "{text}"
         );
-        assert_eq!(output.status.code(), Some(broker::config::cli::EXIT_CONFIG));
+        assert_eq!(output.status.code(), Some(broker::cli::EXIT_CONFIG));
     }
 }

@@ -6,14 +6,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use broker::api::{Context, Reply, replica_fetch};
-use broker::config::BrokerConfig;
-use broker::meta::command::Command;
-use broker::meta::handle::MetadataHandle;
-use broker::net::{self, TcpListener, TcpStream};
-use broker::replica::manager::{Found, ReplicaManager};
-use broker::replica::view::PartitionView;
-use broker::types::{BrokerId, Durability, Offset};
+use broker_api::{Context, Reply, replica_fetch};
+use broker_base::types::{BrokerId, Durability, Offset};
+use broker_config::BrokerConfig;
+use broker_controller::command::Command;
+use broker_meta::handle::MetadataHandle;
+use broker_net;
+use broker_net::{TcpListener, TcpStream};
+use broker_replica::manager::{Found, ReplicaManager};
+use broker_replica::view::PartitionView;
 use bytes::{BufMut, BytesMut};
 use kafka_protocol::messages::{FetchRequest, RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable};
@@ -96,7 +97,7 @@ impl Cluster {
     /// Starts broker `id` on its disk, registers and unfences it.
     pub async fn restart(&mut self, id: i32) {
         let port = self.ports[&id];
-        let listener = until_released(|| net::bind(SocketAddr::from((HOST, port)))).await;
+        let listener = until_released(|| broker_net::bind(SocketAddr::from((HOST, port)))).await;
         let meta = self.controller.register(id, endpoint(port), endpoint(port));
         let ctx = self.context(id, meta).await;
         let gate = Arc::clone(&self.gates[&id]);

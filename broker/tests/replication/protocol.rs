@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use broker::api::{Context, Reply, fetch, offset_for_leader_epoch, produce, replica_fetch};
+use broker_api::{Context, Reply, fetch, offset_for_leader_epoch, produce, replica_fetch};
 use bytes::Bytes;
 use kafka_protocol::messages::BrokerId;
 use kafka_protocol::messages::fetch_request::{
@@ -143,7 +143,7 @@ fn followers_are_fenced_by_epoch_and_incarnation_on_their_own_listener() {
         let epoch = cluster.view(leader, 0).expect("leads").epoch.get();
         let follower = leader % 3 + 1;
         let image = ctx.meta.image();
-        let incarnation = image.brokers[&broker::types::BrokerId(follower)]
+        let incarnation = image.brokers[&broker_base::types::BrokerId(follower)]
             .epoch
             .get();
         let code = |response: FetchResponse| response.responses[0].partitions[0].error_code;
@@ -238,7 +238,7 @@ fn a_fetch_session_omits_idle_partitions_until_an_append_ends_the_long_poll() {
         let (ctx, image) = (cluster.ctx(leader), cluster.controller.image());
         let state = ReplicaState::default()
             .with_replica_id(BrokerId(id))
-            .with_replica_epoch(image.brokers[&broker::types::BrokerId(id)].epoch.get());
+            .with_replica_epoch(image.brokers[&broker_base::types::BrokerId(id)].epoch.get());
         let request = |session: i32, epoch: i32, wait_ms: i32| {
             FetchRequest::default()
                 .with_replica_state(state.clone())

@@ -4,12 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use broker::meta::command::{Applied, Command, LogClaim, Rejected};
-use broker::meta::handle::{MetadataHandle, Proposal, ProposeError};
-use broker::meta::image::{Endpoint, MIN_INSYNC_REPLICAS, MetadataImage};
-use broker::meta::latest::{self, Publisher};
-use broker::meta::state::MetadataState;
-use broker::types::{BrokerEpoch, BrokerId, TopicId};
+use broker_base::types::{BrokerEpoch, BrokerId, TopicId};
+use broker_controller::command::{Applied, Command, LogClaim, Rejected};
+use broker_controller::image::{Endpoint, MIN_INSYNC_REPLICAS, MetadataImage};
+use broker_controller::state::MetadataState;
+use broker_meta::handle::{MetadataHandle, Proposal, ProposeError};
+use broker_meta::latest;
+use broker_meta::latest::Publisher;
 use tokio::sync::mpsc;
 
 use crate::platform::new_uuid;

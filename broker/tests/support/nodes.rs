@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use broker::chaos::seeded_bug::BugSet;
-use broker::config::{BrokerConfig, Voter};
-use broker::meta::image::Endpoint;
-use broker::types::BrokerId;
+use broker_base::seeded_bug::BugSet;
+use broker_base::types::BrokerId;
+use broker_config::{BrokerConfig, Voter};
+use broker_controller::image::Endpoint;
 
 use super::client::Client;
 use crate::platform::{Broker, Disk, HOST, client_runtime, free_port};
@@ -80,14 +80,14 @@ impl Nodes {
     }
 
     /// Broker `id`'s access to the cluster's metadata.
-    pub fn metadata(&self, id: i32) -> broker::meta::handle::MetadataHandle {
+    pub fn metadata(&self, id: i32) -> broker_meta::handle::MetadataHandle {
         self.running[&id].node.metadata()
     }
 
     /// Forces an election through the new leader, as `broker elect-unclean` does.
-    pub fn elect_unclean(&self, partition: broker::types::TopicPartition, id: i32) {
+    pub fn elect_unclean(&self, partition: broker_base::types::TopicPartition, id: i32) {
         let leader = BrokerId(id);
-        let command = broker::meta::command::Command::ElectUnclean { partition, leader };
+        let command = broker_controller::command::Command::ElectUnclean { partition, leader };
         let elected = client_runtime().block_on(self.metadata(id).propose(command));
         elected.expect("it has no leader");
     }

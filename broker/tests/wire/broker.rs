@@ -4,17 +4,18 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::api::Context;
-use broker::config::BrokerConfig;
-use broker::meta::command::Command;
-use broker::meta::image::{Endpoint, Profile};
-use broker::metrics::RequestMetrics;
-use broker::net::connection::{Budget, Limits};
-use broker::net::listener::{Listener, ListenerCounts};
-use broker::net::{self, ListenerKind};
-use broker::replica::manager::ReplicaManager;
-use broker::types::BrokerId;
-use broker::wire::dispatch::Dispatcher;
+use broker_api::Context;
+use broker_api::dispatch::Dispatcher;
+use broker_api::metrics::RequestMetrics;
+use broker_base::types::BrokerId;
+use broker_config::BrokerConfig;
+use broker_controller::command::Command;
+use broker_controller::image::{Endpoint, Profile};
+use broker_net;
+use broker_net::ListenerKind;
+use broker_net::connection::{Budget, Limits};
+use broker_net::listener::{Listener, ListenerCounts};
+use broker_replica::manager::ReplicaManager;
 use tokio::sync::watch;
 
 use crate::platform::{Disk, HOST, Runtime, server_runtime};
@@ -41,7 +42,7 @@ impl Single {
     pub fn start() -> Self {
         let runtime = server_runtime();
         let disk = Disk::empty();
-        let listening = net::bind(SocketAddr::from((HOST, 0)));
+        let listening = broker_net::bind(SocketAddr::from((HOST, 0)));
         let socket = runtime.block_on(listening).expect("a port");
         let address = socket.local_addr().expect("bound");
         let controller = Arc::<Controller>::default();
@@ -76,7 +77,7 @@ impl Single {
                 write_stall: TIMEOUT,
                 after_end: TIMEOUT,
                 budget: Budget::new(64 << 20),
-                bugs: broker::chaos::seeded_bug::BugSet::NONE,
+                bugs: broker_base::seeded_bug::BugSet::NONE,
             },
             service: Arc::new(Dispatcher::new(context, kind, metrics)),
             counts: Arc::new(ListenerCounts::default()),

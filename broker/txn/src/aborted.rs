@@ -12,7 +12,6 @@ const CHUNK: usize = 128;
 
 /// The offsets of one aborted transaction in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[non_exhaustive]
 pub struct AbortedTransaction {
     /// Its producer.
     pub producer_id: ProducerId,
@@ -25,13 +24,11 @@ pub struct AbortedTransaction {
 
 impl AbortedTransaction {
     /// The offset of its marker.
-    #[must_use]
     pub const fn marker_offset(&self) -> Offset {
         self.marker_offset
     }
 
     /// Whether a transactional batch of `producer` at `offset` belongs to it.
-    #[must_use]
     pub fn covers(&self, producer: ProducerId, offset: Offset) -> bool {
         self.producer_id == producer && (self.first_offset..self.marker_offset).contains(&offset)
     }
@@ -76,13 +73,11 @@ impl AbortedIndex {
     }
 
     /// The number of entries in memory.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.full.len() * CHUNK + self.last.len()
     }
 
     /// Whether there is no entry.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -101,7 +96,6 @@ impl AbortedIndex {
     }
 
     /// Parses the output of [`Self::store`]; `None` if it is malformed.
-    #[must_use]
     pub fn restore(mut stored: &[u8]) -> Option<Self> {
         let mut index = Self::default();
         while !stored.is_empty() {

@@ -33,7 +33,6 @@ const PER_TICK: usize = 1024;
 
 /// The context of the requests that are handled at one instant and committed together.
 #[derive(Clone, Copy)]
-#[non_exhaustive]
 pub struct Turn<'a> {
     /// Monotonic time, for timeouts.
     pub now: Duration,
@@ -46,7 +45,6 @@ pub struct Turn<'a> {
 
 impl<'a> Turn<'a> {
     /// Creates the context. `coordinator_epoch` is the leader epoch of the coordinator's partition.
-    #[must_use]
     pub const fn new(
         now: Duration,
         unix_millis: i64,
@@ -66,7 +64,6 @@ impl<'a> Turn<'a> {
 
 /// A decided transaction, whose marker must be written to all its partitions.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-#[non_exhaustive]
 pub struct Decision {
     /// The transactional id.
     pub id: Arc<str>,
@@ -344,7 +341,6 @@ impl Coordinator {
     }
 
     /// The state of one transactional id.
-    #[must_use]
     pub fn get(&self, id: &str) -> Option<&Transaction> {
         self.transactions.get(id)
     }

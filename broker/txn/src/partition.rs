@@ -27,7 +27,6 @@ const MARKERS_RETAINED: usize = 10_000;
 
 /// A transaction that has records in the partition, but no marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[non_exhaustive]
 pub struct OpenTransaction {
     /// Its producer epoch.
     pub epoch: ProducerEpoch,
@@ -39,7 +38,6 @@ pub struct OpenTransaction {
 
 /// A producer's last marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[non_exhaustive]
 pub struct LastMarker {
     /// The lowest producer epoch that may still write.
     pub epoch: ProducerEpoch,
@@ -61,13 +59,11 @@ pub struct PartitionTransactions {
 
 impl PartitionTransactions {
     /// Returns the same state with `bugs` enabled.
-    #[must_use]
     pub fn with_bugs(self, bugs: BugSet) -> Self {
         Self { bugs, ..self }
     }
 
     /// Whether a transactional batch of `producer` would be the first of its transaction here.
-    #[must_use]
     pub fn needs_verification(&self, producer: ProducerIdAndEpoch) -> bool {
         !self.is_fenced(producer) && !self.continues(producer) && self.verifies()
     }
@@ -167,13 +163,11 @@ impl PartitionTransactions {
     }
 
     /// Whether the producer has neither an open transaction, nor a marker from `offset` on.
-    #[must_use]
     pub fn is_idle_since(&self, id: ProducerId, offset: Offset) -> bool {
         !self.open.contains_key(&id) && self.markers.get(&id).is_none_or(|it| it.offset < offset)
     }
 
     /// Returns the state without its open transactions.
-    #[must_use]
     pub fn without_open(mut self) -> Self {
         self.open.clear();
         self.open_by_offset.clear();
@@ -207,19 +201,16 @@ impl PartitionTransactions {
 
     /// The first offset of the oldest open transaction. In the state as of the high watermark, this
     /// is the last stable offset.
-    #[must_use]
     pub fn first_unstable_offset(&self) -> Option<Offset> {
         self.open_by_offset.keys().next().copied()
     }
 
     /// The open transactions, by producer.
-    #[must_use]
     pub fn open(&self) -> &BTreeMap<ProducerId, OpenTransaction> {
         &self.open
     }
 
     /// The last markers, by producer.
-    #[must_use]
     pub fn markers(&self) -> &BTreeMap<ProducerId, LastMarker> {
         &self.markers
     }
@@ -230,7 +221,6 @@ impl PartitionTransactions {
     }
 
     /// The offset after the last marker.
-    #[must_use]
     pub fn end(&self) -> Offset {
         let last = self.markers_by_offset.keys().next_back();
         last.map_or(Offset::ZERO, |last| last.plus(1))

@@ -14,7 +14,6 @@ pub(crate) const PARTITION_SIZE: usize = 48;
 
 /// The transaction protocol, which each request chooses by its version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[non_exhaustive]
 pub enum TransactionVersion {
     /// One producer epoch lasts for many transactions.
     V1,
@@ -34,7 +33,6 @@ pub(crate) enum State {
 
 /// One transactional id, with its current or last transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-#[non_exhaustive]
 pub struct Transaction {
     /// The identity that the producer's next request must have.
     pub producer: ProducerIdAndEpoch,
@@ -96,7 +94,6 @@ impl Transaction {
     }
 
     /// Kafka's name of the state.
-    #[must_use]
     pub fn state_name(&self) -> &'static str {
         Self::STATE_NAMES[usize::from(self.state_id())]
     }

@@ -160,7 +160,6 @@ fn take_client_id(frame: &mut Bytes) -> Result<Option<Bytes>, String> {
 }
 
 /// Encodes the frame length and header for a response of `body_length` bytes.
-#[must_use]
 pub fn response_head(
     key: ApiKey,
     version: i16,
@@ -182,7 +181,6 @@ pub fn response_head(
 ///
 /// # Panics
 /// If the frame exceeds the format's 2 GiB, which no size limit allows.
-#[must_use]
 pub fn length_field(length: usize) -> [u8; 4] {
     i32::try_from(length)
         .expect("frames are limited far below 2 GiB")

@@ -86,19 +86,16 @@ pub struct Shape {
 }
 
 /// A field that every version has.
-#[must_use]
 pub const fn always(field: Field) -> Row {
     between(0, i16::MAX, field)
 }
 
 /// A field present from `version` on.
-#[must_use]
 pub const fn since(version: i16, field: Field) -> Row {
     between(version, i16::MAX, field)
 }
 
 /// A field present in this inclusive range of versions.
-#[must_use]
 pub const fn between(since: i16, until: i16, field: Field) -> Row {
     Row {
         field,
@@ -109,7 +106,6 @@ pub const fn between(since: i16, until: i16, field: Field) -> Row {
 }
 
 /// A tagged field that the decoder knows from this version on.
-#[must_use]
 pub const fn tagged(tag: u32, since: i16, field: Field) -> Row {
     Row {
         field,
@@ -286,7 +282,6 @@ macro_rules! apis {
     ($($name:ident: $min:literal..=$max:literal, $shape:expr;)*) => {
         /// An API that the broker serves. `broker-api` matches on it exhaustively, so an API
         /// without a handler does not compile. It gains variants, and is not a stable interface.
-        #[doc(hidden)]
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Api {
             $($name,)*
@@ -297,7 +292,6 @@ macro_rules! apis {
             pub(crate) const ALL: &[(Self, i16, i16)] = &[$((Self::$name, $min, $max),)*];
 
             /// Returns `None` if the broker does not serve `key`.
-            #[must_use]
             pub const fn from_key(key: ApiKey) -> Option<Self> {
                 match key {
                     $(ApiKey::$name => Some(Self::$name),)*
@@ -313,7 +307,6 @@ macro_rules! apis {
         }
 
         /// The shape of an API's requests; `None` if the broker does not serve it.
-        #[must_use]
         pub const fn shape(key: ApiKey) -> Option<&'static Shape> {
             match key {
                 $(ApiKey::$name => Some(&$shape),)*
@@ -381,7 +374,6 @@ apis! {
 }
 
 /// Whether a shape is known: every API in the table of versions has one.
-#[must_use]
 pub const fn is_known(key: ApiKey) -> bool {
     shape(key).is_some()
 }

@@ -55,7 +55,6 @@ pub const REPLICATION: &[ApiVersionRange] = &[
 ];
 
 /// The table of a listener.
-#[must_use]
 pub const fn table(listener: ListenerKind) -> &'static [ApiVersionRange] {
     match listener {
         ListenerKind::Client => CLIENT,
@@ -64,7 +63,6 @@ pub const fn table(listener: ListenerKind) -> &'static [ApiVersionRange] {
 }
 
 /// The row of an API, if the listener has it.
-#[must_use]
 pub fn find(listener: ListenerKind, key: ApiKey) -> Option<&'static ApiVersionRange> {
     table(listener).iter().find(|row| row.key == key)
 }

@@ -33,7 +33,6 @@ pub enum Fate {
 
 impl Fate {
     /// The fate of a missing message with that ruling.
-    #[must_use]
     pub fn of(ruling: Ruling) -> Fate {
         match ruling {
             Ruling::Forbidden => Fate::Lost,
@@ -164,7 +163,6 @@ impl Accounts {
     }
 
     /// The number of messages with that fate.
-    #[must_use]
     pub fn count(&self, fate: Fate) -> u64 {
         if fate == Fate::ReadBack {
             return self.read_back;
@@ -174,7 +172,6 @@ impl Accounts {
     }
 
     /// The missing messages, the worst fate first.
-    #[must_use]
     pub fn missing(&self) -> &[Group] {
         &self.groups
     }

@@ -39,7 +39,6 @@ pub struct Comparisons {
 
 impl Comparisons {
     /// One for each destination that was checked.
-    #[must_use]
     pub fn all(facts: &Facts, losses: &ProvenLosses) -> Vec<Self> {
         let mut all = Vec::new();
         for pipeline in Pipeline::all(facts, losses) {

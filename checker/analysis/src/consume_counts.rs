@@ -53,7 +53,6 @@ struct Tally {
 }
 
 /// Counts the deliveries to subscribed consumers.
-#[must_use]
 pub fn consume_counts(history: &History) -> ConsumeCounts {
     let mut distribution = BTreeMap::new();
     let mut repeated = Vec::new();

@@ -121,7 +121,6 @@ fn limits_deletion(facts: &Facts) -> bool {
 }
 
 /// The checks that could not have failed, each with the reason.
-#[must_use]
 pub fn not_checked(
     facts: &Facts,
     evidence: &Evidence,

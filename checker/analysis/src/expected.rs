@@ -22,7 +22,6 @@ struct Claim {
 }
 
 /// The message that belongs at each of these offsets, where any was seen.
-#[must_use]
 pub fn expected_messages(
     history: &History,
     offsets: impl IntoIterator<Item = (KeyId, i64)>,

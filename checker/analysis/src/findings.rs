@@ -136,7 +136,6 @@ pub struct Findings<'j> {
 
 impl<'j> Findings<'j> {
     /// Keeps at most `limit` findings of each type in detail.
-    #[must_use]
     pub fn new(judge: &'j dyn Judge, limit: usize) -> Findings<'j> {
         Findings {
             judge,
@@ -184,7 +183,6 @@ impl<'j> Findings<'j> {
     }
 
     /// The ruling that such a finding would get.
-    #[must_use]
     pub fn rule(&self, kind: Kind, about: &About) -> Ruling {
         (about.dismissal).unwrap_or_else(|| self.judge.rule(kind, Some(about)))
     }
@@ -307,13 +305,11 @@ impl<'j> Findings<'j> {
     }
 
     /// The forbidden findings of one type.
-    #[must_use]
     pub fn get(&self, kind: Kind) -> Option<&Found> {
         self.forbidden.get(&kind)
     }
 
     /// The number of findings of one type, allowed or not.
-    #[must_use]
     pub fn total(&self, kind: Kind) -> u64 {
         let total = |found: &BTreeMap<Kind, Found>| found.get(&kind).map_or(0, |f| f.total);
         total(&self.forbidden) + total(&self.allowed)
@@ -328,7 +324,6 @@ pub struct Details<'h> {
 
 impl<'h> Details<'h> {
     /// Creates an empty builder.
-    #[must_use]
     pub fn new(history: &'h History) -> Details<'h> {
         let finding = Finding {
             details: Map::new(),
@@ -339,7 +334,6 @@ impl<'h> Details<'h> {
     }
 
     /// `key`: the key's name.
-    #[must_use]
     pub fn key(mut self, key: KeyId) -> Self {
         self.finding.key = Some(key);
         let name = self.history.keys().name(key).to_owned();
@@ -347,7 +341,6 @@ impl<'h> Details<'h> {
     }
 
     /// `value`: the message.
-    #[must_use]
     pub fn value(mut self, value: Value) -> Self {
         self.finding.value = Some(value);
         let value = self.history.values().json(value);
@@ -355,7 +348,6 @@ impl<'h> Details<'h> {
     }
 
     /// A list of messages.
-    #[must_use]
     pub fn values(self, name: &str, values: impl IntoIterator<Item = Value>) -> Self {
         let table = self.history.values();
         let values: Vec<_> = values.into_iter().map(|value| table.json(value)).collect();
@@ -363,28 +355,24 @@ impl<'h> Details<'h> {
     }
 
     /// An operation, by the index of its completion; null where there is none.
-    #[must_use]
     pub fn op(self, name: &str, op: Option<OpId>) -> Self {
         let index = op.map(|op| self.history.op(op).index);
         self.json(name, index)
     }
 
     /// Operations, by the index of their completions.
-    #[must_use]
     pub fn ops(self, name: &str, ops: &[OpId]) -> Self {
         let indices: Vec<_> = ops.iter().map(|&op| self.history.op(op).index).collect();
         self.json(name, indices)
     }
 
     /// Any other field.
-    #[must_use]
     pub fn json(mut self, name: &str, value: impl Into<Json>) -> Self {
         self.finding.details.insert(name.to_owned(), value.into());
         self
     }
 
     /// The finding.
-    #[must_use]
     pub fn finish(self) -> Finding {
         self.finding
     }

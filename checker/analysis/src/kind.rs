@@ -17,7 +17,6 @@ macro_rules! kinds {
 
             /// The file of `anomalies/` that defines it.
             #[doc(hidden)]
-            #[must_use]
             pub const fn file(self) -> &'static str {
                 match self {
                     $($(Kind::$kind)|+ => concat!(stringify!($file), ".rs"),)*

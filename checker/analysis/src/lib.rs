@@ -59,29 +59,5 @@ pub use findings::{Case, Details, Finding, Findings, Found, Judge, REASON};
 pub use kind::Kind;
 pub use run::{Evidence, run};
 
-#[doc(hidden)]
-#[deprecated = "renamed to `ListOffsetsResponse`"]
-pub type Answer = ListOffsetsResponse;
-
-#[doc(hidden)]
-#[deprecated = "renamed to `ProvenLosses`"]
-pub type Claims = ProvenLosses;
-
-#[doc(hidden)]
-#[deprecated = "renamed to `KeyResponses`"]
-pub type KeyAnswers = KeyResponses;
-
-#[doc(hidden)]
-#[deprecated = "renamed to `ReportedWatermarks`"]
-pub type NamedEnds<'f> = ReportedWatermarks<'f>;
-
-#[doc(hidden)]
-#[deprecated = "renamed to `FullRead`"]
-pub type Pass = FullRead;
-
-#[doc(hidden)]
-#[deprecated = "renamed to `FullReads`"]
-pub type Passes = FullReads;
-
 #[cfg(test)]
 mod testing;

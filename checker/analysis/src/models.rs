@@ -53,14 +53,12 @@ impl Model {
 }
 
 /// All model names, including aliases.
-#[must_use]
 pub fn names() -> Vec<&'static str> {
     let sorted: Names = MODELS.iter().flat_map(Model::spellings).collect();
     sorted.into_iter().collect()
 }
 
 /// Resolves a model's name or alias to its canonical name.
-#[must_use]
 pub fn model(name: &str) -> Option<&'static str> {
     let is_meant = |model: &&Model| model.spellings().any(|spelling| spelling == name);
     MODELS.iter().find(is_meant).map(|model| model.name)
@@ -75,13 +73,11 @@ pub fn with_cycle_type() -> impl Iterator<Item = (Kind, &'static str)> {
 
 /// The model that a `*-cycle-exists` type rules out; `None` for other types.
 #[doc(hidden)]
-#[must_use]
 pub fn of_cycle_type(kind: Kind) -> Option<&'static str> {
     with_cycle_type().find_map(|(other, model)| (other == kind).then_some(model))
 }
 
 /// Anomalies that may not occur if all these models hold.
-#[must_use]
 pub fn prohibited(models: &[&'static str]) -> Names {
     let holding = with_weaker(models.iter().copied().filter_map(model).collect());
     implying(&entries(&holding).flat_map(Model::anomalies).collect())
@@ -110,14 +106,12 @@ pub fn anomaly(name: &str) -> Result<&'static str, CheckError> {
 }
 
 /// These anomalies, and every one whose occurrence would imply one of them.
-#[must_use]
 pub fn implying(anomalies: &Names) -> Names {
     let special = |rule: &Implication, name| (rule.general == name).then_some(rule.special);
     closure(anomalies.clone(), special)
 }
 
 /// Everything that the occurrence of an anomaly implies, itself included.
-#[must_use]
 pub fn implied(anomaly: &'static str) -> Names {
     let general = |rule: &Implication, name| (rule.special == name).then_some(rule.general);
     closure([anomaly].into(), general)
@@ -142,13 +136,11 @@ fn closure(
 }
 
 /// Models that cannot hold where this one does not, itself included.
-#[must_use]
 pub fn stronger(model: &'static str) -> Names {
     with_stronger([model].into())
 }
 
 /// Models that cannot hold where these anomalies occur: the weakest of them, and the others.
-#[must_use]
 pub fn ruled_out(anomalies: impl IntoIterator<Item = &'static str>) -> (Names, Names) {
     let occurring: Names = anomalies.into_iter().flat_map(implied).collect();
     let is_violated = |model: &&Model| model.anomalies().any(|name| occurring.contains(name));
@@ -162,13 +154,11 @@ pub fn ruled_out(anomalies: impl IntoIterator<Item = &'static str>) -> (Names, N
 
 /// The strongest models that remain when these are ruled out, omitting models that prohibit no
 /// anomaly.
-#[must_use]
 pub fn standing(ruled_out: &Names) -> Vec<String> {
     standing_of(ruled_out, |_| true)
 }
 
 /// Like [`standing`], but only for models whose anomalies were all `tested`.
-#[must_use]
 pub fn standing_of(ruled_out: &Names, tested: impl Fn(&str) -> bool) -> Vec<String> {
     let mut strongest = Names::new();
     let mut covered = Names::new();

@@ -7,8 +7,6 @@
 
 mod rulings;
 
-use std::borrow::Cow;
-use std::ops::Deref;
 use std::sync::{Arc, LazyLock};
 
 use checker_base::{CheckError, Options, SubVia};
@@ -131,13 +129,11 @@ pub struct Profile {
 
 impl Profile {
     /// Whether the profile checks a type. `jepsen` checks only those of jepsen.tests.kafka.
-    #[must_use]
     pub fn judges(&self, kind: Kind) -> bool {
         self.id != ProfileId::Jepsen || !kind.is_ours()
     }
 
     /// The clause for a type.
-    #[must_use]
     pub fn clause(&self, kind: Kind) -> &'static Clause {
         CLAUSES[self.id as usize][kind as usize]
             .as_ref()
@@ -146,7 +142,6 @@ impl Profile {
 
     /// The clause that a finding violates, or that allows it, with its source. If the profile has
     /// an exception that does not apply, it is mentioned after the guarantee.
-    #[must_use]
     pub fn explain(&self, kind: Kind, allowed: bool) -> String {
         let clause = self.clause(kind);
         if allowed || clause.allowed == Allowed::Never {
@@ -186,7 +181,6 @@ impl Profile {
     /// The profile that a history names, or that fits its settings; `safe` if it has none. Profiles
     /// that excuse a broker (`one-copy`, `txn`) must be named explicitly. Otherwise the findings
     /// that they would allow are reported, with a note.
-    #[must_use]
     pub fn fitting(history: &History) -> &'static Profile {
         let name = history.config.get("profile").and_then(|name| name.as_str());
         if let Some(named) = name.and_then(|name| Profile::named(name).ok()) {
@@ -218,25 +212,6 @@ pub struct AppliedProfile {
     /// For the profiles that allow losses. Without it, any election or crash may be yet to be seen.
     timeline: Option<Arc<Timeline>>,
     compacts: bool,
-}
-
-/// An [`AppliedProfile`], or a type that stands for one. [`Dialect`] and [`Facts`] are public
-/// types, so their methods must also take the released form of a profile.
-pub trait Applied {
-    /// The profile.
-    fn applied(&self) -> Cow<'_, AppliedProfile>;
-}
-
-impl Applied for AppliedProfile {
-    fn applied(&self) -> Cow<'_, AppliedProfile> {
-        Cow::Borrowed(self)
-    }
-}
-
-impl<Pointer: Deref<Target: Applied>> Applied for Pointer {
-    fn applied(&self) -> Cow<'_, AppliedProfile> {
-        (**self).applied()
-    }
 }
 
 impl AppliedProfile {
@@ -295,7 +270,6 @@ impl AppliedProfile {
     }
 
     /// Collects the faults and elections, so that `profile` can be changed to any other.
-    #[must_use]
     pub fn with_timeline(mut self, history: &History, options: &Options) -> AppliedProfile {
         self.timeline.get_or_insert_with(|| {
             let limit = stated_recovery_limit(history, options);
@@ -305,7 +279,6 @@ impl AppliedProfile {
     }
 
     /// Adapts the profile to a run in progress, where a leader change may be observed only later.
-    #[must_use]
     pub fn while_it_runs(mut self) -> AppliedProfile {
         self.timeline = None;
         self
@@ -313,20 +286,17 @@ impl AppliedProfile {
 
     /// Whether the protocol itself may abort a transaction that is then reported as committed, so
     /// that messages which were never delivered may be missing.
-    #[must_use]
     pub fn excuses_aborts(&self) -> bool {
         self.before_kip_890 && self.profile.id == ProfileId::Txn
     }
 
     /// Whether compaction may explain findings of that type, because the history does not record
     /// which records share a record key.
-    #[must_use]
     pub fn may_be_compacted(&self, kind: Kind) -> bool {
         self.compacts && kind.is(Tag::Compaction) && self.profile.id != ProfileId::Jepsen
     }
 
     /// Like [`Profile::explain`], but cites `--anomalies` if that is why the type is forbidden.
-    #[must_use]
     pub fn explain(&self, kind: Kind, allowed: bool) -> String {
         if !allowed && self.always_forbidden.contains(&kind) {
             "--anomalies forbids it, regardless of the profile".to_owned()
@@ -337,7 +307,6 @@ impl AppliedProfile {
 }
 
 /// Whether the run's settings show that the epoch is not bumped for each transaction (KIP-890).
-#[must_use]
 pub fn before_kip_890(history: &History) -> bool {
     let version = history.config.get("transaction-version");
     version
@@ -361,9 +330,8 @@ fn subscribed(history: &History, options: &Options) -> bool {
 
 impl Dialect {
     /// The dialect that a profile uses.
-    #[must_use]
-    pub fn of(applied: &impl Applied) -> Dialect {
-        if applied.applied().profile.id == ProfileId::Jepsen {
+    pub fn of(applied: &AppliedProfile) -> Dialect {
+        if applied.profile.id == ProfileId::Jepsen {
             Dialect::Jepsen
         } else {
             Dialect::Own
@@ -374,10 +342,8 @@ impl Dialect {
 impl<'h> Facts<'h> {
     /// Derives the facts for a profile: in its dialect, and with its `acks` if the history has
     /// none.
-    #[must_use]
-    pub fn judged_by(history: &'h History, applied: &impl Applied) -> Facts<'h> {
-        let applied = applied.applied();
-        let mut facts = Facts::derive(history, Dialect::of(&applied));
+    pub fn judged_by(history: &'h History, applied: &AppliedProfile) -> Facts<'h> {
+        let mut facts = Facts::derive(history, Dialect::of(applied));
         facts.acks = applied.acks;
         facts.excuses_aborts = applied.excuses_aborts();
         facts

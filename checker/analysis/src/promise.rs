@@ -41,7 +41,6 @@ pub enum Allowed {
 
 impl Allowed {
     /// The description that `checker profiles` prints.
-    #[must_use]
     pub fn says(self) -> &'static str {
         match self {
             Allowed::Never => "forbidden",

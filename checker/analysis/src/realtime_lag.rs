@@ -85,7 +85,6 @@ impl Known {
 }
 
 /// The worst lag, or the first if several are equal; `None` if no ok poll tracked any key.
-#[must_use]
 pub fn worst(history: &History, dialect: Dialect) -> Option<RealtimeLag> {
     let mut worst: Option<RealtimeLag> = None;
     each(history, dialect, |poll| {

@@ -49,7 +49,6 @@ pub struct Evidence {
 
 impl Evidence {
     /// The ruling on any message that is missing at the end of the history.
-    #[must_use]
     pub fn ruling(&self, facts: &Facts, key: KeyId, number: u32) -> Option<Ruling> {
         let message = &facts.key(key).messages[number as usize];
         if !message.acknowledged() && !message.read() {
@@ -63,7 +62,6 @@ impl Evidence {
     }
 
     /// Whether a message is `unseen`, and nothing excuses that.
-    #[must_use]
     pub fn is_unseen(&self, key: KeyId, number: u32) -> bool {
         let ruling = self.claims.ruling(key, number);
         matches!(
@@ -74,7 +72,6 @@ impl Evidence {
 }
 
 /// Runs every analysis of the dialect.
-#[must_use]
 pub fn run<'j>(facts: &Facts, judge: &'j dyn Judge, options: &Options) -> (Findings<'j>, Evidence) {
     let watermarks = Watermarks::collect(facts.history);
     let excuses = Excuses::new(

@@ -7,7 +7,6 @@ use serde_json::{Map, Value as Json};
 use crate::findings::OPERATIONS;
 
 /// The operations that a witness names, in the order of the fields.
-#[must_use]
 pub fn points_at(witness: &Json) -> Vec<i64> {
     fn numbers(json: &Json, into: &mut Vec<i64>) {
         match json {
@@ -166,7 +165,6 @@ const FIRST: [&str; 7] = [
 const FIELDS: usize = 24;
 
 /// The fields of a witness as name and short value.
-#[must_use]
 pub fn cells(witness: &Map<String, Json>) -> Vec<(String, String)> {
     let first = FIRST.iter().filter_map(|name| witness.get_key_value(*name));
     let rest = witness

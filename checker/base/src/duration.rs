@@ -23,7 +23,6 @@ impl Unit {
     }
 
     /// Its name in the plural.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Seconds => "seconds",
@@ -32,7 +31,6 @@ impl Unit {
     }
 
     /// The help of a flag, with the unit of its bare numbers in front of any `[default: ...]`.
-    #[must_use]
     pub fn explained_in(self, help: &str) -> String {
         let (text, brackets) = help.split_at(help.find(" [").unwrap_or(help.len()));
         format!("{text}. A bare number counts {}{brackets}", self.name())
@@ -54,7 +52,6 @@ impl Unit {
     }
 
     /// Writes a duration as a number of this unit.
-    #[must_use]
     pub fn bare(self, duration: Duration) -> String {
         match self {
             Self::Seconds => duration.as_secs_f64().to_string(),
@@ -70,7 +67,6 @@ fn with_units(text: &str) -> Option<Duration> {
 }
 
 /// Writes a duration as a user would: `8h20m`.
-#[must_use]
 pub fn with_unit(duration: Duration) -> String {
     let signed = SignedDuration::try_from(duration).unwrap_or(SignedDuration::MAX);
     format!("{signed:#}").replace(' ', "")
@@ -89,14 +85,12 @@ pub struct Limits {
 
 impl Limits {
     /// For a flag whose bare numbers are seconds.
-    #[must_use]
     pub const fn seconds(least: u64, most: u64) -> Self {
         let least = Duration::from_secs(least);
         Self::new(Unit::Seconds, least, Duration::from_secs(most))
     }
 
     /// For a flag whose bare numbers are milliseconds.
-    #[must_use]
     pub const fn milliseconds(least: u64, most: u64) -> Self {
         let least = Duration::from_millis(least);
         Self::new(Unit::Milliseconds, least, Duration::from_millis(most))
@@ -113,21 +107,18 @@ impl Limits {
     }
 
     /// A longer duration without a unit was probably meant in milliseconds.
-    #[must_use]
     pub const fn plausible_up_to_seconds(mut self, seconds: u64) -> Self {
         self.most_plausible = Duration::from_secs(seconds);
         self
     }
 
     /// A shorter duration without a unit was probably meant in seconds.
-    #[must_use]
     pub const fn plausible_from_milliseconds(mut self, milliseconds: u64) -> Self {
         self.least_plausible = Duration::from_millis(milliseconds);
         self
     }
 
     /// What a number without a unit counts.
-    #[must_use]
     pub const fn unit(&self) -> Unit {
         self.unit
     }
@@ -147,7 +138,6 @@ impl Limits {
     }
 
     /// If this is a number that was probably meant in another unit, says what it means instead.
-    #[must_use]
     pub fn doubt(&self, text: &str) -> Option<String> {
         let has_unit = text.parse::<f64>().is_err();
         let duration = self.parse(text).ok()?;

@@ -78,7 +78,6 @@ fn instead(reason: &std::io::Error) -> &'static str {
 
 impl CheckError {
     /// The process's exit code for this error (history.md): 64 usage, 65 bad input, 70 internal.
-    #[must_use]
     pub fn exit_code(&self) -> i32 {
         match self {
             CheckError::Usage(_) => 64,

@@ -1,6 +1,7 @@
 //! Utilities for every crate of the checker: options, errors, text formatting, threads and memory.
 //! Nothing here depends on histories.
 
+mod conclusion;
 pub mod duration;
 pub mod error;
 pub mod marks;
@@ -10,5 +11,6 @@ pub mod parallel;
 pub mod suggest;
 pub mod text;
 
+pub use conclusion::Conclusion;
 pub use error::CheckError;
 pub use options::{Model, Options, SubVia};

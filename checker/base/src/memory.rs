@@ -30,7 +30,6 @@ const SHARE: (u64, u64) = (4, 5);
 
 /// The number of bytes that a check may use: most of the memory available to both the system and
 /// the process's cgroup. Effectively unlimited if neither reports it.
-#[must_use]
 pub fn available() -> u64 {
     let read = |path: &str| std::fs::read_to_string(path).ok();
     let number = |path: &str| read(path)?.trim().parse::<u64>().ok();

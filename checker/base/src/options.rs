@@ -45,7 +45,6 @@ macro_rules! options {
         impl Options {
             $(
                 #[doc = concat!("Sets [`Options::", stringify!($field), "`].")]
-                #[must_use]
                 pub fn $with(mut self, $field: $given) -> Options {
                     self.$field = $field.into();
                     self
@@ -88,7 +87,6 @@ options! {
 impl Options {
     /// These options as a verdict records them, unless they are the default ones. A verdict has its
     /// profile anyway, and the memory belongs to a machine.
-    #[must_use]
     pub fn unusual(&self) -> Option<Options> {
         let recorded = self.clone().with_profile("").with_memory(None);
         (recorded != Options::default()).then_some(recorded)

@@ -5,7 +5,6 @@ const LISTED: usize = 80;
 
 /// The error message for an unknown `name` of kind `what`. Suggests the closest name and lists the
 /// valid ones.
-#[must_use]
 pub fn unknown(what: &str, name: &str, names: &[&str]) -> String {
     let mut all = names[..names.len().min(LISTED)].join(", ");
     if names.len() > LISTED {
@@ -18,7 +17,6 @@ pub fn unknown(what: &str, name: &str, names: &[&str]) -> String {
 }
 
 /// The name closest to `given`, ignoring case, if it is close enough to be a typo.
-#[must_use]
 pub fn nearest<'a>(given: &str, names: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let names = names.into_iter().map(|name| (distance(given, name), name));
     names

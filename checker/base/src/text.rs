@@ -6,7 +6,6 @@ use serde_json::Value as Json;
 ///
 /// Besides the five markup characters, it replaces characters that could control a terminal or
 /// reorder a line: control characters and Unicode direction overrides.
-#[must_use]
 pub fn escape(text: &str) -> String {
     let mut out = String::with_capacity(text.len() + 8);
     for c in text.chars() {
@@ -24,7 +23,6 @@ pub fn escape(text: &str) -> String {
 }
 
 /// Replaces control characters and direction overrides with visible characters.
-#[must_use]
 pub fn visible(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
@@ -38,7 +36,6 @@ pub fn visible(text: &str) -> String {
 
 /// Neutralizes CI runner commands. GitHub's and Azure's runners execute lines that begin with `::`,
 /// and `##[` or `##vso[` anywhere. JSON keeps its meaning.
-#[must_use]
 pub fn without_runner_commands(text: &str) -> String {
     let lines = text.split_inclusive(['\n', '\r']).flat_map(|line| {
         let is_command = line.trim_start().starts_with("::");
@@ -67,7 +64,6 @@ fn push_visible(out: &mut String, c: char) {
 }
 
 /// Truncates text to `most` characters, and adds an ellipsis if it was longer.
-#[must_use]
 pub fn clip(text: &str, most: usize) -> String {
     match text.char_indices().nth(most) {
         Some((cut, _)) => format!("{}…", &text[..cut]),
@@ -76,7 +72,6 @@ pub fn clip(text: &str, most: usize) -> String {
 }
 
 /// Like [`clip`], but keeps the beginning and the end, for names that differ there.
-#[must_use]
 pub fn clip_middle(text: &str, most: usize) -> String {
     let count = text.chars().count();
     if count <= most {
@@ -89,7 +84,6 @@ pub fn clip_middle(text: &str, most: usize) -> String {
 }
 
 /// Formats a count with thin spaces between groups of three digits: `104 212`.
-#[must_use]
 pub fn count(n: u64) -> String {
     let digits = n.to_string();
     let mut out = String::with_capacity(digits.len() + digits.len() / 3 * 3);
@@ -103,14 +97,12 @@ pub fn count(n: u64) -> String {
 }
 
 /// `1 message`, `2 messages`.
-#[must_use]
 pub fn plural(n: u64, one: &str, many: &str) -> String {
     format!("{} {}", count(n), if n == 1 { one } else { many })
 }
 
 /// A duration in ns with three significant digits and a unit: `870 µs`, `12.5 ms`, `6.21 s`,
 /// `3 min 20 s`.
-#[must_use]
 pub fn duration(ns: i64) -> String {
     let sign = if ns < 0 { "-" } else { "" };
     let ns = ns.unsigned_abs();
@@ -132,7 +124,6 @@ pub fn duration(ns: i64) -> String {
 }
 
 /// Like [`duration`], for milliseconds.
-#[must_use]
 pub fn millis(ms: u64) -> String {
     duration(i64::try_from(ms.saturating_mul(1_000_000)).unwrap_or(i64::MAX))
 }
@@ -153,7 +144,6 @@ fn significant(x: f64, unit: &str) -> String {
 }
 
 /// Formats a time since the start of the run: `14.23 s`.
-#[must_use]
 pub fn moment(ns: i64) -> String {
     if ns < 0 {
         return "—".to_owned();
@@ -162,7 +152,6 @@ pub fn moment(ns: i64) -> String {
 }
 
 /// A number for an axis: `0`, `250`, `1.5k`, `20k`, `3M`.
-#[must_use]
 pub fn axis_number(x: f64) -> String {
     let (x, unit) = match x.abs() {
         a if a >= 1e9 => (x / 1e9, "G"),
@@ -176,7 +165,6 @@ pub fn axis_number(x: f64) -> String {
 }
 
 /// Formats a message's value, which may be `null`.
-#[must_use]
 pub fn message_value(json: &Json) -> String {
     match json {
         Json::Null => "null".to_owned(),
@@ -185,7 +173,6 @@ pub fn message_value(json: &Json) -> String {
 }
 
 /// Formats JSON as plain text: lists with commas, strings without quotes.
-#[must_use]
 pub fn in_words(json: &Json) -> String {
     match json {
         Json::Null => String::new(),
@@ -211,7 +198,6 @@ pub fn in_words(json: &Json) -> String {
 }
 
 /// The text with its first letter in upper case.
-#[must_use]
 pub fn capitalised(text: &str) -> String {
     let mut letters = text.chars();
     let first = letters.next().into_iter().flat_map(char::to_uppercase);
@@ -219,7 +205,6 @@ pub fn capitalised(text: &str) -> String {
 }
 
 /// A sentence as a part of another. A name such as `DeleteTopics` keeps its capital.
-#[must_use]
 pub fn as_clause(sentence: &str) -> String {
     let sentence = sentence.trim_end_matches('.');
     match sentence.split_once(' ') {

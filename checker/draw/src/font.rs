@@ -22,7 +22,6 @@ fn scale(font: &FontRef<'static>, size: f64) -> PxScale {
 }
 
 /// Width of a line of text whose em square has `size` pixels.
-#[must_use]
 pub fn width(text: &str, size: f64, bold: bool) -> f64 {
     let font = face(bold);
     let scaled = font.as_scaled(scale(font, size));
@@ -32,7 +31,6 @@ pub fn width(text: &str, size: f64, bold: bool) -> f64 {
 }
 
 /// Truncates the text with an ellipsis to at most `room` pixels.
-#[must_use]
 pub fn fit(text: &str, size: f64, bold: bool, room: f64) -> String {
     if width(text, size, bold) <= room {
         return text.to_owned();

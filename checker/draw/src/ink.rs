@@ -121,7 +121,6 @@ impl FaultInk {
     ];
 
     /// The hatch of this kind.
-    #[must_use]
     pub fn hatch(self) -> Hatch {
         match self {
             FaultInk::Partition => Hatch::Rising(self),
@@ -135,7 +134,6 @@ impl FaultInk {
 
 impl Hatch {
     /// The ink of the lines.
-    #[must_use]
     pub fn ink(self) -> Ink {
         let (Hatch::Rising(ink)
         | Hatch::Falling(ink)
@@ -146,7 +144,6 @@ impl Hatch {
     }
 
     /// Which lines it has: rising, falling, vertical, horizontal.
-    #[must_use]
     pub fn lines(self) -> [bool; 4] {
         match self {
             Hatch::Rising(_) => [true, false, false, false],
@@ -185,13 +182,11 @@ impl Ink {
     }
 
     /// The name of its variable and class in the style sheet.
-    #[must_use]
     pub fn name(self) -> &'static str {
         self.row().0
     }
 
     /// Red, green and blue.
-    #[must_use]
     pub fn rgb(self, theme: Theme) -> (u8, u8, u8) {
         let (_, light, dark) = self.row();
         let hex = match theme {
@@ -207,7 +202,6 @@ fn rows() -> impl Iterator<Item = &'static Row> {
 }
 
 /// Declarations of the variables of one theme, for a style sheet.
-#[must_use]
 pub fn variables(theme: Theme) -> String {
     rows().fold(String::new(), |mut css, (name, light, dark)| {
         let hex = match theme {
@@ -220,7 +214,6 @@ pub fn variables(theme: Theme) -> String {
 }
 
 /// The CSS classes that apply the colour variables to pictures.
-#[must_use]
 pub fn classes() -> String {
     rows().fold(String::new(), |mut css, (name, ..)| {
         let _ = write!(

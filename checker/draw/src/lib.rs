@@ -32,13 +32,11 @@ pub struct Frame {
 
 impl Frame {
     /// Right edge.
-    #[must_use]
     pub fn right(&self) -> f64 {
         self.x + self.w
     }
 
     /// Bottom edge.
-    #[must_use]
     pub fn bottom(&self) -> f64 {
         self.y + self.h
     }
@@ -57,7 +55,6 @@ pub struct Fill {
 
 impl Fill {
     /// A plain fill.
-    #[must_use]
     pub fn plain(ink: Ink, alpha: f64) -> Fill {
         Fill {
             ink,
@@ -82,7 +79,6 @@ pub enum Dash {
 
 impl Dash {
     /// Lengths of line and gap, in CSS pixels; none for a solid line.
-    #[must_use]
     pub fn lengths(self) -> Option<(f64, f64)> {
         match self {
             Dash::Solid => None,
@@ -184,9 +180,6 @@ pub enum OnZoom {
     /// It is a tick of the time axis, and is redrawn.
     Ticks,
 }
-
-#[doc(hidden)]
-pub use OnZoom as Place;
 
 /// A shape with its behaviour in the page.
 #[derive(Clone, Debug, PartialEq)]
@@ -329,37 +322,31 @@ impl TextStyle {
     };
 
     /// The same with another alignment.
-    #[must_use]
     pub fn anchored(self, anchor: Anchor) -> TextStyle {
         TextStyle { anchor, ..self }
     }
 
     /// The same in another colour.
-    #[must_use]
     pub fn inked(self, ink: Ink) -> TextStyle {
         TextStyle { ink, ..self }
     }
 
     /// The same in another size.
-    #[must_use]
     pub fn sized(self, size: f64) -> TextStyle {
         TextStyle { size, ..self }
     }
 
     /// The same with the background cleared around it.
-    #[must_use]
     pub fn haloed(self) -> TextStyle {
         TextStyle { halo: true, ..self }
     }
 
     /// The same in bold.
-    #[must_use]
     pub fn bold(self) -> TextStyle {
         TextStyle { bold: true, ..self }
     }
 
     /// Creates a text shape at a point on the baseline.
-    #[must_use]
     pub fn at(self, at: Point, text: impl Into<String>) -> Shape {
         Shape::Text {
             at,
@@ -373,12 +360,7 @@ impl TextStyle {
     }
 
     /// The text's width in the widest font that will render it.
-    #[must_use]
     pub fn width(self, text: &str) -> f64 {
         font::width(text, self.size, self.bold)
     }
 }
-
-#[doc(hidden)]
-#[deprecated = "renamed to `TextStyle`"]
-pub type Words = TextStyle;

@@ -12,7 +12,6 @@ use crate::ink::{self, FaultInk, Hatch};
 use crate::{Anchor, Fill, Frame, Item, Mark, OnZoom, Point, Scene, Shape, Theme};
 
 /// Writes the picture. `id` must be unique within the page: the clip path is named after it.
-#[must_use]
 pub fn draw(scene: &Scene, id: &str) -> String {
     let (width, height) = scene.size;
     let mut out = String::with_capacity(16 * 1024);
@@ -50,7 +49,6 @@ pub fn draw(scene: &Scene, id: &str) -> String {
 }
 
 /// The picture as a standalone SVG file, in the colours of a theme.
-#[must_use]
 pub fn document(scene: &Scene, theme: Theme) -> String {
     let drawn = draw(scene, "picture");
     let style = format!(
@@ -64,7 +62,6 @@ pub fn document(scene: &Scene, theme: Theme) -> String {
 }
 
 /// The patterns that hatches refer to; once per page.
-#[must_use]
 pub fn patterns() -> String {
     let mut out = String::from(
         "<svg class=\"defs\" width=\"0\" height=\"0\" aria-hidden=\"true\" focusable=\"false\"><defs>",

@@ -189,11 +189,7 @@ fn draw_node(scene: &mut Scene, operations: &Operations, index: i64, at: usize, 
     let who = match operations.op(index) {
         Some(op) => {
             let process = operations.history.client_name(op);
-            format!(
-                "{process}, {}, {}",
-                function(operations.history, op),
-                outcome(op)
-            )
+            format!("{process}, {}, {}", function(op), outcome(op))
         }
         None => String::new(),
     };

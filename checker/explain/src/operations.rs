@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use checker_base::text::moment;
-use checker_history::{Function, History, Op, OpId, Outcome, named, observation};
+use checker_history::{Function, History, Op, OpId, Outcome, observation};
 use serde::Serialize;
 use serde_json::{Map, Value as Json};
 
@@ -33,7 +33,6 @@ pub struct Operation {
 
 impl Operation {
     /// [`Operation::process`] for readers: `producer 3` instead of `process 3`.
-    #[must_use]
     pub fn who(&self) -> String {
         match self.process.strip_prefix("process ") {
             Some(number) => format!("{} {number}", Function::role_of(self.f)),
@@ -85,7 +84,7 @@ impl<'h> Operations<'h> {
         format!(
             "operation {index} ({}, {}, {}{at})",
             self.history.client_name(op),
-            function(self.history, op),
+            function(op),
             outcome(op)
         )
     }
@@ -100,7 +99,7 @@ pub fn recorded(history: &History, mut ids: Vec<OpId>) -> Vec<Operation> {
         index: op.index,
         process: part.process(op.process).to_string(),
         outcome: outcome(op),
-        f: function(&part, op),
+        f: function(op),
         invoked: op.invoked.time,
         completed: op.completed.time,
         value,
@@ -120,11 +119,10 @@ pub fn outcome(op: &Op) -> &'static str {
     }
 }
 
-pub fn function(history: &History, op: &Op) -> &'static str {
+pub fn function(op: &Op) -> &'static str {
     match op.function {
-        // Named operations and observations are the only such operations that the history keeps.
-        Function::Other => named::operation(history.function_name(op))
-            .map_or(observation::OBSERVATION, |operation| operation.name),
+        // The history keeps no other such operation.
+        Function::Other => observation::OBSERVATION,
         function => function.name(),
     }
 }

@@ -51,7 +51,6 @@ struct Part {
 
 impl Witness {
     /// Its operations by the index of their completions.
-    #[must_use]
     pub fn indices(&self, history: &History) -> Vec<i64> {
         let ops = self.operations.iter();
         ops.map(|&id| history.op(id).index).collect()

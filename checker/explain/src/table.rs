@@ -82,7 +82,6 @@ const ROW_HEAD: TextStyle = TextStyle {
 
 impl Table {
     /// Draws the table.
-    #[must_use]
     pub fn draw(&self) -> Scene {
         let heads = self.rows.iter().map(|row| self.head(row).width(&row.head));
         let head = heads.fold(HEAD.0, f64::max).min(HEAD.1);

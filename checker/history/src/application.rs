@@ -77,7 +77,6 @@ pub enum Aggregate {
 
 impl Aggregate {
     /// `count`, `sum` or `latest`.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Count => "count",
@@ -111,13 +110,11 @@ pub struct Destination {
 
 impl Destination {
     /// Whether no input may arrive twice.
-    #[must_use]
     pub fn is_exactly_once(&self) -> bool {
         self.guarantee.as_deref() == Some(EXACTLY_ONCE)
     }
 
     /// `topic billing`, or `output 2` if it has no named topic and this position.
-    #[must_use]
     pub fn name(&self, position: usize) -> String {
         match self.topics.is_empty() {
             true => format!("output {}", position + 1),
@@ -156,14 +153,12 @@ pub struct Total<'h> {
 
 /// How much adding this amount may change a sum by rounding, in whatever order it is added.
 /// Integers of ordinary size add up exactly.
-#[must_use]
 pub fn rounding_of(amount: f64) -> f64 {
     let is_exact = amount.fract() == 0.0 && amount.abs() < 1e9;
     if is_exact { 0.0 } else { amount.abs() * 1e-9 }
 }
 
 /// The position of the destination that an observation or a finding concerns.
-#[must_use]
 pub fn destination_in(fields: &Json) -> usize {
     fields["output"].as_u64().unwrap_or(0) as usize
 }
@@ -188,7 +183,6 @@ pub struct Output<'h> {
 
 impl<'h> Output<'h> {
     /// The topic of its partition.
-    #[must_use]
     pub fn topic(&self) -> &'h str {
         let parts = self.partition.rsplit_once('-');
         parts.map_or(self.partition, |(topic, _)| topic)
@@ -207,28 +201,24 @@ fn records(observation: &Json) -> impl Iterator<Item = (&str, &Json)> {
 
 impl History {
     /// The application's promise, if the run checks a pipeline.
-    #[must_use]
     pub fn guarantee(&self) -> Option<&str> {
         let named = self.config.get(GUARANTEE)?.as_str();
         named.filter(|it| [AT_LEAST_ONCE, EXACTLY_ONCE].contains(it))
     }
 
     /// Whether a user's command ran beside the history's own clients.
-    #[must_use]
     pub fn has_application(&self) -> bool {
         let command = self.config.get(COMMAND).and_then(Json::as_str);
         command.is_some_and(|it| !it.is_empty()) || self.guarantee().is_some()
     }
 
     /// The setting [`DESTINATIONS`], if it is valid.
-    #[must_use]
     pub fn declared_destinations(&self) -> Option<Vec<Destination>> {
         let declared = Vec::<Destination>::deserialize(self.config.get(DESTINATIONS)?).ok()?;
         (!declared.is_empty()).then_some(declared)
     }
 
     /// The destinations of a pipeline, in which the run's settings fill the gaps.
-    #[must_use]
     pub fn destinations(&self) -> Vec<Destination> {
         let Some(of_run) = self.guarantee() else {
             return Vec::new();
@@ -304,7 +294,6 @@ impl History {
     }
 
     /// What a source has listed as sent: the observation, and the number and id of each input.
-    #[must_use]
     pub fn sent_by_source(&self) -> Option<(OpId, Vec<(i64, &str)>)> {
         let listed = self.observed(SENT).last()?;
         let ids = listed.value["ids"].as_array().into_iter().flatten();
@@ -313,13 +302,11 @@ impl History {
     }
 
     /// Whether outputs must keep the order of their inputs.
-    #[must_use]
     pub fn promises_order(&self) -> bool {
         self.config.get(IN_ORDER) == Some(&Json::Bool(true))
     }
 
     /// Whether this key is a partition of the topic that the application reads.
-    #[must_use]
     pub fn is_input(&self, key: KeyId) -> bool {
         let topic = self.keys().name(key).rsplit_once('-').map(|it| it.0);
         topic.is_some() && topic == self.config.get(INPUT_TOPIC).and_then(Json::as_str)

@@ -20,14 +20,12 @@ pub const RECORDS_RESETS: &str = "records-resets";
 
 impl History {
     /// The broker that acknowledged a send's messages of one key, if that is recorded.
-    #[must_use]
     pub fn acknowledged_by(&self, send: &Op, key: KeyId) -> Option<i64> {
         self.responder(send, ACKNOWLEDGED_BY, key)
     }
 
     /// The leader that returned a poll's records of one key, if that is recorded. A consumer with a
     /// rack may have fetched from a follower (KIP-392), and its client does not tell.
-    #[must_use]
     pub fn served_by(&self, poll: &Op, key: KeyId) -> Option<i64> {
         let broker = self.responder(poll, SERVED_BY, key)?;
         let client_config = self.config.get("client-config");
@@ -36,7 +34,6 @@ impl History {
     }
 
     /// Whether a send may have repeated a request for one key; `None` if its client does not tell.
-    #[must_use]
     pub fn was_retried(&self, send: &Op, key: KeyId) -> Option<bool> {
         let keys = self.detail(send)?.other.get(RETRIED)?.as_array()?;
         let name = self.keys().name(key);

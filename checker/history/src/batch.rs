@@ -248,7 +248,6 @@ impl Batch {
     }
 
     /// The key written as these bytes, if they were seen before.
-    #[must_use]
     pub(crate) fn known_key(&self, text: &[u8]) -> Option<KeyId> {
         self.key_texts.get(text).copied()
     }

@@ -170,12 +170,11 @@ impl Builder {
         if let Some(detail) = &mut detail {
             renumbering.detail(detail);
         }
-        if head.function == Function::Other {
-            if detail.as_ref().is_none_or(|of| of.function_name.is_none()) {
-                return;
-            }
-            self.history.has_observations = true;
+        let is_named = detail.as_ref().is_some_and(|of| of.function_name.is_some());
+        if head.function == Function::Other && !is_named {
+            return;
         }
+        self.history.has_observations |= head.function.keeps_value();
         if head.kind == EventType::Invoke {
             if head.function == Function::Nemesis {
                 self.nemesis_invoked(at, payload);
@@ -287,6 +286,7 @@ impl Builder {
             number_by_position(&mut history);
         }
         history.partial = !self.selection.whole();
+        history.upgrade();
         (history, self.selection)
     }
 
@@ -296,6 +296,7 @@ impl Builder {
         for open in sorted(&self.pending, &self.abandoned) {
             push_open(&mut history, open, |key| self.selection.keeps(key));
         }
+        history.upgrade();
         history
     }
 

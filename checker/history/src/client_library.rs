@@ -38,7 +38,6 @@ pub struct LibraryProcesses<'h> {
 
 impl<'h> LibraryProcesses<'h> {
     /// `None` if no library is under test.
-    #[must_use]
     pub fn of(history: &'h History) -> Option<Self> {
         let observed = history.observed(LIBRARY_PROCESS);
         let numbers = BTreeSet::from_iter(observed.filter_map(|one| one.value["process"].as_i64()));
@@ -46,7 +45,6 @@ impl<'h> LibraryProcesses<'h> {
     }
 
     /// Whether the library executed this operation.
-    #[must_use]
     pub fn executed(&self, op: &Op) -> bool {
         let process = self.history.process(op.process);
         matches!(process, Process::Client(number) if self.numbers.contains(&number))
@@ -54,7 +52,6 @@ impl<'h> LibraryProcesses<'h> {
 }
 
 /// Whether a fault may have left a request of this operation in transit, if its client cannot tell.
-#[must_use]
 pub fn may_have_retried(history: &History, op: &Op) -> bool {
     let unanswered = history
         .detail(op)

@@ -12,44 +12,36 @@ use flate2::bufread::MultiGzDecoder;
 use flate2::write::GzEncoder;
 use ruzstd::decoding::{FrameDecoder, StreamingDecoder};
 use ruzstd::encoding::{CompressionLevel, compress};
+use user_file::decoded;
 
 const GZIP: [u8; 2] = [0x1f, 0x8b];
 const ZSTD: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
-/// UTF-8's byte order mark, which some editors prepend. It is ignored.
-const BYTE_ORDER_MARK: [u8; 3] = [0xef, 0xbb, 0xbf];
 
 /// Bytes that are read or compressed at once.
 const BUFFER_BYTES: usize = 1 << 20;
 
-/// Wraps a reader to decompress its content if necessary, and strips a byte order mark from plain
-/// text. A corrupt or truncated archive ends in an `InvalidData` error.
+/// Wraps a reader to decompress its content if necessary, and to give it in UTF-8. A corrupt or
+/// truncated archive ends in an `InvalidData` error.
 ///
 /// # Errors
-/// Those of the reader, and `InvalidData` for UTF-16.
+/// Those of the reader.
 pub fn decompressed<'r>(mut reader: impl Read + 'r) -> io::Result<Box<dyn Read + 'r>> {
     // A pipe may deliver its first bytes one by one.
     let mut first = Vec::new();
     reader.by_ref().take(4).read_to_end(&mut first)?;
     let (gzip, zstd) = (first.starts_with(&GZIP), first.starts_with(&ZSTD));
-    if let [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [1..=127, 0, _, 0] | [0, 1..=127, 0, _] = first[..]
-    {
-        let why = "it is saved as UTF-16; convert it with `iconv -f UTF-16 -t UTF-8`";
-        return Err(io::Error::new(io::ErrorKind::InvalidData, why));
-    }
+    let whole = io::Cursor::new(first).chain(reader);
     if !gzip && !zstd {
-        if first.starts_with(&BYTE_ORDER_MARK) {
-            first.drain(..BYTE_ORDER_MARK.len());
-        }
         // Callers read large blocks, so a buffer would only add a copy.
-        return Ok(Box::new(io::Cursor::new(first).chain(reader)));
+        return Ok(Box::new(decoded(whole)));
     }
-    let whole = BufReader::with_capacity(BUFFER_BYTES, io::Cursor::new(first).chain(reader));
+    let whole = BufReader::with_capacity(BUFFER_BYTES, whole);
     Ok(match gzip {
-        true => Box::new(Archive(MultiGzDecoder::new(whole))),
-        false => Box::new(Archive(Frames {
+        true => Box::new(decoded(Archive(MultiGzDecoder::new(whole)))),
+        false => Box::new(decoded(Archive(Frames {
             source: Some(whole),
             frame: None,
-        })),
+        }))),
     })
 }
 

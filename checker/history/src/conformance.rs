@@ -46,7 +46,6 @@ impl Status {
     ];
 
     /// Its name in a history.
-    #[must_use]
     pub fn word(self) -> &'static str {
         match self {
             Self::Fails => "fails",
@@ -86,7 +85,6 @@ pub enum Harm {
 
 impl Harm {
     /// How a heading names it.
-    #[must_use]
     pub fn title(self) -> &'static str {
         match self {
             Self::WrongRecords => "lost or wrong records",
@@ -169,14 +167,12 @@ pub struct Exchange {
 
 impl CaseResult {
     /// Whether it makes the run invalid.
-    #[must_use]
     pub fn is_failure(&self) -> bool {
         (self.status == Status::Fails || self.is_worse()) && self.accepted.is_none()
     }
 
     /// Whether it ended worse than in the baseline. Being skipped is no worse than being
     /// unsupported.
-    #[must_use]
     pub fn is_worse(&self) -> bool {
         let rank = |status| match status {
             Status::Fails => 0,
@@ -189,20 +185,17 @@ impl CaseResult {
     }
 
     /// The part of its name before the first slash, such as `fetch`.
-    #[must_use]
     pub fn area(&self) -> &str {
         self.name.split('/').next().unwrap_or_default()
     }
 
     /// The API and the version of the request that `message` is about.
-    #[must_use]
     pub fn last_request(&self) -> Option<(&str, i16)> {
         let (api, version) = self.exchanges.last()?.api.rsplit_once(" v")?;
         Some((api, version.parse().ok()?))
     }
 
     /// Its name without the version.
-    #[must_use]
     pub fn case(&self) -> &str {
         self.name
             .rsplit_once('/')
@@ -211,7 +204,6 @@ impl CaseResult {
     }
 
     /// Its message, and what Kafka returns instead.
-    #[must_use]
     pub fn explanation(&self) -> String {
         match self.expected.as_str() {
             "" => self.message.clone(),

@@ -13,19 +13,16 @@ pub const SEARCH_TOLERANCE: &str = "search-tolerance";
 
 impl History {
     /// Whether any broker serves any partition.
-    #[must_use]
     pub fn is_leaderless(&self) -> bool {
         self.config.get(LEADERLESS) == Some(&Json::Bool(true))
     }
 
     /// Whether the brokers keep all records in a shared store.
-    #[must_use]
     pub fn has_shared_storage(&self) -> bool {
         self.config.get("durability").and_then(Json::as_str) == Some("shared")
     }
 
     /// The bound of a declared difference, in ms, or 0.
-    #[must_use]
     pub fn declared_ms(&self, setting: &str) -> i64 {
         let bound = self.config.get(setting).and_then(Json::as_f64);
         bound.map_or(0, |milliseconds| milliseconds.max(0.0) as i64)

@@ -67,7 +67,6 @@ pub struct Audit {
 impl Audit {
     /// Whether the rest of the log could not be read, which an entry without an epoch at its
     /// `log-end` says. It then shows what a replica has, but not what it lacks.
-    #[must_use]
     pub fn is_incomplete(&self) -> bool {
         let last = self.records.last();
         last.is_some_and(|it| it.epoch < 0 && Some(it.offset) == self.log_end)
@@ -101,9 +100,6 @@ pub enum FaultStage {
     /// Anything else.
     Other,
 }
-
-#[doc(hidden)]
-pub use FaultStage as Step;
 
 /// One step of one fault.
 #[derive(Clone, Debug)]
@@ -201,14 +197,12 @@ pub struct Detail {
 
 impl Detail {
     /// The `group.instance.id` of a static member.
-    #[must_use]
     pub fn instance(&self) -> Option<&str> {
         self.other.get("instance")?.as_str()
     }
 
     /// The offsets that the operation's transaction would commit: the last one sent for each group
     /// and key.
-    #[must_use]
     pub fn offsets_to_commit(&self) -> Vec<(&str, KeyId, i64)> {
         let mut known = FxHashSet::default();
         let mut last = Vec::new();

@@ -28,7 +28,6 @@ macro_rules! apis {
             pub const ALL: &[Api] = &[$(Api::$name,)*];
 
             /// Kafka's name of it.
-            #[must_use]
             pub fn name(self) -> &'static str {
                 match self {
                     $(Api::$name => stringify!($name),)*
@@ -46,13 +45,11 @@ apis! {
 
 impl Api {
     /// Looks up an API by Kafka's name.
-    #[must_use]
     pub fn named(name: &str) -> Option<Api> {
         Api::ALL.iter().copied().find(|api| api.name() == name)
     }
 
     /// How a history is judged in which a response of this API had that code.
-    #[must_use]
     pub fn judgement(self, code: &str) -> Judgement {
         let mut rows = TABLE.iter();
         let row = rows.find(|row| row.apis.contains(&self) && row.codes.contains(code));
@@ -149,7 +146,6 @@ pub enum Cause {
 
 impl Cause {
     /// A noun phrase for it.
-    #[must_use]
     pub fn phrase(self) -> &'static str {
         match self {
             Self::Fencing => "a successor or a timeout",
@@ -172,7 +168,6 @@ impl Cause {
     }
 
     /// What the history must show, and the rule of Kafka from which that follows.
-    #[must_use]
     pub fn condition(self) -> &'static str {
         match self {
             Self::Fencing => {

@@ -69,25 +69,21 @@ impl FaultEffects {
     }
 
     /// Whether the fault does this.
-    #[must_use]
     pub fn has(self, effect: FaultEffect) -> bool {
         self.has_any(&[effect])
     }
 
     /// Whether the fault does one of these things.
-    #[must_use]
     pub fn has_any(self, effects: &[FaultEffect]) -> bool {
         self.0 & Self::of(effects).0 != 0
     }
 
     /// Whether the fault does this and nothing else.
-    #[must_use]
     pub fn is_only(self, effect: FaultEffect) -> bool {
         self == Self::of(&[effect])
     }
 
     /// Whether the fault does nothing but keep a node away for its whole duration, without warning.
-    #[must_use]
     pub fn is_plain_outage(self) -> bool {
         use FaultEffect::{Kill, Partition, Pause};
         [Partition, Kill, Pause].iter().any(|it| self.is_only(*it))
@@ -96,7 +92,6 @@ impl FaultEffects {
 
 impl NemesisStep {
     /// What its fault does, if it takes effect.
-    #[must_use]
     pub fn effects(&self) -> FaultEffects {
         let recorded = FaultEffects::recorded(&self.value["effects"]);
         recorded.unwrap_or_else(|| {
@@ -110,7 +105,6 @@ impl NemesisStep {
     }
 
     /// What a fault has done all the same, if this step says that it does not count.
-    #[must_use]
     pub fn side_effects(&self) -> Option<FaultEffects> {
         let recorded = FaultEffects::recorded(&self.value["side-effects"]);
         let has_missed = self.step == FaultStage::Verified && self.value["missed"].is_string();

@@ -8,7 +8,6 @@ pub struct KeyId(pub u32);
 
 impl KeyId {
     /// For indexing tables by key.
-    #[must_use]
     #[inline]
     pub fn at(self) -> usize {
         self.0 as usize
@@ -37,28 +36,24 @@ impl Keys {
     }
 
     /// The key of that name, if the history mentions it.
-    #[must_use]
     #[inline]
     pub fn find(&self, name: &str) -> Option<KeyId> {
         self.ids.get(name).copied()
     }
 
     /// The key's name as the history writes it.
-    #[must_use]
     #[inline]
     pub fn name(&self, key: KeyId) -> &str {
         &self.names[key.at()]
     }
 
     /// The number of keys.
-    #[must_use]
     #[inline]
     pub fn len(&self) -> usize {
         self.names.len()
     }
 
     /// Whether the history mentions no key at all.
-    #[must_use]
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.names.is_empty()

@@ -18,11 +18,11 @@ pub mod declarations;
 pub mod deletion;
 pub mod edn;
 pub mod events;
+mod extra_fields;
 pub mod fatal_errors;
 pub mod fault_effects;
 mod key;
 pub mod limits;
-pub mod named;
 pub mod note;
 pub mod observation;
 mod op;
@@ -36,6 +36,7 @@ mod short_text;
 mod subset;
 mod times;
 pub mod transactions;
+mod upgrade;
 mod value;
 mod write;
 
@@ -151,28 +152,24 @@ pub struct History {
 
 impl History {
     /// Names of keys.
-    #[must_use]
     #[inline]
     pub fn keys(&self) -> &Keys {
         &self.keys
     }
 
     /// Table of values.
-    #[must_use]
     #[inline]
     pub fn values(&self) -> &Values {
         &self.values
     }
 
     /// All operations, in the order of their completions; those without one come last.
-    #[must_use]
     #[inline]
     pub fn ops(&self) -> &[Op] {
         &self.ops
     }
 
     /// One operation.
-    #[must_use]
     #[inline]
     pub fn op(&self, id: OpId) -> &Op {
         &self.ops[id.at()]
@@ -188,7 +185,6 @@ impl History {
     }
 
     /// The runs of records of one operation, in the order of its micro-ops.
-    #[must_use]
     #[inline]
     pub fn runs(&self, op: &Op) -> &[Run] {
         let (start, len) = op.runs;
@@ -206,7 +202,6 @@ impl History {
     }
 
     /// The records of one run.
-    #[must_use]
     #[inline]
     pub fn records(&self, run: &Run) -> &[Record] {
         self.records.of(run)
@@ -226,50 +221,42 @@ impl History {
     /// Whether scanning the history takes longer than starting a thread. The search for a minimal
     /// witness checks thousands of tiny histories.
     #[doc(hidden)]
-    #[must_use]
     pub fn is_worth_threads(&self) -> bool {
         self.runs.len() > 1_000
     }
 
     /// The process with that id.
-    #[must_use]
     pub fn process(&self, id: ProcessId) -> Process {
         self.processes[id.at()]
     }
 
     /// The name of an operation's client, for readers: see [`Process::name_in`].
-    #[must_use]
     pub fn client_name(&self, op: &Op) -> String {
         self.process(op.process).name_in(op.function)
     }
 
     /// The id of a process, if it occurs in the history.
-    #[must_use]
     pub fn process_of(&self, process: Process) -> Option<ProcessId> {
         let at = self.processes.iter().position(|&known| known == process)?;
         Some(ProcessId(at as u32))
     }
 
     /// The number of processes.
-    #[must_use]
     pub fn process_count(&self) -> usize {
         self.processes.len()
     }
 
     /// An operation's extra fields, if it has any.
-    #[must_use]
     pub fn detail(&self, op: &Op) -> Option<&Detail> {
         (op.detail != NO_DETAIL).then(|| &self.details[op.detail as usize])
     }
 
     /// Whether the producer's epoch was bumped during the operation.
-    #[must_use]
     pub fn renewed(&self, op: &Op) -> bool {
         self.detail(op).is_some_and(|detail| detail.epoch_bumped)
     }
 
     /// The producers' `acks` setting, if the run records a valid one.
-    #[must_use]
     pub fn acks(&self) -> Option<Acks> {
         let text = self.config.get("acks")?.to_string().to_lowercase();
         match text.trim_matches('"') {
@@ -281,7 +268,6 @@ impl History {
     }
 
     /// `min.insync.replicas`, if recorded.
-    #[must_use]
     pub fn min_isr(&self) -> Option<i64> {
         let min_isr = self.config.get("min-isr")?;
         let text = min_isr.as_str().map(str::parse);
@@ -290,26 +276,22 @@ impl History {
 
     /// If this history is an excerpt of a longer one, the anomaly type that it was made to show.
     /// Messages absent from an excerpt are not lost.
-    #[must_use]
     pub fn excerpt_for(&self) -> Option<&str> {
         self.config.get(EXCERPT)?.as_str()
     }
 
     /// Whether the run had a consumer group alongside manually assigned consumers.
-    #[must_use]
     pub fn has_members(&self) -> bool {
         let has = |name: &str| self.config.get(name).and_then(Json::as_u64) > Some(0);
         has("members") || has("processors")
     }
 
     /// The topic state that an operation requested or observed.
-    #[must_use]
     pub fn topic_state(&self, op: &Op) -> Option<&TopicState> {
         self.detail(op)?.topic.as_deref()
     }
 
     /// Whether consumers use auto-commit, if recorded.
-    #[must_use]
     pub fn auto_commits(&self) -> Option<bool> {
         self.config.get("auto-commit")?.as_bool()
     }
@@ -326,7 +308,6 @@ impl History {
     }
 
     /// Whether the client aborted the transaction deliberately, or provoked its failure.
-    #[must_use]
     pub fn aborted_on_purpose(&self, op: &Op) -> bool {
         let error = self.detail(op).and_then(|detail| detail.error.as_ref());
         let code = error.and_then(|error| error.get("code")?.as_str());
@@ -334,13 +315,11 @@ impl History {
     }
 
     /// Whether the run's settings enable compaction. Topic configs override broker configs.
-    #[must_use]
     pub fn compacts(&self) -> bool {
         self.has_cleanup_policy("compact")
     }
 
     /// Whether the topics are compacted without `delete`, so that no retention limit applies.
-    #[must_use]
     pub fn only_compacts(&self) -> bool {
         self.compacts() && !self.has_cleanup_policy("delete")
     }
@@ -353,7 +332,6 @@ impl History {
     }
 
     /// Whether the run was cut off before its regular end.
-    #[must_use]
     pub fn cut_off(&self) -> bool {
         let entered = |name: &str| self.phases.iter().any(|phase| phase.name.starts_with(name));
         let planned = self.config.get("passes").and_then(Json::as_u64) > Some(0);
@@ -363,7 +341,6 @@ impl History {
 
     /// Whether the history lacks its final phase, because its writer was killed or is still
     /// running.
-    #[must_use]
     pub fn is_unfinished(&self) -> bool {
         let entered = |name: &str| self.phases.iter().any(|phase| phase.name == name);
         // Earlier versions of the harness also ended with `end`, but did not announce it.
@@ -376,20 +353,17 @@ impl History {
 
     /// Whether clients reported their operations only afterwards, so that a message may have been
     /// sent before the invocation of its `send`.
-    #[must_use]
     pub fn has_late_invocations(&self) -> bool {
         self.config.get(LATE_INVOCATIONS) == Some(&Json::Bool(true))
     }
 
     /// The replication factor, if recorded.
-    #[must_use]
     pub fn replication_factor(&self) -> Option<u64> {
         self.config.get("replication-factor")?.as_u64()
     }
 
     /// The event from which a replica of a partition, or of any, may have been moved. Meanwhile
     /// even a partition with replication factor 1 has two replicas.
-    #[must_use]
     pub fn first_move(&self, key: Option<KeyId>) -> Option<u32> {
         let was_refused = |step: &NemesisStep| {
             let mut steps = self.nemesis.iter().filter(|it| it.id == step.id);
@@ -414,7 +388,6 @@ impl History {
     }
 
     /// The events from [`Self::first_move`] until the last move of that partition was seen to end.
-    #[must_use]
     pub fn moves(&self, key: KeyId) -> Option<(u32, u32)> {
         let asked = self
             .nemesis
@@ -432,7 +405,6 @@ impl History {
 
     /// Whether records may be gone without being lost: the run deletes them, compacts them without
     /// recording their keys, or does not record its topic configs.
-    #[must_use]
     pub fn deletes_records(&self) -> bool {
         let compacts = self.compacts() && !self.has_record_keys();
         !self.config.contains_key("topic-config") || compacts || self.expires_records()
@@ -440,7 +412,6 @@ impl History {
 
     /// Whether the run is known to delete records: its retention is shorter than what it wrote, or
     /// a client requested a deletion of unknown extent. Topic configs override broker configs.
-    #[must_use]
     pub fn expires_records(&self) -> bool {
         let of = |field: &str| self.config.get(field).and_then(Json::as_object);
         let (topics, brokers) = (of("topic-config"), of("broker-config"));
@@ -482,7 +453,6 @@ impl History {
     }
 
     /// Whether consumers used read_uncommitted.
-    #[must_use]
     pub fn reads_uncommitted(&self) -> bool {
         let isolation = self.config.get("isolation").and_then(Json::as_str);
         isolation.is_some_and(|level| level.replace('-', "_") == "read_uncommitted")

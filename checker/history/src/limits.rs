@@ -51,7 +51,6 @@ impl LimitKind {
     ];
 
     /// Its name in histories and verdicts.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Response => "response",
@@ -66,7 +65,6 @@ impl LimitKind {
     }
 
     /// The harness's flag that raises it, without dashes in front.
-    #[must_use]
     pub const fn flag(self) -> &'static str {
         match self {
             Self::Response => "response-limit",
@@ -91,13 +89,11 @@ pub struct NamedLimit {
 
 impl NamedLimit {
     /// The limit of this kind and length.
-    #[must_use]
     pub fn new(kind: LimitKind, time: Duration) -> Self {
         Self { kind, time }
     }
 
     /// The fields that name it in an observation.
-    #[must_use]
     pub fn to_json(self) -> Json {
         json!({
             "limit": self.kind.name(),
@@ -127,7 +123,6 @@ fn seconds(value: &Json) -> Option<Duration> {
 
 impl History {
     /// The limit that was in force, if the run has recorded it.
-    #[must_use]
     pub fn limit(&self, kind: LimitKind) -> Option<Duration> {
         seconds(self.config.get(LIMITS)?.get(kind.name())?)
     }

@@ -1,12 +1,12 @@
 //! Observations: facts that only the test bed can see, such as a broker process that exited.
 //!
 //! They are recorded by the process `sampler`, as `observation` with a `kind` in the value, or as
-//! `recovered`. In memory they are operations of [`Function::Other`] that keep their name and
+//! `recovered`. In memory they are operations of [`crate::Function::Other`] that keep their name and
 //! value, so that findings can refer to them and excerpts can include them.
 
 use serde_json::Value as Json;
 
-use crate::{Function, History, Op, OpId};
+use crate::{History, Op, OpId};
 
 /// The `f` of an event whose value gives the kind of observation.
 pub const OBSERVATION: &str = "observation";
@@ -80,7 +80,6 @@ pub struct Observation<'h> {
 
 impl<'h> Observation<'h> {
     /// The observation's message.
-    #[must_use]
     pub fn message(&self) -> &'h str {
         let text = |field: &str| self.value.get(field)?.as_str();
         text("message").or(text("missing")).unwrap_or(self.kind)
@@ -92,11 +91,10 @@ impl History {
     pub fn observations(&self) -> impl Iterator<Item = Observation<'_>> {
         // Most large histories have none, and are not scanned for them.
         let ops = self.iter().take_while(|_| self.has_observations);
-        ops.filter(|(_, op)| op.function == Function::Other)
+        ops.filter(|(_, op)| op.function.keeps_value())
             .filter_map(|(id, op)| {
-                let detail = self.detail(op)?;
-                let (name, value) = (detail.function_name.as_ref()?, detail.other.get("value")?);
-                let kind = match name.as_str() {
+                let value = self.detail(op)?.other.get("value")?;
+                let kind = match self.function_name(op) {
                     OBSERVATION => value.get("kind")?.as_str()?,
                     name => name,
                 };
@@ -115,7 +113,6 @@ impl History {
     }
 
     /// The `f` of an operation.
-    #[must_use]
     pub fn function_name(&self, op: &Op) -> &str {
         let name = self.detail(op).and_then(|of| of.function_name.as_deref());
         name.unwrap_or(op.function.name())

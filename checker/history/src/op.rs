@@ -9,7 +9,9 @@ use std::fmt;
 
 use serde_json::Value as Json;
 
+use crate::deletion::DELETE_RECORDS;
 use crate::key::KeyId;
+use crate::random_reads::{FETCH_AT, OFFSET_FOR_EPOCH, OFFSET_FOR_TIME};
 use crate::value::Value;
 
 /// An operation's number within its history.
@@ -18,7 +20,6 @@ pub struct OpId(pub u32);
 
 impl OpId {
     /// For indexing tables by operation.
-    #[must_use]
     #[inline]
     pub fn at(self) -> usize {
         self.0 as usize
@@ -70,31 +71,45 @@ pub enum Function {
     Audit,
     /// The log start offset, LSO and high watermark that one broker reported.
     ListOffsets,
+    /// A request to delete the records of a key: see [`crate::deletion`].
+    DeleteRecords,
+    /// One Fetch request: see [`crate::random_reads`], also for the next two.
+    FetchAt,
+    /// One ListOffsets request for a timestamp.
+    OffsetForTime,
+    /// One OffsetForLeaderEpoch request.
+    OffsetForEpoch,
     /// The client was discarded.
     Crash,
     /// A step of a fault.
     Nemesis,
-    /// Anything else. Observations and some named operations are kept; the rest is only counted.
+    /// Anything else. Observations are kept; the rest is only counted.
     Other,
 }
 
 impl Function {
     /// Send, poll or txn: the operations that carry messages.
-    #[must_use]
     #[inline]
     pub fn is_data(self) -> bool {
         matches!(self, Function::Send | Function::Poll | Function::Txn)
     }
 
+    /// Whether its value is kept as it was written: see [`crate::History::observations`].
+    pub fn keeps_value(self) -> bool {
+        use Function::{DeleteRecords, FetchAt, OffsetForEpoch, OffsetForTime, Other};
+        matches!(
+            self,
+            DeleteRecords | FetchAt | OffsetForTime | OffsetForEpoch | Other
+        )
+    }
+
     /// The role of a client that calls this function: `producer`, `consumer`, or `client` if it
     /// could be either.
-    #[must_use]
     pub fn role(self) -> &'static str {
         Function::role_of(self.name())
     }
 
     /// Like [`Function::role`], for a function's name in a history.
-    #[must_use]
     pub fn role_of(name: &str) -> &'static str {
         match name {
             "send" => "producer",
@@ -106,7 +121,6 @@ impl Function {
     }
 
     /// The function's name in a history.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Function::Send => "send",
@@ -123,6 +137,10 @@ impl Function {
             Function::Drain => "drain",
             Function::Audit => "audit",
             Function::ListOffsets => "list-offsets",
+            Function::DeleteRecords => DELETE_RECORDS,
+            Function::FetchAt => FETCH_AT,
+            Function::OffsetForTime => OFFSET_FOR_TIME,
+            Function::OffsetForEpoch => OFFSET_FOR_EPOCH,
             Function::Crash => "crash",
             Function::Nemesis => "nemesis",
             Function::Other => "other",
@@ -163,7 +181,6 @@ pub enum Process {
 
 impl Process {
     /// The process as it is written in events.
-    #[must_use]
     pub fn json(self) -> Json {
         match self {
             Process::Client(number) => Json::from(number),
@@ -177,7 +194,6 @@ impl Process {
 impl Process {
     /// The name for readers, with the role that the operation shows: `producer 3`, `consumer 15`,
     /// or else `client 3`.
-    #[must_use]
     pub fn name_in(self, function: Function) -> String {
         match self {
             Process::Client(number) => format!("{} {number}", function.role()),
@@ -205,7 +221,6 @@ pub struct ProcessId(pub u32);
 
 impl ProcessId {
     /// For indexing tables by process.
-    #[must_use]
     #[inline]
     pub fn at(self) -> usize {
         self.0 as usize
@@ -240,7 +255,6 @@ pub struct Op {
 impl Op {
     /// Whether this operation completed before the other was invoked: the only order that real time
     /// proves.
-    #[must_use]
     #[inline]
     pub fn precedes(&self, other: &Op) -> bool {
         self.completed.seq < other.invoked.seq
@@ -299,7 +313,6 @@ impl Run {
 
     /// The position among the operation's micro-ops (of the first record, for sends), saturating at
     /// 16,777,215.
-    #[must_use]
     #[inline]
     pub fn micro_op(&self) -> u32 {
         let [a, b, c] = self.micro_op;
@@ -321,7 +334,6 @@ impl Record {
     pub const NO_OFFSET: i64 = i64::MIN;
 
     /// The offset, where it is known.
-    #[must_use]
     #[inline]
     pub fn offset(self) -> Option<i64> {
         (self.offset != Record::NO_OFFSET).then_some(self.offset)

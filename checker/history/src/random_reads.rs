@@ -60,7 +60,6 @@ pub(crate) fn accepts(value: &Json) -> bool {
 
 impl RandomRead {
     /// Reads the value of an operation.
-    #[must_use]
     pub fn of(value: &Json) -> Option<Self> {
         Self::deserialize(value).ok()
     }

@@ -34,14 +34,12 @@ pub struct Keyed<'h> {
 impl History {
     /// Whether the topic is compacted and the history has record keys, so that it can be told which
     /// messages compaction may remove.
-    #[must_use]
     pub fn has_record_keys(&self) -> bool {
         let has = |detail: &Detail| detail.other.contains_key(RECORD_KEYS);
         self.compacts() && self.details.iter().any(has)
     }
 
     /// The messages that an operation sent with a record key.
-    #[must_use]
     pub fn keyed(&self, op: &Op) -> Vec<Keyed<'_>> {
         let entries = |field: &str| {
             let by_key = self
@@ -66,7 +64,6 @@ impl History {
     }
 
     /// The topic's `delete.retention.ms`, if recorded.
-    #[must_use]
     pub fn delete_retention(&self) -> Option<Duration> {
         let of = |field: &str, name: &str| self.config.get(field)?.get(name);
         let value = of("topic-config", "delete.retention.ms")
@@ -77,7 +74,6 @@ impl History {
 
     /// Whether a replica's record may be this message. With `random-records`, some messages have
     /// their identity in a header, and a disk shows them as null.
-    #[must_use]
     pub fn may_be(&self, record: &AuditRecord, message: Value) -> bool {
         record.value == message
             || self.config.get("random-records") == Some(&Json::Bool(true))
@@ -86,13 +82,11 @@ impl History {
 
     /// Whether an audit shows null in place of this record's value, which it also does for a
     /// payload that it could not read.
-    #[must_use]
     pub fn has_no_value(&self, record: &AuditRecord) -> bool {
         self.values().json(record.value).is_null()
     }
 
     /// What a replica's record is, such as "message 7".
-    #[must_use]
     pub fn describe_record(&self, record: &AuditRecord) -> String {
         if record.value.is_null() {
             "a transaction marker or a corrupt record".to_owned()
@@ -104,7 +98,6 @@ impl History {
     }
 
     /// How long it took to read a replica. A disk is read as of one instant.
-    #[must_use]
     pub fn time_to_read(&self, audit: &Audit) -> Duration {
         let detail = self.detail(self.op(audit.op));
         let millis = detail.and_then(|it| it.other.get(READ_MS)?.as_u64());

@@ -166,7 +166,8 @@ impl Requests {
 
     /// Reads the requests that are `wanted`. A damaged line is counted as undecodable, and an error
     /// ends the file, because part of the evidence is better than none.
-    pub fn read_from(mut file: impl BufRead, mut wanted: impl FnMut(&Request) -> bool) -> Self {
+    pub fn read_from(file: impl BufRead, mut wanted: impl FnMut(&Request) -> bool) -> Self {
+        let mut file = std::io::BufReader::new(user_file::decoded(file));
         let mut all = Self::default();
         let mut line = Vec::new();
         let mut is_first = true;
@@ -178,7 +179,7 @@ impl Requests {
             if !matches!(read, Ok(1..)) {
                 return all;
             }
-            let text = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&line);
+            let text = &line;
             if text.trim_ascii().is_empty() {
                 continue;
             }

@@ -24,7 +24,6 @@ use crate::read::read_from;
 ///
 /// # Panics
 /// If the script is malformed.
-#[must_use]
 pub fn script(text: &str) -> History {
     let events: Vec<String> = text
         .lines()

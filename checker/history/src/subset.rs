@@ -9,13 +9,11 @@ use crate::{Detail, Function, History, KeyId, NO_DETAIL, OpId, Record, RunKind, 
 impl History {
     /// The history of these operations alone (ascending), with the run's settings, phases and
     /// faults. Keys, values, indices and moments are those of the whole.
-    #[must_use]
     pub fn subset(&self, ops: &[OpId]) -> History {
         self.excerpt(ops, |_, _| true)
     }
 
     /// Like [`History::subset`], as if only the log messages that `keeps` selects had been sent.
-    #[must_use]
     #[doc(hidden)]
     pub fn excerpt(&self, ops: &[OpId], keeps: impl Fn(KeyId, Value) -> bool) -> History {
         let mut part = History {
@@ -101,7 +99,6 @@ impl History {
 
     /// Whether an operation records the run's setup, phases or faults, rather than what clients
     /// saw.
-    #[must_use]
     pub fn is_context(&self, id: OpId) -> bool {
         matches!(
             self.op(id).function,

@@ -14,7 +14,6 @@ const EXAMINED: usize = 1_000;
 impl History {
     /// The times of the first and the last operation, if they are recorded.
     #[doc(hidden)]
-    #[must_use]
     pub fn time_span(&self) -> Option<(i64, i64)> {
         let times = |op: &Op| [op.invoked.time, op.completed.time];
         let first = self.ops.iter().take(EXAMINED).flat_map(times);
@@ -26,7 +25,6 @@ impl History {
     /// Whether the times can be compared with settings such as `retention.ms`: they are recorded,
     /// and not so close together that they must be in a coarser unit than nanoseconds.
     #[doc(hidden)]
-    #[must_use]
     pub fn has_nanosecond_times(&self) -> bool {
         let Some((first, last)) = self.time_span() else {
             return false;
@@ -52,7 +50,6 @@ impl History {
 
     /// The first event that completes an operation at that time or later; `u32::MAX` if none does.
     #[doc(hidden)]
-    #[must_use]
     pub fn first_event_from(&self, time: i64) -> u32 {
         let is_earlier = |op: &Op| op.outcome != Outcome::Open && op.completed.time < time;
         let next = self.ops.get(self.ops.partition_point(is_earlier));

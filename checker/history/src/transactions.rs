@@ -24,28 +24,24 @@ pub const FENCED: [&str; 3] = [
 impl History {
     /// The APIs of an operation's requests that got no response, and so may reach a broker at any
     /// later time; `None` if its client does not record them.
-    #[must_use]
     pub fn unanswered(&self, op: &Op) -> Option<&[Json]> {
         let list = self.detail(op)?.other.get(UNANSWERED)?;
         list.as_array().map(Vec::as_slice)
     }
 
     /// How many of a transaction's requests of one API got no response, if its client counted them.
-    #[must_use]
     pub fn unanswered_count(&self, op: &Op, api: &str) -> Option<u64> {
         let counts = self.detail(op)?.other.get(UNANSWERED_COUNTS)?;
         counts.get(api)?.as_u64()
     }
 
     /// The offset that a read_committed search by time returned just before this sample.
-    #[must_use]
     pub fn found_by_time(&self, sample: &Sample) -> Option<i64> {
         let found = self.detail(self.op(sample.op))?.other.get(BY_TIME)?;
         found.get(self.keys().name(sample.key))?.as_i64()
     }
 
     /// The producers' `transaction.timeout.ms`, if recorded.
-    #[must_use]
     pub fn transaction_timeout(&self) -> Option<Duration> {
         let millis = self.config.get(TIMEOUT_MS)?.as_u64()?;
         Some(Duration::from_millis(millis))

@@ -22,7 +22,6 @@ impl Value {
     pub const NULL: Value = Value(u64::MAX);
 
     /// The value of an integer, where it fits inline.
-    #[must_use]
     #[inline]
     pub fn inline(integer: i64) -> Option<Value> {
         (INLINE_MIN..=INLINE_MAX)
@@ -31,7 +30,6 @@ impl Value {
     }
 
     /// The integer, where the value is an inline one.
-    #[must_use]
     #[inline]
     pub fn as_integer(self) -> Option<i64> {
         (self.0 & 1 == 0).then_some((self.0 as i64) >> 1)
@@ -50,7 +48,6 @@ impl Value {
     }
 
     /// Whether this is [`Value::NULL`].
-    #[must_use]
     pub fn is_null(self) -> bool {
         self == Value::NULL
     }
@@ -91,7 +88,6 @@ impl Values {
     }
 
     /// The code of a JSON scalar that the table holds.
-    #[must_use]
     pub fn find(&self, json: &Json) -> Option<Value> {
         let inline = json.as_i64().and_then(Value::inline);
         let interned = || {
@@ -105,7 +101,6 @@ impl Values {
     }
 
     /// The value as JSON.
-    #[must_use]
     pub fn json(&self, value: Value) -> Json {
         if value.is_null() {
             return Json::Null;
@@ -117,7 +112,6 @@ impl Values {
     }
 
     /// Orders integers numerically, then everything else by its JSON text, and null last.
-    #[must_use]
     pub fn compare(&self, a: Value, b: Value) -> Ordering {
         match (a.as_integer(), b.as_integer()) {
             (Some(x), Some(y)) => x.cmp(&y),

@@ -89,7 +89,11 @@ impl History {
             | Function::ListOffsets
             | Function::Crash
             | Function::Nemesis => Json::Null,
-            Function::Other => self.stored_value(op),
+            Function::DeleteRecords
+            | Function::FetchAt
+            | Function::OffsetForTime
+            | Function::OffsetForEpoch
+            | Function::Other => self.stored_value(op),
         };
         event.insert("value".to_owned(), value);
         if let Some(detail) = self.detail(op) {
@@ -97,7 +101,7 @@ impl History {
             if op.outcome != Outcome::Open {
                 event.remove("error");
                 event.remove("rebalance-log");
-                for field in crate::named::FIELDS
+                for field in crate::extra_fields::FIELDS
                     .iter()
                     .filter(|it| !it.is_of_invocation)
                 {
@@ -142,7 +146,11 @@ impl History {
             | Function::ListOffsets
             | Function::Crash
             | Function::Nemesis => tables.values.get(&id).cloned().unwrap_or(Json::Null),
-            Function::Other => self.stored_value(op),
+            Function::DeleteRecords
+            | Function::FetchAt
+            | Function::OffsetForTime
+            | Function::OffsetForEpoch
+            | Function::Other => self.stored_value(op),
         }
     }
 

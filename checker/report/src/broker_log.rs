@@ -50,7 +50,6 @@ pub struct BrokerLog {
 }
 
 /// The run's start time from `run.json`, in ns since the Unix epoch.
-#[must_use]
 pub fn started(run: &Json) -> Option<i128> {
     let places = [
         "/started",
@@ -139,7 +138,6 @@ pub(crate) fn is_error(line: &str) -> bool {
 }
 
 /// Whether a line has the name of a partition, group or transaction as a word of its own.
-#[must_use]
 pub fn names(line: &str, name: &str) -> bool {
     let is_separator = |character: char| !character.is_alphanumeric() && !"._-".contains(character);
     line.split(is_separator).any(|word| word == name)
@@ -200,7 +198,6 @@ fn keep(log: &mut BrokerLog, line: LogLine) {
 }
 
 /// The time of a line in ns since the run's `start`, if the line begins with a timestamp.
-#[must_use]
 pub fn time_of(text: &str, start: Option<i128>) -> Option<i64> {
     let word = text.split_whitespace().next()?;
     // Kafka's layout, `[2026-01-31 02:17:00,123]`, has no time zone. Containers use UTC.
@@ -211,7 +208,6 @@ pub fn time_of(text: &str, start: Option<i128>) -> Option<i64> {
 
 impl BrokerLog {
     /// The at most `limit` notable lines nearest to the given moments, in log order.
-    #[must_use]
     pub fn near(&self, moments: &[i64], limit: usize) -> Vec<&LogLine> {
         let distance = |line: &LogLine| {
             let time = line.time?;

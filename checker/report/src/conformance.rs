@@ -241,7 +241,6 @@ pub(crate) fn write_scripts(dir: &Path, cases: &[CaseResult]) -> Result<(), Rend
 }
 
 /// A case's exchanges as text, one line for each message.
-#[must_use]
 pub fn transcript(case: &CaseResult) -> String {
     let lines = case.exchanges.iter().map(|exchange| {
         let time = |position| {

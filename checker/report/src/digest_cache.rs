@@ -95,7 +95,6 @@ impl Digest {
     /// The digest of a run's folder. Its history is checked again unless the stored digest was made
     /// from it, and its report is drawn again if the verdict has changed. Returns `None` if the run
     /// has not ended, or has neither a digest nor a history.
-    #[must_use]
     pub fn current(dir: &Path) -> Option<Self> {
         let path = dir.join(FILE);
         let cached = stored::json::<Self>(&path).unwrap_or_default();

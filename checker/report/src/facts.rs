@@ -70,13 +70,11 @@ pub struct Facts<'a> {
 
 impl<'a> Facts<'a> {
     /// Full reads of every key, as the verdict counts them.
-    #[must_use]
     pub fn passes(&self) -> u64 {
         self.verdict.map_or(0, |verdict| verdict.counts.passes)
     }
 
     /// Leader changes before the final restart of all brokers.
-    #[must_use]
     pub fn leader_changes(&self) -> u64 {
         let mut phases = self.history.phases.iter();
         let restart = phases.find(|phase| phase.name == "restart");
@@ -85,7 +83,6 @@ impl<'a> Facts<'a> {
     }
 
     /// Computes the facts.
-    #[must_use]
     pub fn gather(folder: &'a Folder, nothing: &'a History) -> Facts<'a> {
         let history = folder.history.as_ref().unwrap_or(nothing);
         let verdict = folder.verdict.as_ref();
@@ -128,7 +125,6 @@ impl<'a> Facts<'a> {
     }
 
     /// The time axis for charts.
-    #[must_use]
     pub fn timeline(&self) -> Timeline<'_> {
         Timeline {
             end: self.end,
@@ -138,13 +134,11 @@ impl<'a> Facts<'a> {
     }
 
     /// Names of keys.
-    #[must_use]
     pub fn keys(&self) -> &Keys {
         self.history.keys()
     }
 
     /// The number of faults that took effect.
-    #[must_use]
     pub fn effective_faults(&self) -> usize {
         self.faults
             .iter()
@@ -153,7 +147,6 @@ impl<'a> Facts<'a> {
     }
 
     /// All pictures, in the order of the page.
-    #[must_use]
     pub fn pictures(&self) -> Vec<Picture> {
         let (time, bins) = (self.timeline(), &self.bins);
         let names = Names::new(self.keys());
@@ -178,20 +171,17 @@ impl<'a> Facts<'a> {
     }
 
     /// A setting of the run, from the history's `config` or else from `run.json`.
-    #[must_use]
     pub fn setting(&self, name: &str) -> Option<&Json> {
         setting(self.history, self.folder.run.as_ref(), name)
     }
 
     /// The ticks of the time axis, in ns.
-    #[must_use]
     pub fn ticks(&self) -> Vec<i64> {
         scale::time_ticks(self.end)
     }
 }
 
 /// A setting of a run, from the history's `config` or else from `run.json`.
-#[must_use]
 pub fn setting<'a>(history: &'a History, run: Option<&'a Json>, name: &str) -> Option<&'a Json> {
     let of_run = || run?.get(name).or_else(|| run?.get("config")?.get(name));
     let value = history.config.get(name).or_else(of_run);

@@ -31,6 +31,5 @@ pub(crate) fn text(path: &Path) -> Result<Option<String>, RenderError> {
         path: path.to_owned(),
         reason,
     })?;
-    let text = String::from_utf8_lossy(&bytes);
-    Ok(Some(text.trim_start_matches('\u{feff}').to_owned()))
+    Ok(Some(user_file::lossy_text_of(&bytes)))
 }

@@ -45,7 +45,6 @@ pub struct Folder {
 
 impl Folder {
     /// Builds the run's digest.
-    #[must_use]
     pub fn digest(&self) -> Digest {
         let run = self.run.as_ref().unwrap_or(&Json::Null);
         Digest::of(

@@ -31,7 +31,6 @@ const CORRUPT: Term = Term {
 pub const ANOMALIES: [Term; ALL.len() + 1] = terms(ALL);
 
 /// The entries of these anomalies, the most severe first, and then that of `corrupt`.
-#[must_use]
 pub const fn terms<const N: usize>(all: &[Anomaly]) -> [Term; N] {
     let mut terms = [CORRUPT; N];
     let mut at = 0;
@@ -61,7 +60,6 @@ const fn position(all: &[Anomaly], at: usize) -> usize {
 }
 
 /// The entry for an anomaly type. Variants (`G1c-realtime`) share the entry of their base type.
-#[must_use]
 pub fn anomaly(name: &str) -> Option<&'static Term> {
     let exact = ANOMALIES.iter().find(|term| term.name == name);
     exact.or_else(|| {
@@ -76,7 +74,6 @@ pub fn anomaly(name: &str) -> Option<&'static Term> {
 }
 
 /// Position in the order of severity; unknown types come last.
-#[must_use]
 pub fn severity(name: &str) -> usize {
     let known = anomaly(name);
     known.map_or(ANOMALIES.len(), |term| {
@@ -86,13 +83,11 @@ pub fn severity(name: &str) -> usize {
 }
 
 /// Heading for an anomaly type.
-#[must_use]
 pub fn title(name: &str) -> String {
     anomaly(name).map_or_else(|| name.to_owned(), |term| term.title.to_owned())
 }
 
 /// What a kind of fault does.
-#[must_use]
 pub fn fault(kind: &str) -> Option<&'static str> {
     let text = match kind {
         "partition" => {
@@ -118,7 +113,6 @@ pub fn fault(kind: &str) -> Option<&'static str> {
 }
 
 /// What a verdict means.
-#[must_use]
 pub fn verdict(word: &str) -> &'static str {
     match word {
         "valid" => {
@@ -142,8 +136,7 @@ pub fn verdict(word: &str) -> &'static str {
     }
 }
 
-/// Other terms used on the page. New ones go last, because the released array is the beginning of
-/// this one.
+/// Other terms used on the page.
 pub const WORDS: &[(&str, &str)] = &[
     (
         "acknowledged",

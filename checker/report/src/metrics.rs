@@ -29,7 +29,6 @@ const MOST_SERIES: usize = 10_000;
 const MOST_SAMPLES: usize = 4_000_000;
 
 /// Reads samples. A read error is treated as the end of the file.
-#[must_use]
 pub fn read(reader: impl BufRead) -> Metrics {
     let mut metrics = Metrics::default();
     let mut samples = 0;
@@ -95,14 +94,12 @@ fn sample(series: &mut Samples, json: &Json) -> Option<usize> {
 
 impl Metrics {
     /// Whether there is anything to draw.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.series.is_empty()
     }
 
     /// Watermark lag of followers by bin: the worst sample of each bin, all partitions of one
     /// follower together, so that there is one line per pair of brokers.
-    #[must_use]
     pub fn follower_lag(&self, bins: &Bins) -> Vec<(String, Vec<Option<f64>>)> {
         let mut lines: BTreeMap<String, Vec<Option<f64>>> = BTreeMap::new();
         for ((broker, name), samples) in &self.series {

@@ -11,7 +11,6 @@ const CHOSEN: [&str; 5] = ["faults", "rate", "latency-quantiles", "unseen", "lea
 const MOST_LINES: usize = 4;
 
 /// Composes the overview from finished pictures.
-#[must_use]
 pub fn overview(head: &Head, pictures: &[Picture]) -> Scene {
     let mut scene = Scene {
         size: (WIDTH, 0.0),

@@ -20,7 +20,6 @@ pub struct Shell {
 
 impl Shell {
     /// Builds the shell, with the page's additional style and scripts.
-    #[must_use]
     pub fn new(style: &str, scripts: &[&str]) -> Shell {
         let (light, dark) = (ink::variables(Theme::Light), ink::variables(Theme::Dark));
         let style = format!(

@@ -74,7 +74,6 @@ impl EarlierCheck {
     }
 
     /// Its options, so that findings keep their numbers. Those that a user has `given` win.
-    #[must_use]
     pub fn options(&self, given: Options) -> Options {
         let mut options = match given.unusual() {
             Some(_) => given.clone(),
@@ -108,7 +107,6 @@ impl EarlierCheck {
     }
 
     /// What it said, if that is not the result of today's check.
-    #[must_use]
     pub fn difference(&self, today: &Verdict) -> Option<String> {
         let sentence = &self.sentence;
         (self.verdict != today.verdict)

@@ -22,7 +22,6 @@ pub struct Sighting {
 const SIGHTED: usize = 20_000;
 
 /// The witnesses of one type: a list, or one object (`unseen`).
-#[must_use]
 pub fn list(details: &Json) -> Vec<&Json> {
     match details {
         Json::Array(all) => all.iter().collect(),
@@ -32,7 +31,6 @@ pub fn list(details: &Json) -> Vec<&Json> {
 }
 
 /// How many there are of a type.
-#[must_use]
 pub fn total(verdict: &Verdict, name: &str, details: &Json) -> u64 {
     let listed = match details.get("unseen").and_then(Json::as_object) {
         Some(counts) => counts.values().filter_map(Json::as_u64).sum(),
@@ -42,7 +40,6 @@ pub fn total(verdict: &Verdict, name: &str, details: &Json) -> u64 {
 }
 
 /// Every operation that a displayed witness or story refers to.
-#[must_use]
 pub fn operations(verdict: &Verdict) -> Vec<i64> {
     let found = verdict.anomalies.iter().chain(&verdict.allowed);
     let mut all: Vec<i64> = found

@@ -22,7 +22,6 @@ macro_rules! injections {
             pub const ALL: &'static [Injection] = &[$(Injection::$name,)*];
 
             /// The anomaly's name.
-            #[must_use]
             pub const fn name(self) -> &'static str {
                 match self {
                     $(Injection::$name => $text,)*
@@ -184,7 +183,6 @@ pub struct Injector {
 
 impl Injector {
     /// Uses the plan's rates, for the anomalies that its model can show.
-    #[must_use]
     pub fn new(plan: &Plan) -> Injector {
         let rates = plan.inject.iter().copied();
         Injector {

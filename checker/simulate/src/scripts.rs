@@ -401,7 +401,6 @@ const IN_PLACE: [(Model, &[Injection]); 2] = [
 
 impl Injection {
     /// Whether a history of that model can show it.
-    #[must_use]
     pub fn shown_by(self, model: Model) -> bool {
         let mut scripts = match model {
             Model::Kafka => LOGS.iter().chain(ENDS),

@@ -49,7 +49,6 @@ pub fn into_file(
 }
 
 /// The error for a file that cannot be written.
-#[must_use]
 pub fn unwritable(path: &Path, error: &std::io::Error) -> CheckError {
     CheckError::Usage(format!("cannot write {}: {error}", path.display()))
 }

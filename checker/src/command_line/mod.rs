@@ -1,5 +1,6 @@
 //! The command line of `checker`. It is internal: the harness shares some of its commands.
 
+mod check;
 mod explain;
 pub mod files;
 pub mod print;
@@ -52,14 +53,7 @@ pub enum Command {
         output: PathBuf,
     },
     /// Renders the report (HTML, PNG, junit.xml, summary.md) of a run or of a history.
-    Report {
-        /// A run's folder, or a history file. The report of `x.jsonl` goes into `x-report`.
-        dir: PathBuf,
-        /// The maximum size of the page in megabytes. Operations that do not fit are in
-        /// operations.bin, which the page can open [default: 9.5].
-        #[arg(long, value_name = "MB", value_parser = megabytes)]
-        max_size: Option<usize>,
-    },
+    Report(Report),
     /// Writes the history of a simulated correct cluster, to try the checker on.
     Generate(Generate),
     /// Prints the profiles: which anomalies each configuration allows, and why.
@@ -136,6 +130,19 @@ pub struct Check {
     pub json: bool,
     #[command(flatten)]
     pub by: By,
+}
+
+#[derive(Debug, Args)]
+pub struct Report {
+    /// A run's folder, or a history file. The report of `x.jsonl` goes into `x-report`.
+    pub dir: PathBuf,
+    /// The maximum size of the page in megabytes. Operations that do not fit are in
+    /// operations.bin, which the page can open [default: 9.5].
+    #[arg(long, value_name = "MB", value_parser = megabytes)]
+    pub max_size: Option<usize>,
+    /// Prints one JSON object and nothing else.
+    #[arg(long)]
+    pub json: bool,
 }
 
 /// Options that decide how a history is checked.

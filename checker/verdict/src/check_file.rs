@@ -40,7 +40,6 @@ pub fn check_reader(
 }
 
 /// The memory limit of a check, in bytes.
-#[must_use]
 pub fn bound(options: &Options) -> usize {
     let bound = options.memory.unwrap_or_else(memory::available);
     usize::try_from(bound).unwrap_or(usize::MAX)

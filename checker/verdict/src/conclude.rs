@@ -38,7 +38,6 @@ struct CheckedHistory<'a> {
 }
 
 /// Builds the verdict.
-#[must_use]
 pub fn conclude(
     facts: &Facts,
     profile: &AppliedProfile,

@@ -87,19 +87,16 @@ fn known_name(kind: &str) -> Option<&'static str> {
 
 /// The name of a fault kind in prose: `network partition` for `partition`, which readers would take
 /// for a topic's partition. An unknown kind keeps its name.
-#[must_use]
 pub fn fault_name(kind: &str) -> String {
     known_name(kind).unwrap_or(kind).to_owned()
 }
 
 /// The name of one fault in prose: `fault 4 (network partition)`.
-#[must_use]
 pub fn fault_label(id: &str, kind: &str) -> String {
     format!("fault {id} ({})", fault_name(kind))
 }
 
 /// A number of faults of one kind: `4 network partitions`, `1 power loss`.
-#[must_use]
 pub fn fault_count(count: usize, kind: &str) -> String {
     let name = known_name(kind).map_or_else(|| format!("{kind} fault"), str::to_owned);
     match count {
@@ -142,39 +139,33 @@ impl Fault {
     }
 
     /// Whether the fault was in effect at that event.
-    #[must_use]
     pub fn in_force(&self, seq: u32) -> bool {
         self.effective
             .is_some_and(|from| from <= seq && seq <= self.end())
     }
 
     /// Whether the operation overlaps the time in which the fault was in effect.
-    #[must_use]
     pub fn overlaps(&self, op: &Op) -> bool {
         self.effective
             .is_some_and(|from| op.invoked.seq <= self.end() && op.completed.seq >= from)
     }
 
     /// Whether the operation overlaps the time from the fault's request to its end.
-    #[must_use]
     pub fn touches(&self, op: &Op) -> bool {
         self.has_acted() && op.invoked.seq <= self.end() && op.completed.seq >= self.asked
     }
 
     /// Whether it may have disturbed the cluster, even if it does not count.
-    #[must_use]
     pub fn has_acted(&self) -> bool {
         !self.skipped || self.side_effects.is_some()
     }
 
     /// What it has done although it does not count, such as `killed a broker`.
-    #[must_use]
     pub fn side_effect(&self) -> Option<&'static str> {
         self.side_effects.map(describe_side_effects)
     }
 
     /// Why it does not count, if the history says so.
-    #[must_use]
     pub fn why_skipped<'a>(&self, history: &'a History) -> Option<&'a str> {
         let why = |step: &'a NemesisStep| {
             let value = &step.value;
@@ -211,7 +202,6 @@ fn describe_side_effects(effects: FaultEffects) -> &'static str {
 }
 
 /// Groups the nemesis steps into faults, in the order in which they were requested.
-#[must_use]
 pub fn timeline(history: &History) -> Vec<Fault> {
     let mut faults: Vec<Fault> = Vec::new();
     for (position, step) in history.nemesis.iter().enumerate() {
@@ -230,7 +220,6 @@ pub fn timeline(history: &History) -> Vec<Fault> {
 }
 
 /// The [`timeline`], with the leader changes and the acknowledgements during each fault.
-#[must_use]
 pub fn faults(history: &History, watermarks: &Watermarks) -> Vec<Fault> {
     let mut faults = timeline(history);
     count_leader_changes(history, watermarks, &mut faults);
@@ -333,7 +322,6 @@ fn demands_leader_change(step: &NemesisStep) -> bool {
 }
 
 /// Whether a fault is of one of these kinds.
-#[must_use]
 pub fn is_of(fault: &str, kinds: &[&str]) -> bool {
     kinds
         .iter()
@@ -377,7 +365,6 @@ fn count_acknowledged(history: &History, faults: &mut [Fault]) {
 }
 
 /// How many messages an operation acknowledged.
-#[must_use]
 pub fn acknowledged_in(history: &History, op: &Op) -> u64 {
     let sends = history
         .runs(op)

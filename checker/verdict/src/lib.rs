@@ -44,59 +44,13 @@ pub use blame::Blame;
 pub use check::check;
 pub use check_file::{bound, check_path, check_reader};
 pub use checker_analysis::excuses::Description as Reason;
+pub use checker_base::Conclusion;
 pub use conclude::{NOTE_KINDS, NoteKind, needs_whole_run};
 pub use expired_limits::ExpiredLimit;
 pub use faults::{Fault, fault_count, fault_label, fault_name, timeline};
 pub use incident::{Exception, ExceptionReader, Fingerprint, Incident, Rule, Step};
 pub use messages::{Explained, Messages, Missing};
 pub use transactions::Transactions;
-
-/// The overall result of a run. If several apply, the first in this order is reported.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Conclusion {
-    /// An anomaly that the profile forbids.
-    Invalid,
-    /// The cluster never came up, or a fault could not be healed.
-    Infrastructure,
-    /// No safety violation was proven, but the cluster did not recover.
-    Stalled,
-    /// The run did not exercise what it was meant to, so it proves nothing.
-    Vacuous,
-    /// A bound was hit, or there is too little data.
-    #[default]
-    Unknown,
-    /// Nothing forbidden was found, and there was enough data.
-    Valid,
-}
-
-impl Conclusion {
-    /// The exit code documented in history.md.
-    #[must_use]
-    pub fn exit_code(self) -> i32 {
-        match self {
-            Conclusion::Valid => 0,
-            Conclusion::Invalid => 1,
-            Conclusion::Unknown => 2,
-            Conclusion::Vacuous => 3,
-            Conclusion::Stalled => 4,
-            Conclusion::Infrastructure => 5,
-        }
-    }
-
-    /// The name used in `verdict.json`.
-    #[must_use]
-    pub fn word(self) -> &'static str {
-        match self {
-            Conclusion::Valid => "valid",
-            Conclusion::Invalid => "invalid",
-            Conclusion::Unknown => "unknown",
-            Conclusion::Vacuous => "vacuous",
-            Conclusion::Stalled => "stalled",
-            Conclusion::Infrastructure => "infrastructure",
-        }
-    }
-}
 
 /// Totals of events, operations and messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -215,7 +169,6 @@ pub enum Whereabouts {
 
 impl Whereabouts {
     /// The place in a few words.
-    #[must_use]
     pub fn says(self) -> &'static str {
         match self {
             Whereabouts::NotYetVisible => "not yet visible",
@@ -365,13 +318,11 @@ pub struct Verdict {
 
 impl Verdict {
     /// Whether the history shows an anomaly of this type that the profile forbids.
-    #[must_use]
     pub fn has(&self, kind: Kind) -> bool {
         self.anomalies.contains_key(kind.name())
     }
 
     /// The verdict and its first incident in at most 20 words; without one, [`Verdict::sentence`].
-    #[must_use]
     pub fn headline(&self) -> String {
         match self.incidents.first() {
             Some(first) => format!("{}: {}", capitalised(self.verdict.word()), first.headline),
@@ -380,7 +331,6 @@ impl Verdict {
     }
 
     /// [`Verdict::sentence`] as it follows the incidents: `In all: 3 messages were lost.`
-    #[must_use]
     pub fn in_all(&self) -> String {
         let counts = self.sentence.split_once(": ");
         format!(
@@ -391,7 +341,6 @@ impl Verdict {
 
     /// [`Verdict::not_checked`] with one line for each reason: `G1c, torn-transaction: there were
     /// no transactions`.
-    #[must_use]
     pub fn not_checked_lines(&self) -> Vec<String> {
         let mut by_reason: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         for (name, reason) in &self.not_checked {

@@ -22,7 +22,6 @@ pub fn under_every_model(kind: Kind) -> Option<&'static str> {
 }
 
 /// Builds the verdict.
-#[must_use]
 pub fn conclude(history: &History, demand: &Demand, findings: &Findings) -> Verdict {
     let found = |kind: Kind| findings.total(kind) > 0;
     let phantom = found(Kind::UnwrittenRead);

@@ -100,7 +100,6 @@ impl Messages {
     }
 
     /// `of 10 acknowledged messages, 7 were read back and 3 were lost`
-    #[must_use]
     pub fn clause(&self) -> String {
         // In the order of `FATES`.
         let counts = [
@@ -176,7 +175,6 @@ impl Missing {
     }
 
     /// `4 messages of x (offsets 2 to 5) were lost.`
-    #[must_use]
     pub fn sentence(&self) -> String {
         let words = FATES.iter().find(|(_, name, _)| *name == self.fate);
         let [one, many] = words.map_or(["is missing", "are missing"], |(.., words)| *words);
@@ -186,7 +184,6 @@ impl Missing {
     }
 
     /// The reason in sentences, which say that it is the first message's where others may differ.
-    #[must_use]
     pub fn why(&self) -> Option<String> {
         let reason = self.reason.as_ref()?;
         Some(match self.count > 1 && reason.excuse.is_some() {

@@ -23,7 +23,6 @@ pub(crate) fn phrase(kind: Kind, total: u64) -> String {
 }
 
 /// 1234567 as 1,234,567.
-#[must_use]
 pub(crate) fn grouped(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::new();

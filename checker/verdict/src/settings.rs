@@ -32,7 +32,7 @@ const fn setting(
     }
 }
 
-/// Every setting. New ones go last, because the released array is the beginning of this one.
+/// Every setting.
 pub static SETTINGS: &[Setting] = &[
     setting("acks", "0, 1 or \"all\"", |run, _| run.acks().is_some()),
     setting("idempotence", "true or false", |_, it| it.is_boolean()),

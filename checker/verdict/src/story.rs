@@ -26,7 +26,6 @@ const TRACE_PIECES_MAX: usize = 1000;
 
 impl Piece {
     /// The `actor` for readers: `producer 3` or `consumer 15` instead of `process 3`.
-    #[must_use]
     pub fn who(&self) -> String {
         let role = match self.kind.as_str() {
             "sent" | "acknowledged" => "producer",
@@ -40,7 +39,6 @@ impl Piece {
     }
 
     /// The `kind` for readers: `final read` instead of `drain`.
-    #[must_use]
     pub fn what(&self) -> &str {
         match self.kind.as_str() {
             "sent" => "send",
@@ -64,7 +62,6 @@ struct Subject {
 }
 
 /// Builds at most `limit` stories, one for each message.
-#[must_use]
 pub(super) fn stories(
     facts: &Facts,
     findings: &Findings,
@@ -88,7 +85,6 @@ pub(super) fn stories(
 }
 
 /// Builds the full story of one message, whether or not it is anomalous.
-#[must_use]
 pub fn trace(
     facts: &Facts,
     evidence: &Evidence,

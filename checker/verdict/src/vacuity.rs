@@ -29,7 +29,6 @@ const ACKNOWLEDGED_INSIDE: f64 = 0.10;
 const ACKNOWLEDGED_OUTSIDE: f64 = 0.95;
 
 /// Evaluates the criteria for a run. Returns none if it had no nemesis.
-#[must_use]
 pub fn criteria(history: &History, faults: &[Fault], watermarks: &Watermarks) -> Vec<Criterion> {
     let announced = Announced::of(history);
     if !announced.by_config && faults.is_empty() {

@@ -12,7 +12,7 @@ use std::sync::Mutex;
 use std::thread;
 use std::time::Duration;
 
-use harness_security::secrets::Masking;
+use crate::secrets::Masking;
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 
 use crate::threads::lock;
@@ -118,7 +118,7 @@ impl Drop for Capture {
 mod tests {
     use std::fs;
 
-    use harness_security::secrets;
+    use crate::secrets;
 
     use super::*;
 

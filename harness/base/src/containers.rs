@@ -39,7 +39,6 @@ pub struct ComposeService {
 }
 
 impl Description {
-    #[must_use]
     pub fn is_durable(&self, service: &str) -> bool {
         match &self.source {
             Source::Image(_) => false,

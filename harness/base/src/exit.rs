@@ -3,7 +3,7 @@
 //! They are part of the interface: scripts and nightly jobs decide by them. Usage errors are 64,
 //! never clap's own 2, because 2 means that a verdict could not be reached.
 
-use checker_verdict::Conclusion;
+use checker_base::Conclusion;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
@@ -42,19 +42,16 @@ impl Exit {
         Exit::Internal,
     ];
 
-    #[must_use]
     pub const fn code(self) -> u8 {
         self as u8
     }
 
     /// The one that takes precedence: an error of the harness, or else the worse verdict.
-    #[must_use]
     pub fn or_worse(self, other: Exit) -> Exit {
         std::cmp::min_by_key(self, other, |exit| exit.verdict())
     }
 
     /// `None` for an error of the harness.
-    #[must_use]
     pub const fn verdict(self) -> Option<Conclusion> {
         match self {
             Exit::Valid => Some(Conclusion::Valid),
@@ -68,7 +65,6 @@ impl Exit {
     }
 
     /// The meaning in a few words, for `--help`.
-    #[must_use]
     pub const fn meaning(self) -> &'static str {
         match self {
             Exit::Valid => "valid: nothing forbidden was seen, and the run proves something",
@@ -91,7 +87,6 @@ impl Exit {
     }
 }
 
-#[must_use]
 pub fn exit_of(conclusion: Conclusion) -> Exit {
     match conclusion {
         Conclusion::Valid => Exit::Valid,
@@ -104,7 +99,6 @@ pub fn exit_of(conclusion: Conclusion) -> Exit {
 }
 
 /// The table of exit codes as `--help` prints it.
-#[must_use]
 pub fn table() -> String {
     let mut text = String::from("Exit codes:\n");
     for exit in Exit::ALL {

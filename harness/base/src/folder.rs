@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use harness_security::secrets;
+use crate::secrets;
 use serde::Serialize;
 
 /// A run's folder under `results/`.
@@ -48,18 +48,15 @@ impl Folder {
         Ok(Self { path, parent })
     }
 
-    #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    #[must_use]
     pub fn file(&self, name: &str) -> PathBuf {
         self.path.join(name)
     }
 
     /// The run's name, which is its folder's.
-    #[must_use]
     pub fn name(&self) -> String {
         let name = self.path.file_name().unwrap_or_default();
         name.to_string_lossy().into_owned()
@@ -88,7 +85,6 @@ impl Folder {
     }
 
     /// A file's path for display: relative to the working directory, if it is below it.
-    #[must_use]
     pub fn shown(&self, file: &str) -> String {
         let path = self.file(file);
         let here = std::env::current_dir().unwrap_or_default();

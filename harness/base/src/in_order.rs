@@ -11,7 +11,6 @@ use crate::threads::lock;
 const STACK_BYTES: usize = 8 << 20;
 
 /// The number of simulations to run at once.
-#[must_use]
 pub fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, std::num::NonZero::get)
 }

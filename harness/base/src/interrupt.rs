@@ -36,7 +36,6 @@ const LAST_STEPS_WITHIN: Duration = Duration::from_millis(2_500);
 
 /// How often the process has been interrupted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Interrupted {
     Once,
     Twice,
@@ -84,7 +83,6 @@ pub fn listen(listener: impl Fn(Interrupted) + Send + Sync + 'static) -> io::Res
 }
 
 /// How often the process has been interrupted. The first signal shows as soon as it is delivered.
-#[must_use]
 pub fn so_far() -> Option<Interrupted> {
     if IS_INTERRUPTED_TWICE.load(Ordering::SeqCst) {
         return Some(Interrupted::Twice);
@@ -92,7 +90,6 @@ pub fn so_far() -> Option<Interrupted> {
     signals::received().map(|_| Interrupted::Once)
 }
 
-#[must_use]
 pub fn is_interrupted() -> bool {
     so_far().is_some()
 }

@@ -10,7 +10,6 @@ pub const PROGRAM_NAME_VARIABLE: &str = "HARNESS_INTERNAL_CALLED";
 const CARGO: &str = "CARGO";
 
 /// The part of the command line that names the program, such as `cargo run -p harness --`.
-#[must_use]
 pub fn program_name() -> String {
     let text = |word: OsString| word.into_string().ok();
     if let Some(already) = env::var_os(PROGRAM_NAME_VARIABLE).and_then(text) {
@@ -39,10 +38,6 @@ fn command(by_cargo: bool, first: Option<String>) -> String {
         _ => "cargo run -p harness --".to_owned(),
     }
 }
-
-#[doc(hidden)]
-#[deprecated = "renamed to `program_name` and `PROGRAM_NAME_VARIABLE`"]
-pub use {PROGRAM_NAME_VARIABLE as CALLED, program_name as called};
 
 #[cfg(test)]
 mod tests {

@@ -25,7 +25,6 @@ pub struct Keys {
 
 /// What a message does to which key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Update {
     pub key: u32,
     pub is_tombstone: bool,
@@ -33,7 +32,6 @@ pub struct Update {
 
 /// A record's key, value and [`HEADER`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Parts {
     pub key: Option<Vec<u8>>,
     pub value: Option<Vec<u8>>,
@@ -42,13 +40,11 @@ pub struct Parts {
 
 impl Keys {
     /// Writer `i` of `writers` sends the values that are `i` modulo `writers`.
-    #[must_use]
     pub fn new(writers: u32) -> Self {
         let writers = u64::from(writers.max(1));
         Self { writers }
     }
 
-    #[must_use]
     pub fn update(self, message: Identity) -> Update {
         let value = message.value.unsigned_abs();
         let (number, writer) = (value / self.writers, value % self.writers);
@@ -77,7 +73,6 @@ impl Keys {
 }
 
 /// The record of a message whose payload has about `bytes` bytes.
-#[must_use]
 pub fn record(keys: Option<Keys>, message: Identity, bytes: usize) -> Parts {
     let update = keys.map(|keys| keys.update(message));
     let key = update.map(|it| it.key.to_be_bytes().to_vec());

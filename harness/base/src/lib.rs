@@ -1,10 +1,11 @@
 //! What every layer of the harness uses.
 //!
-//! * [`history`]: events, the recorder and the online checker; [`folder`]: a run's files
+//! * [`history`]: events and their recorder; [`folder`]: a run's files
 //! * [`flag`]: the declaration of a setting of a run
 //! * [`seed`], [`rng`]: all randomness; [`payload`], [`keys`]: the contents of a message
 //! * [`output`], [`mod@notice`], [`exit`], [`invocation`], [`source`]: printing, progress, exit
 //!   codes, the program's name, and errors in TOML files
+//! * [`secrets`]: what no output may show; [`java_properties`]: settings for Java
 //! * [`mod@note`]: notes and warnings, and what follows from each
 //! * [`process`], [`signals`], [`threads`]: child processes and blocking work; [`capture`]: their
 //!   logs
@@ -20,7 +21,6 @@ pub mod notice;
 pub mod note;
 
 pub mod capture;
-mod compat;
 pub mod containers;
 pub mod exit;
 pub mod flag;
@@ -29,6 +29,7 @@ pub mod history;
 pub mod in_order;
 pub mod interrupt;
 pub mod invocation;
+pub mod java_properties;
 pub mod keys;
 pub mod limits;
 pub mod payload;
@@ -36,11 +37,11 @@ pub mod process;
 pub mod program;
 pub mod record;
 pub mod rng;
+pub mod secrets;
 pub mod seed;
 pub mod signals;
 pub mod source;
 pub mod starvation;
 pub mod supervisor;
-pub mod table;
 pub mod template;
 pub mod threads;

@@ -30,7 +30,6 @@ thread_local! {
 
 /// The threads whose notices are redirected.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub enum Scope {
     /// Every thread's. A real run has many threads, and is the only run in its process.
     Process,

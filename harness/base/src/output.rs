@@ -6,8 +6,8 @@ use std::io::Write;
 use std::sync::Mutex;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
+use crate::secrets;
 use checker_base::text::{visible, without_runner_commands};
-use harness_security::secrets;
 use serde::de::IgnoredAny;
 
 use crate::threads::lock;
@@ -40,9 +40,6 @@ macro_rules! to_stdout_raw {
         $crate::output::check_stdout(write!(std::io::stdout(), "{text}"));
     }};
 }
-
-#[doc(hidden)]
-pub use {check_stdout as told, write_stderr as said};
 
 /// Receives the lines instead of standard error while a full-screen view owns the terminal.
 static DIVERTED: Mutex<Option<Sender<String>>> = Mutex::new(None);
@@ -77,7 +74,6 @@ pub fn set_status(line: &str) {
 }
 
 /// Takes the status line away while `write` prints whole lines, so that no copy of it stays.
-#[doc(hidden)]
 pub fn above_status<T>(write: impl FnOnce() -> T) -> T {
     let status = lock(&STATUS);
     if status.is_empty() {
@@ -90,7 +86,6 @@ pub fn above_status<T>(write: impl FnOnce() -> T) -> T {
     result
 }
 
-#[must_use]
 pub fn on_github() -> bool {
     std::env::var_os("GITHUB_ACTIONS").is_some_and(|value| value == "true")
 }
@@ -101,7 +96,6 @@ fn is_json(text: &str) -> bool {
 }
 
 /// Masks the secrets in what is printed or stored. JSON stays well-formed.
-#[must_use]
 pub fn without_secrets(text: &str) -> String {
     let masked = secrets::publishable(text);
     if masked != text && is_json(text) && serde_json::from_str::<IgnoredAny>(text).is_ok() {
@@ -112,7 +106,6 @@ pub fn without_secrets(text: &str) -> String {
 
 /// Makes text safe to print. It may quote secrets, brokers and drivers; terminals interpret control
 /// characters, and GitHub's runner executes commands in a step's output.
-#[must_use]
 pub fn for_the_log(text: String) -> String {
     let text = without_secrets(&text);
     // JSON has escaped what matters, and must keep its meaning.
@@ -123,7 +116,6 @@ pub fn for_the_log(text: String) -> String {
 }
 
 /// Diverts lines for standard error to the returned receiver.
-#[must_use]
 pub fn divert() -> Receiver<String> {
     let (to, lines) = channel();
     *lock(&DIVERTED) = Some(to);
@@ -172,7 +164,6 @@ pub fn report_unwritten(why: String) {
 }
 
 /// Why the first result could not be written, if there was such a one.
-#[must_use]
 pub fn unwritten() -> Option<String> {
     check_stdout(std::io::stdout().flush());
     lock(&UNWRITTEN).first().cloned()
@@ -180,7 +171,6 @@ pub fn unwritten() -> Option<String> {
 
 /// Whether standard error may have colours: on a terminal, unless `NO_COLOR` is set or `CLICOLOR`
 /// is 0; elsewhere only if `CLICOLOR_FORCE` asks for them (bixense.com/clicolors, no-color.org).
-#[must_use]
 pub fn colours() -> bool {
     let set = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
     let terminal = std::io::IsTerminal::is_terminal(&std::io::stderr());

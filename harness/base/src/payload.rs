@@ -27,7 +27,6 @@ pub const VERIFIABLE: u64 = u64::from_be_bytes(*b"PREFIXED");
 pub const PER_PREFIX: i64 = 1_000_000_000;
 
 /// The first run of digits in a text.
-#[must_use]
 pub fn first_number(text: &[u8]) -> Option<i64> {
     let mut runs = text.split(|byte| !byte.is_ascii_digit());
     str::from_utf8(runs.find(|it| !it.is_empty())?)
@@ -149,13 +148,11 @@ pub(crate) fn timestamp_of(payload: &[u8]) -> Option<i64> {
 }
 
 /// In place of a run's identity, for the messages of a topic that the run is going to delete.
-#[must_use]
 pub fn of_deleted_topic(run: u64) -> u64 {
     !run
 }
 
 /// Whether a payload carries the identity of `run`, even if it is otherwise damaged.
-#[must_use]
 pub fn is_of_run(payload: &[u8], run: u64) -> bool {
     payload.get(CHECKED_FROM..).and_then(<[u8]>::first_chunk) == Some(&run.to_be_bytes())
 }

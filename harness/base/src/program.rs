@@ -11,8 +11,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
+use crate::secrets;
+use crate::secrets::{Masking, commands};
 use checker_base::text::{clip, visible};
-use harness_security::secrets::{self, Masking, commands};
 use nix::sys::signal::Signal;
 
 use crate::process::{Process, Spawner};
@@ -31,7 +32,6 @@ pub fn words(line: &str) -> Result<Vec<String>, String> {
 }
 
 /// One shell word that stands for `word`. Unlike `shlex`, it leaves `--flag=a,b` readable.
-#[must_use]
 pub fn quoted(word: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "-_=.,:/@+%".contains(c);
     if !word.is_empty() && word.chars().all(plain) {
@@ -41,7 +41,6 @@ pub fn quoted(word: &str) -> String {
 }
 
 /// A command line as it is stored and shown: with placeholders for its secrets.
-#[must_use]
 pub fn without_secrets(line: &str) -> String {
     let Ok(words) = words(line) else {
         return secrets::masked(line);
@@ -119,7 +118,6 @@ impl Program {
         })
     }
 
-    #[must_use]
     pub fn log(&self) -> &Log {
         &self.log
     }
@@ -250,7 +248,6 @@ impl Log {
     }
 
     /// A writer for one stream of output.
-    #[must_use]
     pub fn stream(&self) -> Masking<impl Write + Send + use<>> {
         Masking::new(Appender(self.clone()))
     }
@@ -285,7 +282,6 @@ impl Log {
     }
 
     /// Its last lines that are not blank, the last one first.
-    #[must_use]
     pub fn last_lines(&self, lines: usize) -> Vec<String> {
         self.flush();
         let text = fs::read(&self.state().path).unwrap_or_default();
@@ -294,13 +290,11 @@ impl Log {
         last.take(lines).map(str::to_owned).collect()
     }
 
-    #[must_use]
     pub fn last_line(&self) -> Option<String> {
         self.last_lines(1).pop()
     }
 
     /// Names the file, and quotes its last lines for a terminal.
-    #[must_use]
     pub fn quote(&self, lines: usize) -> String {
         let path = self.state().path.clone();
         let last = self.last_lines(lines).into_iter();

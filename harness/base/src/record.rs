@@ -72,7 +72,6 @@ fn large(message: Identity) -> Large {
 
 impl Format {
     /// The record of a message of about `bytes` bytes, which is sent at `now` (Unix ms).
-    #[must_use]
     pub fn record(&self, message: Identity, bytes: usize, now: i64) -> Record {
         if let Some(described) = &self.described {
             return described.record(message.value);
@@ -192,7 +191,6 @@ impl Format {
 }
 
 impl<B: AsRef<[u8]>> Record<B> {
-    #[must_use]
     pub fn borrowed(&self) -> Record<&[u8]> {
         let headers = self.headers.iter();
         Record {

@@ -25,7 +25,6 @@ pub enum Use {
 }
 
 /// The generator for stream `number` of a purpose.
-#[must_use]
 pub fn stream(seed: u64, purpose: Use, number: u32) -> ChaCha8Rng {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     rng.set_stream(purpose as u64 | u64::from(number));
@@ -33,7 +32,6 @@ pub fn stream(seed: u64, purpose: Use, number: u32) -> ChaCha8Rng {
 }
 
 /// The generator for stream `number` of a drawn plan.
-#[must_use]
 pub fn plan_stream(seed: u64, number: u32) -> ChaCha8Rng {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     rng.set_stream(8 << 32 | u64::from(number));
@@ -41,7 +39,6 @@ pub fn plan_stream(seed: u64, number: u32) -> ChaCha8Rng {
 }
 
 /// The finalizer of SplitMix64, for draws that must be a function of a number.
-#[must_use]
 pub fn mix(number: u64) -> u64 {
     let number = (number ^ number >> 30).wrapping_mul(0xBF58_476D_1CE4_E5B9);
     let number = (number ^ number >> 27).wrapping_mul(0x94D0_49BB_1331_11EB);
@@ -49,7 +46,6 @@ pub fn mix(number: u64) -> u64 {
 }
 
 /// The generator of a workload's activity, by the name of its flag.
-#[must_use]
 pub fn activity_stream(seed: u64, flag: &str) -> ChaCha8Rng {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     rng.set_stream(9 << 32 | u64::from(crc32c::crc32c(flag.as_bytes())));
@@ -57,7 +53,6 @@ pub fn activity_stream(seed: u64, flag: &str) -> ChaCha8Rng {
 }
 
 /// A seed from the clock, short enough to type, for a run that was given none.
-#[must_use]
 pub fn fresh() -> u64 {
     let now = std::time::SystemTime::now()
         .duration_since(std::time::UNIX_EPOCH)

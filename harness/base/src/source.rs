@@ -1,26 +1,43 @@
 //! Hand-written TOML files, and errors that quote the file, line and column.
 
+mod values;
+
 use std::ops::Range;
 use std::path::Path;
 use std::{fmt, io};
 
-use harness_security::secrets;
+use crate::secrets;
+use serde::de::{DeserializeOwned, IntoDeserializer as _};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use checker_base::suggest::nearest;
 use checker_base::text::{clip, clip_middle};
+pub use values::{OneOrMany, Scalar, Within, items};
 
 /// The most characters that an error quotes of a line.
 const EXCERPT: usize = 160;
 /// The most characters of an error's message, which may quote a value.
 const MESSAGE_MAX: usize = 2_000;
-/// Parsing TOML can take a hundred times the file's size in memory.
-const FILE_MIB_MAX: u64 = 4;
+/// What serde calls a type, and what a user does.
+const TYPES: [(&str, &str); 10] = [
+    ("a sequence", "a list such as [\"a\", \"b\"]"),
+    ("a map", "a table"),
+    ("struct ", "a table"),
+    ("a boolean", "true or false"),
+    ("a string", "a string in quotes"),
+    ("string or table", "a name in quotes"),
+    ("f64", "a number"),
+    ("u32", "a whole number from 0 up"),
+    ("u64", "a whole number from 0 up"),
+    ("a nonzero u16", "a port from 1 to 65535"),
+];
 
-/// Reads a file in UTF-8, or in UTF-16 as Windows saves it, and registers its secrets.
+pub type Parsed<T> = Result<T, SourceError>;
+
+/// Reads a file of settings, and registers its secrets.
 pub fn read(path: &Path) -> io::Result<String> {
-    let text = read_up_to(path, FILE_MIB_MAX)?;
+    let text = user_file::read_text(path, user_file::SETTINGS_MIB_MAX)?;
     match toml::from_str(&text) {
         Ok(document) => secrets::remember_document(&document),
         // The error will quote a line of it.
@@ -29,24 +46,14 @@ pub fn read(path: &Path) -> io::Result<String> {
     Ok(text)
 }
 
-/// Reads a file of data, with another limit on its size.
-pub fn read_up_to(path: &Path, limit_mib: u64) -> io::Result<String> {
-    let bytes = harness_security::file::read(path, limit_mib)?;
-    let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = rest.as_chunks().0.iter().copied().map(unit).collect();
-        String::from_utf16(&units).ok()
-    };
-    let text = match &bytes[..] {
-        [0xFF, 0xFE, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xFE, 0xFF, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        // Without a byte order mark: TOML begins with an ASCII character, and has no NUL.
-        [1..=127, 0, ..] => utf16(&bytes, u16::from_le_bytes),
-        [0, 1..=127, ..] => utf16(&bytes, u16::from_be_bytes),
-        _ => String::from_utf8(bytes).ok(),
-    };
-    let why = "it is neither UTF-8 nor UTF-16; save it as UTF-8";
-    let text = text.filter(|text| !text.starts_with('\0'));
-    text.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, why))
+/// The same for a file with shell scripts, in which a carriage return would be part of a word. An
+/// unreadable file is reported at its line 1.
+pub fn read_with_scripts(path: &Path) -> Parsed<String> {
+    let text = read(path).map_err(|error| {
+        let name = &path.display().to_string();
+        Text { name, text: "" }.error_at(0..0, format!("cannot be read: {error}"))
+    })?;
+    Ok(text.replace("\r\n", "\n"))
 }
 
 /// A file's text, and its name for error messages.
@@ -97,6 +104,7 @@ impl fmt::Display for SourceError {
 impl std::error::Error for SourceError {}
 
 impl<'a> Text<'a> {
+    /// The whole file, for a format whose keys are not fixed.
     pub fn parse(&self) -> Result<DeTable<'a>, SourceError> {
         match DeTable::parse(self.text) {
             Ok(table) => Ok(table.into_inner()),
@@ -107,8 +115,60 @@ impl<'a> Text<'a> {
         }
     }
 
+    /// The whole file. An unknown key gets a suggestion.
+    pub fn deserialize<T: DeserializeOwned>(&self) -> Parsed<T> {
+        let whole = Spanned::new(0..0, DeValue::Table(self.parse()?));
+        let is_key_of_file = |key: &str| {
+            let tried = toml::from_str::<T>(&format!("{key:?} = 0")).err();
+            tried.is_none_or(|error| !error.message().starts_with("unknown field"))
+        };
+        let read = T::deserialize(whole.into_deserializer());
+        read.map_err(|error| self.reworded(&error, is_key_of_file))
+    }
+
+    /// One part of the result of [`Text::parse`].
+    pub fn deserialize_part<T: DeserializeOwned>(&self, part: &Spanned<DeValue<'_>>) -> Parsed<T> {
+        let read = T::deserialize(part.clone().into_deserializer());
+        read.map_err(|error| self.reworded(&error, |_| false))
+    }
+
+    fn reworded(&self, error: &toml::de::Error, is_at_top: impl Fn(&str) -> bool) -> SourceError {
+        let (at, message) = (error.span().unwrap_or(0..0), error.message());
+        let mut quoted = message.split('`').skip(1).step_by(2);
+        let name = quoted.next().unwrap_or_default();
+        let what = if message.starts_with("unknown field") {
+            if nearest(name, quoted.clone()).is_some() || !is_at_top(name) {
+                return self.unknown(at, "key", name, quoted);
+            }
+            format!("`{name}` is inside a table here; move it above the first [table]")
+        } else if message.starts_with("unknown variant") {
+            return self.unknown(at, "value", name, quoted);
+        } else if message.starts_with("missing field") {
+            format!("this table needs a `{name}`")
+        } else if let Some((_, expected)) = message.rsplit_once(", expected ") {
+            let known = TYPES.iter().find(|(name, _)| expected.starts_with(name));
+            format!("expected {}", known.map_or(expected, |(_, words)| words))
+        } else {
+            message.to_owned()
+        };
+        self.error_at(at, what)
+    }
+
+    /// A string, a number or a switch as text. A fraction keeps its spelling, as in `3.10`.
+    pub fn word(&self, value: &Scalar) -> Parsed<String> {
+        let why = match value.get_ref() {
+            toml::Value::String(text) => return Ok(text.clone()),
+            toml::Value::Float(_) => return Ok(self.text[value.span()].replace('_', "")),
+            plain @ (toml::Value::Integer(_) | toml::Value::Boolean(_)) => {
+                return Ok(plain.to_string());
+            }
+            toml::Value::Table(_) => "a name with a dot needs quotes: \"a.b\" = ...",
+            _ => "expected a string in quotes",
+        };
+        Err(self.error_at(value.span(), why))
+    }
+
     /// An error at a byte range.
-    #[must_use]
     pub fn error_at(&self, at: Range<usize>, what: impl Into<String>) -> SourceError {
         let start = at.start.min(self.text.len());
         let before = self.text.get(..start).unwrap_or_default();
@@ -130,14 +190,12 @@ impl<'a> Text<'a> {
     }
 
     /// The line on which a byte range starts, counted from 1.
-    #[must_use]
     pub fn line(&self, at: &Range<usize>) -> usize {
         let before = self.text.get(..at.start).unwrap_or_default();
         before.matches('\n').count() + 1
     }
 
     /// An error for a name that is not among `known`, with a suggestion.
-    #[must_use]
     pub fn unknown<'n>(
         &self,
         at: Range<usize>,
@@ -155,7 +213,6 @@ impl<'a> Text<'a> {
 }
 
 /// A scalar as a command-line argument; `None` for arrays, tables and dates.
-#[must_use]
 pub fn word(value: &Spanned<DeValue<'_>>) -> Option<String> {
     match value.get_ref() {
         DeValue::String(text) => Some(text.to_string()),
@@ -173,7 +230,6 @@ pub fn word(value: &Spanned<DeValue<'_>>) -> Option<String> {
 }
 
 /// The type of a value, for error messages.
-#[must_use]
 pub fn type_name(value: &Spanned<DeValue<'_>>) -> &'static str {
     match value.get_ref() {
         DeValue::String(_) => "a string",
@@ -183,17 +239,6 @@ pub fn type_name(value: &Spanned<DeValue<'_>>) -> &'static str {
         DeValue::Datetime(_) => "a date",
         DeValue::Array(_) => "a list",
         DeValue::Table(_) => "a table",
-    }
-}
-
-#[doc(hidden)]
-#[deprecated = "renamed to the name that it stands for"]
-pub use {SourceError as Mistake, type_name as sort};
-impl Text<'_> {
-    #[doc(hidden)]
-    #[deprecated = "renamed to `error_at`"]
-    pub fn mistake(&self, at: Range<usize>, what: impl Into<String>) -> SourceError {
-        self.error_at(at, what)
     }
 }
 
@@ -216,30 +261,6 @@ mod tests {
         };
         assert_eq!(column(2, 'X'), column(3, '^'));
         assert!(error.len() < 5_000, "{}", error.len());
-    }
-
-    #[test]
-    fn utf_16_is_read_and_another_encoding_is_named() {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        let saved = |bytes: Vec<u8>| {
-            std::fs::write(file.path(), bytes).unwrap();
-            read(file.path()).map_err(|error| error.to_string())
-        };
-        let text = "seed = 7 # Größe\r\n";
-        for mark in ["", "\u{feff}"] {
-            for unit in [u16::to_le_bytes, u16::to_be_bytes] {
-                let bytes = format!("{mark}{text}")
-                    .encode_utf16()
-                    .flat_map(unit)
-                    .collect();
-                assert_eq!(saved(bytes).as_deref(), Ok(text));
-            }
-        }
-        assert!(
-            saved(b"# Gr\xf6\xdfe".to_vec())
-                .unwrap_err()
-                .contains("save it as UTF-8")
-        );
     }
 
     #[test]

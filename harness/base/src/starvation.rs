@@ -27,7 +27,6 @@ static CLOCK: LazyLock<Mutex<Clock>> = LazyLock::new(|| {
 });
 
 /// The starved time since the first call. It never decreases.
-#[must_use]
 pub fn total() -> Duration {
     let clock = lock(&CLOCK);
     clock.total(Instant::now())

@@ -13,7 +13,7 @@ pub use limits::{fits, fits_once, on_large_stack};
 pub use minijinja::Value;
 use minijinja::{Environment, Error, ErrorKind, UndefinedBehavior};
 
-use crate::source::{SourceError, Text};
+use crate::source::{Scalar, SourceError, Text};
 
 /// Separates the results of the `arguments` filter. No argument, path or variable can contain it.
 pub const NEXT_ARGUMENT: char = '\0';
@@ -78,6 +78,11 @@ impl Template {
             )),
             None => Ok(template),
         }
+    }
+
+    /// Numbers and switches are accepted too, as in `["--port", 9092]`.
+    pub fn of(file: &Text<'_>, value: &Scalar, known: &[&str]) -> Result<Self, SourceError> {
+        Self::new(file, &file.word(value)?, value.span(), known)
     }
 
     pub fn source(&self) -> &str {

@@ -74,7 +74,6 @@ pub enum FindError {
 
 impl Artifacts {
     /// For nodes that run a third-party broker, or none.
-    #[must_use]
     pub fn of_agent_alone(harness: &Executable) -> Self {
         let agent = harness.playing(Role::Agent);
         Self {
@@ -86,7 +85,6 @@ impl Artifacts {
     }
 
     /// The harness in both roles. `passed_over` is why the broker next to it was rejected.
-    #[must_use]
     pub fn of_itself(harness: &Executable, passed_over: Option<String>) -> Self {
         Self {
             broker: harness.playing(Role::Broker),
@@ -97,7 +95,6 @@ impl Artifacts {
     }
 
     /// For `run.json` and `bench.json`.
-    #[must_use]
     pub fn describe(&self) -> Json {
         json!({
             "program": self.broker.path(),
@@ -206,13 +203,11 @@ fn named(path: &Path) -> Result<(Executable, bool), FindError> {
 
 /// Whether this broker was built without consumer groups, judging by its `--help`. An unusable file
 /// is left for [`find`] to report.
-#[must_use]
 pub fn lacks_groups(path: &Path) -> bool {
     lacks_flag(path, "--group-")
 }
 
 /// Whether this broker's `--help` names no flag that begins with `prefix`.
-#[must_use]
 pub fn lacks_flag(path: &Path, prefix: &str) -> bool {
     let help = Executable::open(path)
         .and_then(|broker| broker.command().arg("--help").stdin(Stdio::null()).output());

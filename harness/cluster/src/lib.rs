@@ -5,7 +5,6 @@
 extern crate harness_base;
 
 pub mod artifacts;
-mod compat;
 pub mod kubernetes;
 pub mod runtime;
 pub mod target;

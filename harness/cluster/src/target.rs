@@ -17,7 +17,6 @@ pub enum Target {
 
 impl Target {
     /// The name on the command line.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Broker => "broker",
@@ -26,7 +25,6 @@ impl Target {
     }
 
     /// Broker settings as the target's program takes them on its command line.
-    #[must_use]
     pub fn arguments(self, settings: &[Setting]) -> Vec<String> {
         let dashes = if self == Self::Broker { "--" } else { "" };
         let argument = |(name, value): &Setting| format!("{dashes}{name}={value}");
@@ -51,7 +49,6 @@ pub enum DurabilityName {
 
 impl DurabilityName {
     /// The name on the command line and in histories.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Fsync => "fsync",

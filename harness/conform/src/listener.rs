@@ -6,7 +6,6 @@ use harness_base::history::Proof;
 
 /// What became of the first topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Creation {
     Succeeded,
     /// The user lacks the right.

@@ -19,7 +19,6 @@ const RESOLUTION_MS: u64 = 20;
 /// What a change of the plan does to its failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Effect {
     LessOften,
     MoreOften,
@@ -29,7 +28,6 @@ pub enum Effect {
 
 /// One change of the plan.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Condition {
     pub change: String,
     pub rate: Rate,
@@ -40,7 +38,6 @@ pub struct Condition {
 
 /// The failure rates of a plan and of its changes.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Conditions {
     pub unchanged: Rate,
     pub conditions: Vec<Condition>,
@@ -55,7 +52,6 @@ pub struct Change {
 }
 
 /// The plan without each fault, and with each setting back at its default.
-#[must_use]
 pub fn changes(plan: &Plan) -> Vec<Change> {
     let of_faults = plan.faults.iter().map(|fault| Change {
         description: format!("without fault {} ({})", fault.id, fault.action.kind()),
@@ -141,7 +137,6 @@ fn measure_in_random_order(
 
 /// How often a run fails that is replayed up to a time, and then finished with other seeds.
 #[derive(Clone, Copy, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Point {
     pub ms: u64,
     pub rate: Rate,
@@ -150,7 +145,6 @@ pub struct Point {
 /// A span of the main phase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub struct Moment {
     pub from_ms: u64,
     pub to_ms: u64,
@@ -159,7 +153,6 @@ pub struct Moment {
 /// How a failure became certain over time.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub struct Timeline {
     pub with_later_faults: Vec<Point>,
     /// With all faults healed at that time, which shows when the damage was done.

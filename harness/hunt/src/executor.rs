@@ -4,14 +4,14 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Context as _;
 use harness_base::flag::Setting;
-use harness_base::in_order::{self, cores};
+use harness_base::in_order::cores;
 use harness_base::notice::{self, Redirection, Scope};
 use harness_options::{RuntimeName, flags, schedule_of};
-use harness_run::{Config, Features, ReusedCluster, ShutdownSignal};
+use harness_run::{Config, Features, ReusedCluster};
 use nemesis_core::{FaultKind, Schedule};
 
+use crate::runner::Runner;
 use crate::{Event, Observer, Plan, Ran, Subject, Trial, is_failure};
 
 pub(crate) struct Executor {
@@ -23,7 +23,7 @@ pub(crate) struct Executor {
 }
 
 enum Backend {
-    Simulations(ShutdownSignal),
+    Simulations(Runner),
     Cluster(Box<ReusedCluster>),
 }
 
@@ -38,9 +38,9 @@ impl Executor {
         let of_runs: harness_run::Observer = Arc::new(move |event| observer(Event::Run(event)));
         let notices = notice::redirect(Scope::Process, harness_run::sink_for(of_runs.clone()));
         let backend = if subject.is_simulated() {
-            let report = move |level| of_runs(harness_run::Event::Interrupted(level));
-            let signals = ShutdownSignal::listen(report);
-            Backend::Simulations(signals.context("cannot install signal handlers")?)
+            let runner = Runner::new(cores(), true, of_runs);
+            runner.signals()?;
+            Backend::Simulations(runner)
         } else {
             Backend::Cluster(Box::new(ReusedCluster::new(kinds, of_runs)))
         };
@@ -54,7 +54,7 @@ impl Executor {
 
     pub fn is_interrupted(&self) -> bool {
         match &self.backend {
-            Backend::Simulations(signals) => signals.is_requested(),
+            Backend::Simulations(runner) => runner.is_interrupted(),
             Backend::Cluster(cluster) => cluster.is_interrupted(),
         }
     }
@@ -125,11 +125,9 @@ impl Executor {
         mut receive: impl FnMut(Ran) -> anyhow::Result<ControlFlow<()>> + Send,
     ) -> anyhow::Result<()> {
         match &mut self.backend {
-            Backend::Simulations(signals) => {
-                let trials = trials.take_while(|_| !signals.is_requested());
-                let run =
-                    |trial: anyhow::Result<Trial>| subject.execute(trial?, simulate).map(Some);
-                in_order::run(cores(), trials, run, |_, ran| receive(ran))
+            Backend::Simulations(runner) => {
+                let run = |trial| subject.execute(trial, simulate).map(Some);
+                runner.in_order(trials, run, |_, ran| receive(ran))
             }
             Backend::Cluster(cluster) => {
                 for trial in trials {

@@ -6,7 +6,6 @@ use crate::statistics::Rate;
 
 /// One run of a plan.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Trial {
     pub plan: Plan,
     /// The seed of the workload, and of a simulation's network and disks.
@@ -26,7 +25,6 @@ pub struct Trial {
 }
 
 impl Trial {
-    #[must_use]
     pub fn new(plan: Plan, seed: u64) -> Self {
         Self {
             plan,
@@ -42,7 +40,6 @@ impl Trial {
 
     /// Its plan, which stays as long as this run whichever faults are removed. Otherwise a fault
     /// would seem to matter that only gives the failure more time.
-    #[must_use]
     pub fn at_full_length(&self) -> Plan {
         let mut plan = self.plan.clone();
         if !plan.chains.is_empty() {

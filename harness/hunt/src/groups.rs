@@ -79,7 +79,6 @@ pub struct Symptoms {
 
 impl Symptoms {
     /// Returns `None` unless the run blames the cluster for an anomaly that was not known before.
-    #[must_use]
     pub fn of(run: &Digest) -> Option<Self> {
         let names = run.findings.iter().map(|finding| &finding.name);
         let anomalies = Vec::from_iter(names.filter(|name| !run.known.contains(name)).cloned());
@@ -100,19 +99,16 @@ impl Symptoms {
         })
     }
 
-    #[must_use]
     pub fn anomalies(&self) -> &[String] {
         &self.anomalies
     }
 
     /// The most severe anomaly, unless that is no news and another is.
-    #[must_use]
     pub fn worst(&self) -> &str {
         &self.worst
     }
 
     /// The fingerprint for which it is reported, if that is specific.
-    #[must_use]
     pub fn identity(&self) -> Option<&Fingerprint> {
         let first = self.bugs.first().map(|bug| &bug.fingerprint);
         first.filter(|fingerprint| fingerprint.is_specific())
@@ -281,7 +277,6 @@ pub struct StoredGroup<'a> {
 }
 
 /// Groups the failures among stored runs as a hunt would have, had it met them one after another.
-#[must_use]
 pub fn of_stored<'a>(runs: &[&'a Run]) -> Vec<StoredGroup<'a>> {
     let mut failures = Vec::new();
     for (position, run) in runs.iter().enumerate() {

@@ -181,7 +181,6 @@ impl Ledger {
         std::fs::rename(&unfinished, path)
     }
 
-    #[must_use]
     pub(crate) fn is_empty(&self) -> bool {
         self.points.is_empty()
     }
@@ -268,7 +267,6 @@ impl Ledger {
     }
 
     /// `None` if it has no point.
-    #[must_use]
     pub fn coverage(&self) -> Option<Coverage> {
         let count = |is_counted: fn(&str, &Tries) -> bool| {
             let points = self.points.iter();

@@ -26,6 +26,7 @@ pub mod groups;
 pub mod hunt;
 pub mod investigation;
 pub mod ledger;
+pub mod runner;
 mod service;
 pub mod shrink;
 pub mod situations;

@@ -4,7 +4,6 @@ use nemesis_core::{FaultKind, Target};
 
 /// A supporting service that faults may aim at.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Service {
     pub name: String,
     /// The kinds under which it keeps what it has acknowledged.
@@ -13,7 +12,6 @@ pub struct Service {
 
 impl Service {
     /// `is_durable` says that it loses nothing when it is killed or loses power.
-    #[must_use]
     pub fn new(name: String, has_disk: bool, is_durable: bool) -> Self {
         let survives = |kind: &FaultKind| match *kind {
             // A ledger has only the points of brokers.

@@ -25,7 +25,6 @@ const PARTS_THAT_STAY: u64 = 5;
 
 /// How many runs a step may take.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Effort {
     /// For an estimate of the failure rate.
     pub estimate: u64,
@@ -61,7 +60,6 @@ impl Effort {
     };
 
     /// Roughly how many runs it takes to shrink this plan.
-    #[must_use]
     pub fn runs_for(self, plan: &Plan) -> u64 {
         let parts = plan.faults.len() + plan.optional_settings().count();
         let of_estimates = 3 * self.estimate;
@@ -74,7 +72,6 @@ impl Effort {
 
 /// The result of shrinking.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Shrunk {
     /// The smallest plan, and a seed with which it failed.
     pub best: Trial,

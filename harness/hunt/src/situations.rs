@@ -204,7 +204,6 @@ pub fn all(has_services: bool, has_reassignments: bool) -> impl Iterator<Item = 
 }
 
 /// The situations that these faults reached. "Right after" means within `failover_ms`.
-#[must_use]
 pub fn reached(
     faults: &[ExecutedFault],
     facts: &crate::Facts,

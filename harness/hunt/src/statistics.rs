@@ -11,7 +11,6 @@ pub(crate) const ALPHA: f64 = 0.05;
 /// How many runs failed, with the 95 % Wilson score interval (E. B. Wilson, JASA 22, 1927). Unlike
 /// the normal approximation, that is useful at 0 of n.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Rate {
     pub failed: u64,
     pub runs: u64,
@@ -20,7 +19,6 @@ pub struct Rate {
 }
 
 impl Rate {
-    #[must_use]
     pub fn new(failed: u64, runs: u64) -> Self {
         let mut low = 0.0;
         let mut high = 1.0;

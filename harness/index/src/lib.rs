@@ -47,7 +47,6 @@ const FILES: [&str; 3] = [junit::FILE, ci::summary::FILE, PAGE];
 /// The folder levels between the given folder and a run: night, job, shard, `results`.
 const DEPTH: usize = 4;
 
-#[must_use]
 pub fn main(args: &IndexArgs) -> Exit {
     index(args).unwrap_or_else(|error| {
         to_stderr!("error: {error:#}");
@@ -115,7 +114,6 @@ pub fn refresh(dir: &Path) {
 }
 
 /// Whether a folder has an index, and no file of the user's in its place.
-#[must_use]
 pub fn is_in(dir: &Path) -> bool {
     let is_ours = |name: &&str| ensure_ours(&dir.join(name)).is_ok();
     dir.join(PAGE).exists() && FILES.iter().all(is_ours)

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use checker_report::digest::Digest;
 use checker_verdict::Conclusion;
 use harness_base::exit::{Exit, exit_of};
-use harness_base::invocation::called;
+use harness_base::invocation::program_name;
 use harness_base::output;
 use harness_base::threads::lock;
 use harness_hunt::Refusal;
@@ -42,7 +42,6 @@ pub struct Results {
 }
 
 impl Results {
-    #[must_use]
     pub fn new(runs: Vec<Run>, ending: Ending) -> Self {
         Self {
             runs,
@@ -52,7 +51,6 @@ impl Results {
     }
 
     /// Those of a dry run, or of a shard without seeds.
-    #[must_use]
     pub fn none() -> Self {
         Self::new(Vec::new(), Ending::Finished)
     }
@@ -123,7 +121,6 @@ impl Publisher {
         report_failure(turn(out).and_then(|_turn| write(out, &all, &[])));
     }
 
-    #[must_use]
     pub fn fail_on(&self) -> &FailOn {
         &self.fail_on
     }
@@ -135,7 +132,6 @@ impl Publisher {
     }
 
     /// Whether enough time has passed since the index was written.
-    #[must_use]
     pub fn is_refresh_due(&self) -> bool {
         Instant::now() >= *lock(&self.next_refresh)
     }
@@ -210,7 +206,7 @@ impl Publisher {
             seeds: 0,
             shard: Shard::WHOLE,
             flags: vec![self.name.clone()],
-            command: format!("{} index", called()),
+            command: format!("{} index", program_name()),
         };
         // Writing the file reports a missing folder.
         let _ = fs::create_dir_all(&folder);

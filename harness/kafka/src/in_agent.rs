@@ -4,7 +4,7 @@
 use std::io;
 use std::net::SocketAddrV4;
 
-use broker::net::TcpListener;
+use broker_net::TcpListener;
 use nemesis_core::agent::RuleStatus;
 use nemesis_core::agent::disk::PointReport;
 use nemesis_core::agent::disk::objects::HttpPoints;

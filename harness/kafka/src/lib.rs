@@ -16,6 +16,5 @@ pub mod kafka;
 pub mod metrics;
 pub mod schema;
 pub mod secure;
-#[doc(hidden)]
 pub mod sockets;
 pub mod wire;

@@ -10,13 +10,15 @@ use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, Once};
 
+use harness_base::java_properties;
+use harness_base::java_properties::Entry;
+use harness_base::secrets;
 use harness_base::threads::lock;
 use harness_cluster::runtime::namespaces;
 use harness_cluster::target::Setting;
 use harness_security::harmless::is_harmless;
-use harness_security::java_properties::{self, Entry};
-use harness_security::{file, secrets, text_of};
 use nemesis_core::Platform;
+use user_file::lossy_text_of;
 
 use self::destinations::TestCluster;
 use super::{RunOptions, flags, settings};
@@ -57,7 +59,6 @@ const OF_THE_DEPLOYMENT: [&str; 24] = [
 /// The settings of a file, in the order of their names.
 pub struct BrokerConfigFile {
     path: PathBuf,
-    is_utf_8: bool,
     for_brokers: Vec<Entry>,
     /// Those that the target file decides.
     left_out: Vec<Entry>,
@@ -74,7 +75,7 @@ impl BrokerConfigFile {
             ),
             _ => format!("{name} cannot be read: {error}"),
         })?;
-        let text = text_of(&bytes);
+        let text = lossy_text_of(&bytes);
         if text.contains('\0') || text.starts_with("-----BEGIN") {
             return Err(format!(
                 "{name} has no NAME=VALUE lines; name a server.properties, saved as UTF-8"
@@ -102,7 +103,6 @@ impl BrokerConfigFile {
         let (left_out, for_brokers) = by_name.into_values().partition(is_of_the_deployment);
         Ok(Self {
             path: path.to_owned(),
-            is_utf_8: std::str::from_utf8(&bytes).is_ok(),
             for_brokers,
             left_out,
         })
@@ -119,8 +119,11 @@ impl BrokerConfigFile {
     fn spellings(self) -> BTreeMap<Setting, String> {
         let entries = self.for_brokers.into_iter();
         entries
-            .filter(|entry| self.is_utf_8 && !entry.spelling.is_ascii())
-            .map(|entry| ((entry.key, entry.value), entry.spelling))
+            .filter(|entry| !entry.is_spelled_in_ascii)
+            .map(|entry| {
+                let spelling = java_properties::value_in_utf_8(&entry.value);
+                ((entry.key, entry.value), spelling)
+            })
             .collect()
     }
 
@@ -166,7 +169,7 @@ fn read_bytes(path: &Path) -> std::io::Result<Vec<u8>> {
     if let Some(bytes) = pipes.get(path) {
         return Ok(bytes.clone());
     }
-    let bytes = file::read(path, FILE_MIB_MAX)?;
+    let bytes = user_file::read(path, FILE_MIB_MAX)?;
     if std::fs::metadata(path)?.file_type().is_fifo() {
         pipes.insert(path.to_owned(), bytes.clone());
     }

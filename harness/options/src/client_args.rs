@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use harness_base::flag::{AnyFlag, Settings};
+use harness_base::secrets;
 use harness_kafka::secure::{Access, Source, concealed};
 use harness_run::ClientConfig;
-use harness_security::secrets;
 
 use super::Setting;
 use super::flags::{CLIENT_CONFIG, CLIENT_CONFIG_FILE, PREFIX, SECURE, clap_args};
@@ -84,7 +84,6 @@ impl ClientArgs {
     }
 
     /// Whether any flag that needs real clients was given.
-    #[must_use]
     pub fn is_given(&self) -> bool {
         self.secure || self.client_config_file.is_some() || !self.client_config.is_empty()
     }

@@ -11,7 +11,6 @@ use harness_workload::workloads::{CLIENT_COMMAND, CLIENT_FEATURES, library_featu
 use super::{RunOptions, flags};
 
 /// Settings that a library cannot run, because it lacks a feature.
-#[non_exhaustive]
 pub struct Unsupported {
     pub flag: &'static Definition,
     /// The values that contain this word, or else all values.
@@ -32,7 +31,6 @@ impl Unsupported {
 }
 
 /// All settings that need a feature which is not among these.
-#[must_use]
 pub fn unsupported_by(features: &Features) -> Vec<Unsupported> {
     let mut all = Vec::new();
     let mut needs = |feature, flag: &'static Definition, word: Option<&str>| {
@@ -127,14 +125,12 @@ impl RunOptions {
     }
 
     /// Whether the producers are those of an adapter that has no idempotence.
-    #[must_use]
     pub fn adapter_lacks_idempotence(&self) -> bool {
         self.adapter_lacks(Feature::Idempotence) && !self.adapter_lacks(Feature::Produce)
     }
 
     /// The size of the group in a hunt, if the library leaves no choice: it has no groups, or no
     /// other way to consume.
-    #[must_use]
     pub fn members_in_every_plan(&self) -> Option<u32> {
         let features = library_features(self)?;
         match features.has(Feature::Groups) {

@@ -22,7 +22,6 @@ const MEMBERS: u32 = 2;
 
 impl RunOptions {
     /// Returns these flags with the defaults that suit the runtime and the broker binary.
-    #[must_use]
     pub fn sized(&self) -> Self {
         if self.runtime() == RuntimeName::Sim {
             return self.for_simulation();
@@ -63,7 +62,6 @@ impl RunOptions {
     }
 
     /// Any target file counts as [`Target::Kafka`], which is itself described by one.
-    #[must_use]
     pub fn target(&self) -> Target {
         match self.get(&flags::TARGET) {
             Broker::Named(target) => target,
@@ -71,7 +69,6 @@ impl RunOptions {
         }
     }
 
-    #[must_use]
     pub fn nemesis(&self) -> NemesisList {
         let is_external = self.runtime() == RuntimeName::External;
         let bare = self.get(&flags::WORKLOAD) == Workload::LargeBatch
@@ -115,7 +112,6 @@ impl RunOptions {
     }
 
     /// Number of group members, in addition to the consumers with assigned partitions.
-    #[must_use]
     pub fn members(&self) -> u32 {
         // A schedule file sets `members` itself if its run had any.
         let is_only_role =
@@ -130,25 +126,21 @@ impl RunOptions {
             .unwrap_or(if usual { MEMBERS } else { 0 })
     }
 
-    #[must_use]
     pub fn has_group(&self) -> bool {
         self.get(&flags::SUB_VIA) == SubVia::Subscribe || self.members() > 0
     }
 
     /// Whether the broker under test is known to be the reference broker.
-    #[must_use]
     pub fn is_our_broker(&self) -> bool {
         self.target() == Target::Broker && self.runtime() != RuntimeName::External
     }
 
-    #[must_use]
     pub fn odd(&self) -> Vec<Oddity> {
         self.get(&flags::ODD).unwrap_or_default().0
     }
 
     /// The platform on which faults are injected. Docker and namespaces support the same faults; if
     /// `auto` resolves to another runtime, that is detected later.
-    #[must_use]
     pub fn platform(&self) -> Platform {
         if let Some(platform) = self.target_platform() {
             return platform;
@@ -161,7 +153,6 @@ impl RunOptions {
         }
     }
 
-    #[must_use]
     pub fn min_insync_replicas(&self) -> i32 {
         let most = i32::from(self.replication_factor());
         let set = |settings: &[Setting]| {
@@ -176,7 +167,6 @@ impl RunOptions {
     }
 
     /// When the broker considers a write durable.
-    #[must_use]
     pub fn durability(&self) -> DurabilityName {
         let usual = Self::usual_durability(self.target());
         self.configured_durability()
@@ -186,7 +176,6 @@ impl RunOptions {
     }
 
     /// The durability that the user has declared for a cluster that is not ours to configure.
-    #[must_use]
     pub fn declared_durability(&self) -> Option<DurabilityName> {
         let is_external = self.runtime() == RuntimeName::External;
         let given = self.get(&flags::DURABILITY);
@@ -194,7 +183,6 @@ impl RunOptions {
     }
 
     /// Whether no broker's disk holds anything that must survive.
-    #[must_use]
     pub fn has_shared_storage(&self) -> bool {
         self.durability() == DurabilityName::Shared
     }
@@ -207,7 +195,6 @@ impl RunOptions {
     }
 
     /// The default durability: the one the target ships with.
-    #[must_use]
     pub fn usual_durability(target: Target) -> DurabilityName {
         match target {
             Target::Broker => DurabilityName::Fsync,
@@ -216,7 +203,6 @@ impl RunOptions {
     }
 
     /// Number of messages to be acknowledged.
-    #[must_use]
     pub fn messages(&self) -> u64 {
         self.get(&flags::MESSAGES)
             .unwrap_or(match self.get(&flags::WORKLOAD) {
@@ -225,7 +211,6 @@ impl RunOptions {
             })
     }
 
-    #[must_use]
     pub fn partitions(&self) -> i32 {
         self.get(&flags::PARTITIONS)
             .unwrap_or(match self.get(&flags::WORKLOAD) {
@@ -235,13 +220,11 @@ impl RunOptions {
     }
 
     /// Messages per second; 0 is unlimited.
-    #[must_use]
     pub fn rate(&self) -> f64 {
         let needed = 1.25 * self.messages() as f64 / self.get(&flags::TIME).as_secs_f64().max(1.0);
         self.get(&flags::RATE).unwrap_or(needed)
     }
 
-    #[must_use]
     pub fn replication_factor(&self) -> i16 {
         let brokers = i16::try_from(self.get(&flags::BROKERS)).unwrap_or(i16::MAX);
         self.get(&flags::REPLICATION_FACTOR)
@@ -249,7 +232,6 @@ impl RunOptions {
     }
 
     /// Whether producers are idempotent, which librdkafka allows only with acks=all.
-    #[must_use]
     pub fn idempotence(&self) -> bool {
         self.get(&flags::ACKS) == Acks::All
             && !self.get(&flags::NO_IDEMPOTENCE)
@@ -257,7 +239,6 @@ impl RunOptions {
     }
 
     /// Whether the harness can control the broker processes of an external cluster.
-    #[must_use]
     pub fn is_driven(&self) -> bool {
         self.get(&flags::DRIVER).is_some()
             || self.get(&flags::COMPOSE).is_some()
@@ -279,7 +260,6 @@ impl RunOptions {
     }
 
     /// The runtime, taking `--bootstrap`, `--driver` and `--compose` into account.
-    #[must_use]
     pub fn runtime(&self) -> RuntimeName {
         if self.get(&flags::BOOTSTRAP).is_some() || self.is_driven() {
             return RuntimeName::External;
@@ -288,7 +268,6 @@ impl RunOptions {
     }
 
     /// Scales the defaults down for a simulation, where the number of seeds matters most.
-    #[must_use]
     pub fn for_simulation(&self) -> Self {
         let mut args = self.clone();
         args.derive(&flags::MESSAGES, self.get(&flags::MESSAGES).or(Some(3000)));

@@ -15,7 +15,6 @@ impl RunOptions {
     }
 
     /// The coordinators that the workload uses, and that faults can therefore target.
-    #[must_use]
     pub fn coordinators(&self) -> Vec<Target> {
         // Ignore the default group, so that a seed draws the same faults for every target.
         let asked = self.get(&flags::SUB_VIA) == SubVia::Subscribe
@@ -26,7 +25,6 @@ impl RunOptions {
         group.into_iter().chain(transactions).collect()
     }
 
-    #[must_use]
     pub fn limits(&self) -> Limits {
         let no_group = (!self.has_group() && self.protocols().processors() == 0)
             .then_some("this run has no consumer group; add --members 2 or --sub-via subscribe");

@@ -13,7 +13,7 @@ const ALL: &str = "all";
 
 pub const ODDITIES: Names<OddList> = Names {
     parse,
-    all: || Oddity::known().map(Oddity::name).chain([ALL]).collect(),
+    all: || Oddity::DISKLESS.map(Oddity::name).into(),
 };
 
 fn parse(text: &str) -> Result<OddList, String> {
@@ -22,7 +22,7 @@ fn parse(text: &str) -> Result<OddList, String> {
     }
     let known = |name: &str| {
         let found = Oddity::known().find(|odd| odd.name() == name);
-        found.ok_or_else(|| match nearest(name, (ODDITIES.all)()) {
+        found.ok_or_else(|| match nearest(name, Oddity::known().map(Oddity::name)) {
             Some(near) => format!("unknown oddity `{name}`; did you mean `{near}`?"),
             None => format!("unknown oddity `{name}`; `harness list oddities` lists them"),
         })

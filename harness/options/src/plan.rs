@@ -29,7 +29,6 @@ pub struct Step {
 
 impl Step {
     /// A fault that starts with the previous one.
-    #[must_use]
     pub fn new(action: Action, for_ms: u64) -> Self {
         Self {
             action,
@@ -39,7 +38,6 @@ impl Step {
     }
 
     /// Makes it start `wait_ms` after an event.
-    #[must_use]
     pub fn when(mut self, trigger: Trigger, wait_ms: u64) -> Self {
         self.timing.when = trigger;
         self.timing.wait_ms = wait_ms;
@@ -52,7 +50,6 @@ impl Step {
     }
 
     /// Makes its duration count from an event.
-    #[must_use]
     pub fn until(mut self, trigger: Trigger) -> Self {
         self.timing.until = Some(trigger);
         self
@@ -130,7 +127,6 @@ impl Plan {
     }
 
     /// The plan without some faults. The next fault of a chain takes over a removed one's wait.
-    #[must_use]
     pub fn without(&self, ids: &[u32]) -> Self {
         let mut plan = self.clone();
         for chain in &self.chains {
@@ -195,7 +191,6 @@ impl Plan {
     }
 
     /// The kinds of its faults, without duplicates.
-    #[must_use]
     pub fn kinds(&self) -> Vec<FaultKind> {
         let mut kinds = Vec::from_iter(self.faults.iter().map(|fault| fault.action.kind()));
         kinds.sort_unstable();
@@ -204,7 +199,6 @@ impl Plan {
     }
 
     /// One line for each fault.
-    #[must_use]
     pub fn describe(&self) -> Vec<String> {
         let line = |fault: &Fault| {
             let is_first = |chain: &Chain| chain.faults[0].fault == fault.id;

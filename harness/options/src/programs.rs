@@ -43,7 +43,6 @@ const OF_ADAPTERS: [(&str, &str); 5] = [
 
 /// The value of `--exec` that a command line without a command gets from this application file.
 /// A file with a mistake has none, and is refused later.
-#[must_use]
 pub fn command_of_file(file: &Path) -> Option<&'static str> {
     ApplicationFile::read(file)
         .ok()?
@@ -144,7 +143,6 @@ impl RunOptions {
     }
 
     /// The image or the Compose service of the application, if its file names one.
-    #[must_use]
     pub fn application_container(&self) -> Option<Description> {
         self.get(&APPLICATION)?;
         self.read_application().ok()?.container

@@ -43,7 +43,6 @@ pub struct Facts {
 
 impl RunOptions {
     /// What a cluster with these flags has, except for its requests, which only a hunt needs.
-    #[must_use]
     pub fn facts(&self) -> Facts {
         let is_started_here = self.runtime() != RuntimeName::External;
         let uses_coordinators = self.has_group()
@@ -145,7 +144,6 @@ impl Facts {
     }
 
     /// Whether the cluster promises to lose no acknowledged write under this plan.
-    #[must_use]
     pub fn promises(&self, plan: &Plan) -> bool {
         let action = |id: &u32| &plan.faults[*id as usize - 1].action;
         let is_survived = |episode: &Vec<u32>| self.survives(episode.iter().map(action));

@@ -4,7 +4,7 @@
 //! (`schedule.json`), and the same schedule as editable TOML (`schedule.toml`).
 
 use harness_base::flag::{AnyFlag, Scope, Setting, Settings};
-use harness_base::invocation::called;
+use harness_base::invocation::program_name;
 use harness_base::program::quoted;
 use nemesis_core::Schedule;
 
@@ -36,10 +36,9 @@ pub fn lasting(args: &RunOptions) -> Settings {
 
 /// Returns the command that reproduces this run. If its faults were not generated from its seed,
 /// that is `replay` with its folder.
-#[must_use]
 pub fn replay_command(args: &RunOptions, seed: u64, folder: &str) -> String {
     if args.faults.is_some() {
-        return format!("{} replay {}", called(), quoted(folder));
+        return format!("{} replay {}", program_name(), quoted(folder));
     }
     let nemesis = args.nemesis();
     let mut settings = lasting(args);
@@ -47,9 +46,9 @@ pub fn replay_command(args: &RunOptions, seed: u64, folder: &str) -> String {
         .iter()
         .all(|it| it.is(&flags::CONFORM) || flags::is_of_conform(it.flag));
     let mut command = match args.get(&flags::CONFORM).filter(|_| is_conform) {
-        Some(all) if all == "all" => format!("{} conform", called()),
-        Some(cases) => format!("{} conform --only {}", called(), quoted(&cases)),
-        None => format!("{} --nemesis {nemesis} --seed {seed}", called()),
+        Some(all) if all == "all" => format!("{} conform", program_name()),
+        Some(cases) => format!("{} conform --only {}", program_name(), quoted(&cases)),
+        None => format!("{} --nemesis {nemesis} --seed {seed}", program_name()),
     };
     if is_conform && args.is_given(&flags::CONFORM) && args.runtime() == RuntimeName::Sim {
         command += &format!(" --seed {seed}");
@@ -111,7 +110,6 @@ pub fn to_toml(args: &RunOptions, schedule: &Schedule) -> String {
 }
 
 /// Whether the table `[run]` of a schedule has this flag, if the run was given it.
-#[must_use]
 pub fn is_for_file(flag: &str) -> bool {
     !OF_FAULTS.contains(&flag) && !flags::is_allowance(flag)
 }
@@ -136,5 +134,7 @@ pub fn command_of_seed(args: &RunOptions, seed: u64) -> String {
     let words = flags(args, seed)
         .into_iter()
         .chain([format!("--schedule={}", path.display())]);
-    words.fold(called(), |line, word| format!("{line} {}", quoted(&word)))
+    words.fold(program_name(), |line, word| {
+        format!("{line} {}", quoted(&word))
+    })
 }

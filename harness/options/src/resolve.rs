@@ -106,7 +106,6 @@ impl RunOptions {
         self.spelled_out(flags.into_iter())
     }
 
-    #[must_use]
     pub fn resolve(&self, seed: u64) -> Config {
         let mut config = Config::default();
         config.seed = seed;

@@ -4,8 +4,8 @@ use std::ops::{Deref, DerefMut};
 
 use clap::{Args as _, FromArgMatches as _};
 use harness_base::flag::Settings;
+use harness_base::secrets::MASK;
 use harness_kafka::secure::{Access, concealed};
-use harness_security::secrets::MASK;
 use nemesis_core::{Chain, Fault, FaultKind, Service};
 
 use super::client_args::read_broker_config;

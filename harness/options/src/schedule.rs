@@ -6,7 +6,6 @@ use nemesis_core::{Chain, Schedule, ScheduleSpec};
 use super::{Choice, NemesisList, RunOptions, ambush, flags};
 
 /// The input to schedule generation. It is independent of the broker under test.
-#[must_use]
 pub fn schedule_spec(args: &RunOptions) -> ScheduleSpec {
     let partitions = u32::try_from(args.partitions()).unwrap_or(1);
     let main_ms = u64::try_from(args.get(&flags::TIME).as_millis()).unwrap_or(u64::MAX);

@@ -17,7 +17,6 @@ impl RunOptions {
 
     /// The name of each instance of a supporting service, so a name may repeat. Those of the
     /// application come last.
-    #[must_use]
     pub fn services(&self) -> Vec<String> {
         let of_application = self.application_services().unwrap_or_default();
         [self.services_of_cluster(), of_application].concat()
@@ -31,7 +30,6 @@ impl RunOptions {
 
     /// What is known about the cluster before it starts. If the faults are drawn, it has only the
     /// services that they may aim at.
-    #[must_use]
     pub fn layout(&self) -> Layout {
         let mut layout = Layout::new(self.get(&flags::BROKERS));
         let found = self.found_services(|it| it.is_drawn || self.faults.is_some());
@@ -67,7 +65,6 @@ impl RunOptions {
     }
 
     /// Whether a service is declared to lose nothing when it is killed or loses power.
-    #[must_use]
     pub fn is_durable(&self, service: &str) -> bool {
         self.durable_services().any(|name| name == service)
             || (self.target_file()).is_some_and(|file| file.is_durable(service))

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use broker::chaos::seeded_bug::SeededBug;
+use broker_base::seeded_bug::SeededBug;
 use checker_base::suggest::nearest;
 use clap::ValueEnum as _;
 use harness_cluster::target::{Setting, Target};

@@ -4,7 +4,5 @@
 extern crate harness_base;
 
 pub mod ci;
-#[doc(hidden)]
-pub mod compat;
 pub mod confidence;
 pub mod stored;

@@ -17,7 +17,6 @@ harness_base::flags! {
 
 /// Whether a flag allows damage. It holds for one command, because a file may outlast the cluster
 /// that it was meant for.
-#[must_use]
 pub fn is_allowance(flag: &str) -> bool {
     [ALLOW_DATA_LOSS.name, ALLOW_OUTSIDE_ACCESS.name].contains(&flag)
 }

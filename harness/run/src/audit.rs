@@ -9,8 +9,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use broker::log::dump::{Found, scan_log};
-use broker::types::Offset;
+use broker_base::types::Offset;
+use broker_log::dump::{Found, scan_log};
 use checker_history::record_keys::READ_MS;
 use nemesis_core::NodeId;
 use serde_json::{Value as Json, json};
@@ -169,7 +169,7 @@ fn close(text: &mut String, current: Option<(i32, Offset)>) {
 
 #[cfg(test)]
 mod tests {
-    use broker::types::{LeaderEpoch, TopicId, TopicPartition};
+    use broker_base::types::{LeaderEpoch, TopicId, TopicPartition};
 
     use super::*;
 

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use broker::chaos::seeded_bug::SeededBug;
+use broker_base::seeded_bug::SeededBug;
 use checker_history::conformance;
 use harness_base::exit::Exit;
 use harness_base::flag::{Flag, InHunts, Optional, Shrink};
@@ -86,7 +86,6 @@ fn parse_cases(list: &str) -> Result<String, String> {
 
 /// Conformance cases whose failures the user knows.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct AcceptedCases {
     pub patterns: Vec<String>,
     /// A text that the failure must contain.
@@ -100,7 +99,6 @@ pub struct AcceptedCases {
 /// credentials.
 #[derive(Clone, Debug, Default, Serialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub struct Config {
     pub seed: u64,
     /// How the faults were chosen, for the history: `partition,kill`, `all` or `random`.
@@ -144,7 +142,6 @@ pub struct Config {
 /// The point at which a simulation stops following its seed.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub struct Branch {
     /// The time in the main phase, in milliseconds.
     pub at_ms: u64,
@@ -157,7 +154,6 @@ pub struct Branch {
 /// The cluster under test.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub struct ClusterConfig {
     pub runtime: RuntimeName,
     pub brokers: u32,
@@ -196,7 +192,6 @@ pub struct ClusterConfig {
 /// The run's topics.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub struct TopicConfig {
     pub partitions: i32,
     pub replication_factor: i16,
@@ -209,7 +204,6 @@ pub struct TopicConfig {
 /// How clients connect to the cluster.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub struct ClientConfig {
     /// What `--client-config-file` and `--client-config` resolve to.
     pub access: Access,
@@ -267,7 +261,6 @@ impl TopicConfig {
 
 impl Config {
     /// Whether the cluster and its clients run in simulated time.
-    #[must_use]
     pub fn is_simulated(&self) -> bool {
         self.cluster.runtime == RuntimeName::Sim
     }
@@ -342,7 +335,6 @@ impl Config {
     }
 
     /// Asks the cluster at `--bootstrap` how many brokers it has; `None` if it does not respond.
-    #[must_use]
     pub fn count_brokers(&self) -> Option<u32> {
         crate::driver::count_brokers(
             self.cluster.bootstrap.as_deref()?,
@@ -352,7 +344,6 @@ impl Config {
     }
 
     /// The settings of the workload's clients.
-    #[must_use]
     pub fn client_settings(&self, bootstrap: &str, access: &Access) -> ClientSettings {
         let mut tuning = access.for_librdkafka();
         if self.workload.existing_topic().is_some() {
@@ -366,11 +357,11 @@ impl Config {
             delivery_timeout: self.workload.delivery_timeout,
             tuning,
             library: self.library(),
-            manners: self.clients.options.clone(),
-            who: ClientIdentity::default(),
+            options: self.clients.options.clone(),
+            identity: ClientIdentity::default(),
         };
-        settings.manners.uses_any_broker = self.is_leaderless();
-        settings.manners.first_turn = std::sync::Arc::default();
+        settings.options.uses_any_broker = self.is_leaderless();
+        settings.options.first_turn = std::sync::Arc::default();
         if self.workload.compacts() {
             let plans = self.workload.plan_spec(self.seed, self.topic.partitions);
             settings = settings.with_record_keys(plans.writers);
@@ -392,7 +383,6 @@ impl Config {
     }
 
     /// The version of the run's transactions, unless the cluster decides it.
-    #[must_use]
     pub fn transaction_version(&self) -> Option<TransactionVersion> {
         let usual = match self.library() {
             Library::Librdkafka => Some(TransactionVersion::V1),

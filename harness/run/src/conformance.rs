@@ -22,7 +22,7 @@ impl Testbed {
         // A name decides which broker coordinates a group, so a simulation must repeat it.
         let random = || match config.is_simulated() {
             true => format!("{}-", config.seed),
-            false => format!("{}-", &harness_security::secrets::random()[..6]),
+            false => format!("{}-", &harness_base::secrets::random()[..6]),
         };
         let stem = format!(
             "{}conform-",

@@ -19,7 +19,6 @@ use crate::locks::Locks;
 
 /// The driver of `--driver`, `--compose` or `--kubernetes`, which has found its brokers.
 #[derive(Clone)]
-#[non_exhaustive]
 pub struct OpenDriver {
     /// Controls the brokers.
     pub driver: Arc<dyn Driver>,
@@ -36,7 +35,6 @@ impl std::fmt::Debug for OpenDriver {
 
 impl OpenDriver {
     /// Whether every broker can be killed and started again.
-    #[must_use]
     pub fn can_restart(&self) -> bool {
         self.driver.why_not(FaultKind::Kill).is_none() && self.driver.reaches_brokers()
     }

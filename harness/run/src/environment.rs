@@ -2,7 +2,6 @@
 
 use serde_json::{Value as Json, json};
 
-#[must_use]
 pub fn describe() -> Json {
     let (_, librdkafka) = rdkafka::util::get_rdkafka_version();
     json!({
@@ -16,7 +15,6 @@ pub fn describe() -> Json {
     })
 }
 
-#[must_use]
 pub fn pressure() -> Json {
     json!({
         "cpu": first_line("/proc/pressure/cpu"),

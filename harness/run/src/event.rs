@@ -17,7 +17,6 @@ use crate::shutdown::Shutdown;
 pub type Observer = Arc<dyn Fn(Event<'_>) + Send + Sync>;
 
 /// Passes notices on as events.
-#[must_use]
 pub fn sink_for(observer: Observer) -> Sink {
     Arc::new(move |notice| match notice {
         Notice::Message(text) => observer(Event::Notice(text)),
@@ -27,7 +26,6 @@ pub fn sink_for(observer: Observer) -> Sink {
 
 /// Something that happened in a run.
 #[derive(Clone, Copy)]
-#[non_exhaustive]
 pub enum Event<'a> {
     /// A real run has its folder, and is about to start or join its cluster.
     Started {

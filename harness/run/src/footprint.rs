@@ -33,7 +33,6 @@ pub(crate) fn names(config: &Config, main: &[String]) -> Names {
 }
 
 /// The first main topic of a run whose names begin with `stem`, and all that it may create.
-#[must_use]
 pub fn planned_names(config: &Config, stem: &str) -> (String, Names) {
     let mut main = main_topics(config, |word| format!("{stem}{word}"));
     let all = names(config, &main);

@@ -12,7 +12,6 @@ use nemesis_core::FaultKind;
 use nemesis_core::journal::{self, Found, Lease};
 
 /// The directory of the fault journals and topic claims of the runs in `out`.
-#[must_use]
 pub fn journal_dir(out: &Path) -> PathBuf {
     out.join(".journal")
 }

@@ -14,6 +14,7 @@
 extern crate harness_base;
 
 mod admin;
+mod alarms;
 mod allowances;
 mod audit;
 mod backend;

@@ -48,7 +48,6 @@ harness_base::flags! {
 
 impl Config {
     /// The limits that follow from the flags alone.
-    #[must_use]
     pub fn limits(&self) -> Limits {
         Limits::new(self.given_limits())
     }
@@ -93,7 +92,7 @@ impl Config {
         schedule: &Schedule,
         settings: &mut ClientSettings,
     ) {
-        let options = &mut settings.manners;
+        let options = &mut settings.options;
         options.limits = limits.clone();
         options.least_refresh_interval = limits.probe_timeout(Duration::ZERO);
         if self.workload.flags.get(&REQUEST_TIMEOUT).is_none() {

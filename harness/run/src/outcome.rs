@@ -24,7 +24,6 @@ use crate::settings;
 
 /// The checker's verdict on a run, and where its history is.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Outcome {
     pub verdict: Verdict,
     /// The folder with `history.jsonl` and the brokers' logs. A simulation writes no file.
@@ -36,7 +35,6 @@ pub struct Outcome {
 
 /// A history that was recorded in memory.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct MemoryHistory {
     /// The contents of `history.jsonl`.
     pub lines: Vec<u8>,
@@ -45,7 +43,6 @@ pub struct MemoryHistory {
 
 /// Facts about a run for reports and statistics. The verdict depends on none of them.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Summary {
     /// The history's `config` event.
     pub settings: Json,
@@ -94,7 +91,6 @@ pub struct Summary {
 /// How a cluster for several runs differed from one for a single run, when a run began.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub struct ClusterUse {
     pub earlier_runs: u64,
     pub age_seconds: u64,
@@ -114,7 +110,6 @@ impl Summary {
     }
 
     /// Whether a simulated run did enough for a valid verdict to count towards a bound.
-    #[must_use]
     pub fn is_substantial(&self) -> bool {
         self.acknowledged >= 1000 && self.elections >= 1 && self.elapsed.as_secs() >= 30
     }
@@ -148,7 +143,6 @@ impl Outcome {
     }
 
     /// The verdict that another process stored in `folder`, with an empty summary.
-    #[must_use]
     pub fn load(folder: &Folder) -> Option<Self> {
         let verdict = serde_json::from_slice(&std::fs::read(folder.file("verdict.json")).ok()?);
         let summary = Summary::default();

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use harness_base::history::{Event, Kind, Process, Proof, Stall, Value};
 use harness_base::limits::Wait;
 use harness_kafka::kafka::{ClusterView, OngoingReassignment, PartitionView, newest};
-use harness_workload::clients::beside;
+use harness_workload::clients::run_concurrently;
 use harness_workload::traffic::plan::Plan;
 use harness_workload::traffic::throttling::Api;
 use harness_workload::traffic::{Clients, committed, probe};
@@ -312,7 +312,7 @@ async fn probe(
     wait: &Wait<'_>,
     shutdown: &ShutdownSignal,
 ) -> bool {
-    let limits = &clients.settings.manners.limits;
+    let limits = &clients.settings.options.limits;
     let mut producer = clients.group();
     producer
         .settings
@@ -343,7 +343,7 @@ async fn write_everywhere(producer: &Clients, plan: &mut Plan) -> bool {
         let is_acknowledged = probe::write_everywhere(&producer, &mut own_plan).await;
         (is_acknowledged, own_plan)
     });
-    let (is_acknowledged, used_plan) = beside(library, "probe", work).await;
+    let (is_acknowledged, used_plan) = run_concurrently(library, "probe", work).await;
     *plan = used_plan;
     is_acknowledged
 }

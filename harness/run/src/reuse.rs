@@ -43,7 +43,6 @@ const RUN_FOLDERS_KEPT: usize = 2;
 
 /// The optional parts of Kafka's protocol that a cluster advertises.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct Features {
     /// The brokers without the standbys.
     pub active_brokers: usize,
@@ -95,7 +94,6 @@ struct Running {
 
 impl ReusedCluster {
     /// Starts nothing yet. The first use may execute the program again, like [`crate::run`].
-    #[must_use]
     pub fn new(kinds: Vec<FaultKind>, observer: Observer) -> Self {
         Self {
             tokio: None,
@@ -121,13 +119,11 @@ impl ReusedCluster {
     }
 
     /// Whether that has happened, and no signal has come.
-    #[must_use]
     pub fn is_out_of_time(&self) -> bool {
         self.has_stopped_a_run && !harness_base::interrupt::is_interrupted()
     }
 
     /// Whether a signal or [`Self::stop_at`] has asked for a shutdown.
-    #[must_use]
     pub fn is_interrupted(&self) -> bool {
         self.shutdown.iter().any(ShutdownSignal::is_requested)
     }
@@ -205,13 +201,11 @@ impl ReusedCluster {
     }
 
     /// Whether the next run may have the cluster of the last one.
-    #[must_use]
     pub fn is_reusable(&self) -> bool {
         self.running.iter().any(|running| !running.is_worn_out)
     }
 
     /// Whether a run with this configuration would get a cluster that has served an earlier run.
-    #[must_use]
     pub fn is_warm_for(&self, config: &Config) -> bool {
         let settings = Self::settings_of(config);
         let is_warm = |running: &Running| running.runs > 0 && running.settings == settings;
@@ -430,7 +424,6 @@ impl Running {
 
 impl Outcome {
     /// Whether the cluster was fit for another run after this one.
-    #[must_use]
     pub fn has_recovered(&self) -> bool {
         !matches!(self.verdict.verdict, Conclusion::Stalled | Conclusion::Infrastructure)
             // An invalid run may not have recovered either.

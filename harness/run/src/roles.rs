@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use nemesis_core::{Admin, Leadership, NodeId, PartitionState, ReplicaSet, Roles};
 
 use harness_cluster::runtime::driver::Driven;
-use harness_kafka::kafka::{Brokers, CoordinatorKey, PartitionView, most, newest};
+use harness_kafka::kafka::{Brokers, CoordinatorKey, PartitionView, most_common, newest};
 use harness_security::Connector;
 use harness_workload::traffic::{Clients, members, transactions};
 
@@ -42,7 +42,6 @@ pub struct MetadataRoles {
 }
 
 impl MetadataRoles {
-    #[must_use]
     pub fn new(brokers: Arc<Brokers>, topic: Arc<str>) -> Self {
         Self {
             brokers,
@@ -82,7 +81,6 @@ impl MetadataRoles {
     }
 
     /// Queries this driver before the brokers.
-    #[must_use]
     pub fn driven(self, driven: Option<Arc<Driven>>) -> Self {
         Self { driven, ..self }
     }
@@ -273,7 +271,7 @@ impl Roles for MetadataRoles {
         }
         let views = self.brokers.views(None, WITHIN).await;
         // An isolated broker may still report a stale controller, so the majority decides.
-        unless_spared(most(
+        unless_spared(most_common(
             views.values().filter_map(|view| view.controller).collect(),
         )?)
     }

@@ -60,7 +60,6 @@ pub struct Restarts<'a> {
 
 impl<'a> Restarts<'a> {
     /// Returns `None` if the run has no driver, and so ends no process of the user's.
-    #[must_use]
     pub fn of(config: &'a Config) -> Option<Self> {
         let open = config.cluster.open_driver.as_ref()?;
         Some(Self { config, open })
@@ -98,7 +97,6 @@ impl<'a> Restarts<'a> {
     }
 
     /// Whether faults of this kind are known to lose data, even if the user allows them.
-    #[must_use]
     pub fn loses_data(&self, kind: FaultKind) -> bool {
         matches!(self.of_kind(kind), Survival::Lost(_))
     }

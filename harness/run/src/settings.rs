@@ -14,11 +14,12 @@ use checker_history::note::ASKED;
 use checker_history::transactions::TIMEOUT_MS;
 use serde_json::{Map, Value as Json, json};
 
-use harness_base::history::{FINAL_PHASE, OnlineChecker, Recorder};
+use crate::alarms::OnlineChecker;
+use harness_base::history::{FINAL_PHASE, Recorder, Watcher};
 use harness_base::note::{self, Note};
+use harness_base::secrets;
 use harness_cluster::target::Setting;
 use harness_kafka::secure::concealed;
-use harness_security::secrets;
 use harness_workload::workloads::{
     SLOW_CONSUMERS, TRANSACTION_VERSION, VERIFIABLE_CONSUMER, VERIFIABLE_PRODUCER, Workload,
 };
@@ -160,15 +161,15 @@ pub fn planned(config: &Config, source: Option<&ClusterSource>, faults: usize) -
 }
 
 /// Creates the checker for events as they are recorded. It uses the final verdict's profile.
-pub fn online_checker(config: &Config) -> OnlineChecker {
+pub fn online_checker(config: &Config) -> Box<dyn Watcher> {
     let options = checker_base::Options::default().with_profile(config.profile());
     let checker = OnlineChecker::watching(
         options,
         usize::try_from(config.topic.partitions).unwrap_or(1),
     );
     match config.fail_fast {
-        true => checker.with_full_checks(),
-        false => checker,
+        true => Box::new(checker.with_full_checks()),
+        false => Box::new(checker),
     }
 }
 

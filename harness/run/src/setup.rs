@@ -4,9 +4,9 @@
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
+use harness_base::secrets;
 use harness_cluster::artifacts::Executable;
 use harness_results::stored::is_drawn;
-use harness_security::secrets;
 use nemesis_core::Schedule;
 use serde_json::{Value as Json, json};
 
@@ -14,7 +14,6 @@ use crate::config::Config;
 
 /// The setup, as `run.json` stores it under `sort`. `settings` is the history's `config` event, and
 /// `broker` the program of the reference broker. It reads whole programs for their checksums.
-#[must_use]
 pub fn setup(config: &Config, schedule: &Schedule, settings: &Json, broker: Option<&Path>) -> Json {
     static HARNESS: LazyLock<Option<String>> =
         LazyLock::new(|| build(&harness_base::invocation::executable().ok()?));

@@ -10,7 +10,6 @@ use tokio::sync::Notify;
 
 /// How far a run has been asked to shut down.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Shutdown {
     /// Not at all.
     #[default]
@@ -97,7 +96,6 @@ impl ShutdownSignal {
     }
 
     /// Whether any shutdown was requested.
-    #[must_use]
     pub fn is_requested(&self) -> bool {
         self.get() > Shutdown::Running
     }

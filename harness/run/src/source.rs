@@ -116,7 +116,6 @@ fn with_localhost(
 }
 
 /// A runtime in which the harness can start a cluster on this machine.
-#[non_exhaustive]
 pub struct ManagedRuntime {
     /// Which runtime.
     pub kind: RuntimeKind,

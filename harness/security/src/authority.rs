@@ -28,7 +28,6 @@ impl Authority {
     }
 
     /// The CA certificate, as PEM.
-    #[must_use]
     pub fn certificate(&self) -> String {
         self.0.pem()
     }

@@ -75,7 +75,6 @@ impl Connector {
     }
 
     /// Expects `name` in certificates, for those issued before the brokers had addresses.
-    #[must_use]
     pub fn expecting(self, name: &str) -> Self {
         Self {
             name: Some(name.to_owned()),
@@ -84,7 +83,6 @@ impl Connector {
     }
 
     /// A copy without SASL. TLS alone is enough for a liveness probe.
-    #[must_use]
     pub fn without_login(&self) -> Self {
         Self {
             tls: self.tls.clone(),
@@ -96,7 +94,6 @@ impl Connector {
 
     /// A copy for a tunnel that has identified the broker already, such as `kubectl port-forward`.
     /// The certificate must be trusted, but need not name the tunnel's local end.
-    #[must_use]
     pub fn for_tunnel(&self) -> Self {
         Self {
             tls: self.tls.as_ref().map(Tls::without_name_check),
@@ -106,7 +103,6 @@ impl Connector {
     }
 
     /// Whether TLS is enabled.
-    #[must_use]
     pub fn has_tls(&self) -> bool {
         self.tls.is_some()
     }

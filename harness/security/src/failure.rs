@@ -16,7 +16,6 @@ pub enum Failure {
 
 impl Failure {
     /// Detects a response length that is really the start of a TLS alert.
-    #[must_use]
     pub fn of_length(length: u32) -> Option<Self> {
         let why = "it speaks TLS; set security.protocol to SSL or SASL_SSL (--client-config-file)";
         (length >> 16 == 0x1503).then(|| Self::Refused(why.to_owned()))

@@ -51,7 +51,6 @@ const CLASSES: [&str; 8] = [
 ];
 
 /// Whether the setting is a known one, and its value is of the kind that the setting takes.
-#[must_use]
 pub fn is_harmless(name: &str, value: &str) -> bool {
     let name = name.replace(['-', '_'], ".");
     let value = value.trim();
@@ -74,7 +73,6 @@ pub fn is_harmless(name: &str, value: &str) -> bool {
 }
 
 /// Whether a value is a number, `true` or `false`.
-#[must_use]
 pub fn is_number_or_switch(value: &str) -> bool {
     let is_switch = value.eq_ignore_ascii_case("true") || value.eq_ignore_ascii_case("false");
     is_switch || value.parse::<f64>().is_ok()

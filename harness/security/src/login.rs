@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use crate::failure::Failure;
 use crate::mechanism::{Credentials, Mechanism};
-use crate::secrets;
+use harness_base::secrets;
 
 /// One of the correlation ids that Java clients reserve for SASL.
 const CORRELATION: i32 = i32::MAX - 1;
@@ -71,7 +71,6 @@ impl Session {
     }
 
     /// Whether to re-authenticate now. After expiry, any other request closes the connection.
-    #[must_use]
     pub fn is_due(&self) -> bool {
         self.renew_at.is_some_and(|at| at <= Instant::now())
     }
@@ -198,12 +197,6 @@ impl Login<'_> {
         Failure::Refused(format!(
             "login refused: it rejects the {what} in {place} ({name}: {text})"
         ))
-    }
-
-    #[doc(hidden)]
-    #[deprecated = "renamed to `handle_response`"]
-    pub fn hear(&mut self, frame: &[u8]) -> Result<Option<Bytes>, Failure> {
-        self.handle_response(frame)
     }
 }
 

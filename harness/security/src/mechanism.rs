@@ -1,9 +1,8 @@
 //! Selects the SASL mechanism and credentials from the settings.
 
-use crate::file;
 use crate::jaas;
 use crate::oauth::Bearer;
-use crate::properties::{Properties, Property, SettingError, text_of};
+use crate::properties::{Properties, Property, SettingError};
 use crate::scram::{Hash, Scram};
 
 pub enum Credentials {
@@ -46,11 +45,9 @@ fn login_options(properties: &mut Properties) -> Result<Properties, SettingError
         jaas::options(&set.value).map_err(|why| set.wrong(why))?
     } else {
         let wrong = |why: String| set.wrong(format!("{}: {why}", set.value));
-        let bytes = file::read(
-            &properties.locate(set.value.as_ref()),
-            file::SETTINGS_MIB_MAX,
-        );
-        let text = text_of(&bytes.map_err(|error| wrong(error.to_string()))?);
+        let path = properties.locate(set.value.as_ref());
+        let text = user_file::read_text(&path, user_file::SETTINGS_MIB_MAX);
+        let text = text.map_err(|error| wrong(error.to_string()))?;
         jaas::options_in_file(&text).map_err(|why| wrong(why.to_owned()))?
     };
     for (name, value) in read {

@@ -5,10 +5,9 @@ use std::path::PathBuf;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use serde_json::json;
 
-use crate::file;
-use crate::properties::{Properties, Property, SettingError, text_of};
-use crate::secrets;
+use crate::properties::{Properties, Property, SettingError};
 use crate::token_endpoint::TokenEndpoint;
+use harness_base::secrets;
 
 const UNSIGNED_SECONDS: i64 = 3600;
 /// The prefixes of login options that are SASL extensions: Kafka's two, and Strimzi's.
@@ -114,9 +113,9 @@ impl Bearer {
         let token = match &self.source {
             Source::Given(token) => token.clone(),
             Source::File(path) => {
-                let bytes = file::read(path, file::SETTINGS_MIB_MAX)
+                let text = user_file::read_text(path, user_file::SETTINGS_MIB_MAX)
                     .map_err(|error| format!("{}: {error}", path.display()))?;
-                text_of(&bytes).trim().to_owned()
+                text.trim().to_owned()
             }
             Source::Endpoint(endpoint) => endpoint.token().await?,
             Source::Unsigned { subject, scope } => unsigned(subject, scope.as_deref()),

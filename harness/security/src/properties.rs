@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
-use crate::java_properties::{self, split};
-use crate::{file, secrets};
+use harness_base::java_properties;
+use harness_base::secrets;
 
 /// Names unique to librdkafka. A file with one is parsed as kcat does, without backslash escapes.
 const LIBRDKAFKA_KEYS: [&str; 6] = [
@@ -43,7 +43,6 @@ impl Property {
     }
 
     /// The name to display, or the origin if the name looks like a password on a line of its own.
-    #[must_use]
     pub fn shown(&self) -> &str {
         let usual = |c: char| c.is_ascii_lowercase() || "._".contains(c);
         let is_name = self.key.chars().all(usual) || self.key.starts_with(LOGIN_OPTION);
@@ -78,7 +77,6 @@ pub struct Properties {
 
 impl Properties {
     /// Creates an empty set whose working directory is `dir`.
-    #[must_use]
     pub fn within(dir: &Path) -> Self {
         Self {
             all: BTreeMap::new(),
@@ -101,10 +99,10 @@ impl Properties {
     pub fn read(&mut self, path: &Path) -> Result<(), SettingError> {
         let name = path.display().to_string();
         let found = self.locate(path);
-        let bytes = file::read(&found, file::SETTINGS_MIB_MAX)
+        let bytes = user_file::read(&found, user_file::SETTINGS_MIB_MAX)
             .map_err(|error| SettingError(format!("{name} cannot be read: {error}")))?;
         self.dirs.extend(found.parent().map(Path::to_owned));
-        self.parse(&name, &text_of(&bytes))
+        self.parse(&name, &user_file::lossy_text_of(&bytes))
     }
 
     /// Adds the settings of a text in `java.util.Properties` syntax.
@@ -136,6 +134,8 @@ impl Properties {
         }
         for (number, line) in (1..).zip(text.lines().map(str::trim)) {
             if !line.is_empty() && !line.starts_with(['#', '!']) {
+                java_properties::check_decoded(number, line)
+                    .map_err(|error| SettingError(format!("{name}:{error}")))?;
                 let (key, value) = split(line);
                 self.set(&format!("{name}:{number}"), key, value.trim());
             }
@@ -206,21 +206,12 @@ impl Properties {
     }
 }
 
-/// Decodes UTF-8, or UTF-16 with a BOM. Falls back to Latin-1, Java's encoding for properties.
-#[must_use]
-pub fn text_of(bytes: &[u8]) -> String {
-    let wide = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = rest.as_chunks().0.iter().copied().map(unit).collect();
-        String::from_utf16_lossy(&units)
-    };
-    match bytes {
-        [0xFF, 0xFE, rest @ ..] => wide(rest, u16::from_le_bytes),
-        [0xFE, 0xFF, rest @ ..] => wide(rest, u16::from_be_bytes),
-        [0xEF, 0xBB, 0xBF, rest @ ..] | rest => match std::str::from_utf8(rest) {
-            Ok(text) => text.to_owned(),
-            Err(_) => rest.iter().copied().map(char::from).collect(),
-        },
-    }
+/// Divides a line of librdkafka's settings, which have no escapes.
+fn split(line: &str) -> (&str, &str) {
+    let (key, value) = line.split_once(['=', ':', ' ', '\t']).unwrap_or((line, ""));
+    let is_separated = line[key.len()..].starts_with(['=', ':']);
+    let after_space = value.trim_start().strip_prefix(['=', ':']);
+    (key, after_space.filter(|_| !is_separated).unwrap_or(value))
 }
 
 #[cfg(test)]
@@ -229,7 +220,9 @@ mod tests {
 
     fn read(bytes: &[u8]) -> Vec<String> {
         let mut properties = Properties::default();
-        properties.parse("f", &text_of(bytes)).unwrap();
+        properties
+            .parse("f", &user_file::lossy_text_of(bytes))
+            .unwrap();
         properties
             .rest()
             .map(|p| format!("{} {}={}", p.place, p.key, p.value))
@@ -243,8 +236,7 @@ mod tests {
             .encode_utf16()
             .flat_map(u16::to_le_bytes)
             .collect();
-        let latin = text.chars().map(|c| c as u8).collect();
-        let forms: [Vec<u8>; 4] = [text.into(), format!("\u{feff}{text}").into(), wide, latin];
+        let forms: [Vec<u8>; 3] = [text.into(), format!("\u{feff}{text}").into(), wide];
         for form in forms {
             assert_eq!(
                 read(&form),

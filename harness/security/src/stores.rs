@@ -8,7 +8,7 @@ use pkcs5::der::{Decode as _, Encode as _, Length, Reader as _, SliceReader};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use crate::jks;
-use crate::properties::text_of;
+use user_file::lossy_text_of;
 
 const WRONG_KEY_PASSWORD: &str = "the key is encrypted, and ssl.key.password does not decrypt it";
 /// Java 17 cannot read the PBES2 keys that OpenSSL writes by default.
@@ -149,7 +149,7 @@ fn encrypted(der: &[u8]) -> Result<(&[u8], &[u8]), String> {
 /// Parses PEM into labels and contents. PEM libraries need line breaks, which properties lose.
 fn pem(bytes: &[u8]) -> Result<Vec<(String, Vec<u8>)>, &'static str> {
     const DAMAGED: &str = "its PEM is damaged or cut short";
-    let text = text_of(bytes).replace("\\n", "\n");
+    let text = lossy_text_of(bytes).replace("\\n", "\n");
     let blocks = text.split("-----BEGIN ").skip(1).map(|block| {
         let (label, rest) = block.split_once("-----").ok_or(DAMAGED)?;
         let (body, _) = rest.split_once("-----END ").ok_or(DAMAGED)?;

@@ -17,7 +17,6 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use crate::failure::Failure;
-use crate::file;
 use crate::properties::{Properties, Property, SettingError};
 use crate::stores::{self, Chain};
 use crate::verifier::{Checks, Verifier, valid_at};
@@ -145,10 +144,12 @@ fn open<T>(
     let bytes = match std::fs::read_dir(&path) {
         Ok(files) => Ok(files
             .flatten()
-            .flat_map(|entry| file::read(&entry.path(), file::SETTINGS_MIB_MAX))
+            .flat_map(|entry| user_file::read(&entry.path(), user_file::SETTINGS_MIB_MAX))
             .flatten()
             .collect()),
-        Err(_) => file::read(&path, file::SETTINGS_MIB_MAX).map_err(|error| error.to_string()),
+        Err(_) => {
+            user_file::read(&path, user_file::SETTINGS_MIB_MAX).map_err(|error| error.to_string())
+        }
     };
     bytes
         .and_then(|bytes| read(&bytes))

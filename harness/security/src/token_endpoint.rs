@@ -16,8 +16,8 @@ use tokio::time::{Instant, timeout};
 
 use crate::failure::Failure;
 use crate::properties::{Properties, Property, SettingError};
-use crate::secrets;
 use crate::tls::{TRUST_SETTINGS, Tls};
+use harness_base::secrets;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const RESPONSE_BYTES_MAX: usize = 1 << 20;

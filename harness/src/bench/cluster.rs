@@ -222,8 +222,8 @@ impl BenchCluster {
             delivery_timeout: DELIVERY_TIMEOUT,
             tuning: self.testbed.client_access.access.for_librdkafka(),
             library: Library::Librdkafka,
-            manners: ClientOptions::default(),
-            who: ClientIdentity::default(),
+            options: ClientOptions::default(),
+            identity: ClientIdentity::default(),
         }
     }
 

@@ -40,7 +40,6 @@ pub use args::BenchArgs;
 pub(crate) use args::CASE_DURATIONS;
 pub use results::Results;
 
-#[must_use]
 pub fn main(args: &BenchArgs) -> Exit {
     let mut args = args.clone();
     let checked = args.read_secrets().and_then(|()| args.check());

@@ -4,9 +4,9 @@
 
 use std::path::{Path, PathBuf};
 
+use harness_base::secrets::{HIDDEN, may_be_stray_secret};
 use harness_cluster::target::Setting;
 use harness_security::harmless::{is_harmless, is_number_or_switch};
-use harness_security::secrets::{HIDDEN, may_be_stray_secret};
 use serde_json::Value as Json;
 
 use harness_options::{BrokerConfigFile, conceal_unless_harmless};

@@ -13,7 +13,7 @@ use checker_base::text::clip;
 use checker_history::requests::{self, Request, Requests};
 use checker_report::broker_log::time_of;
 use checker_verdict::Incident;
-use harness_security::secrets::{HIDDEN, hide, is_secret, masked};
+use harness_base::secrets::{HIDDEN, hide, is_secret, masked};
 use serde_json::Value as Json;
 
 /// How much of a log is kept before an incident's first step and after its last.

@@ -19,7 +19,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use harness_base::exit::Exit;
 use harness_base::program;
-use harness_security::secrets;
+use harness_base::secrets;
 use serde_json::{Value as Json, json};
 
 use broker_settings::BrokerSettings;
@@ -106,7 +106,7 @@ pub(crate) fn main(args: &BundleArgs) -> Result<(), (Exit, String)> {
         names.join(" ")
     );
     if shrunk.is_none() && !verdict.faults.is_empty() && names.contains(&"schedule.toml") {
-        let harness = harness_base::invocation::called();
+        let harness = harness_base::invocation::program_name();
         let shown = program::quoted(&shown.to_string());
         to_stdout!(
             "It has the whole schedule. For a small schedule, first run: {harness} shrink {shown}"

@@ -1,83 +1,57 @@
-//! Rechecks a stored run and regenerates its report, without contacting a cluster.
+//! The checker's commands on a stored run. They contact no cluster.
 
-use std::path::Path;
-
-use checker_base::{CheckError, Options};
+use checker::command_line::{Check, Explain, Report};
+use checker_base::CheckError;
 use checker_report::stored::EarlierCheck;
-use checker_verdict::Verdict;
-
 use harness_base::exit::{Exit, exit_of};
+use harness_hunt::Refusal;
 
-/// Checks a run directory or a history file.
-pub fn check(path: &Path, profile: Option<&str>, json: bool) -> Exit {
-    // Empty selects the profile of the stored verdict, or that which fits the history's settings.
-    let mut options = Options::default().with_profile(profile.unwrap_or_default());
-    let earlier = match EarlierCheck::read(path) {
-        Ok(earlier) => earlier,
-        Err(error) => {
-            to_stderr!("{error}");
-            return Exit::BadInput;
-        }
+fn refusal(error: impl Into<anyhow::Error>) -> Refusal {
+    let error = error.into();
+    match error.downcast_ref() {
+        Some(CheckError::Usage(_)) => (Exit::Usage, format!("{error:#}")),
+        _ => (Exit::BadInput, format!("{error:#}")),
+    }
+}
+
+/// Unlike `checker check`, it takes the options of the run's stored verdict as defaults.
+pub fn check(args: &Check) -> Result<Exit, Refusal> {
+    let earlier = EarlierCheck::read(&args.path).map_err(refusal)?;
+    if let Some(warning) = args.by.of_the_other_model() {
+        warning!(StoredSettingIgnored, "{warning}");
+    }
+    let given = args.by.options();
+    let is_as_stored = given.profile.is_empty() && given.unusual() == Default::default();
+    let options = match &earlier {
+        Some(earlier) => earlier.options(given),
+        None => given,
     };
-    if let Some(earlier) = &earlier {
-        options = earlier.options(options);
+    let (verdict, text) = args.run(&options).map_err(refusal)?;
+    to_stdout_raw!("{text}");
+    // An earlier version may have used other rules or unrecorded facts.
+    let earlier = earlier.filter(|_| is_as_stored);
+    if let Some(difference) = earlier.and_then(|earlier| earlier.difference(&verdict)) {
+        warning!(StoredVerdictDiffers, "{difference}");
     }
-    match checker_verdict::check_path(path, &options) {
-        Ok(mut verdict) => {
-            verdict.options = options.unusual();
-            print(&verdict, json, path);
-            // An earlier version may have used other rules or unrecorded facts.
-            let earlier = earlier.filter(|_| profile.is_none());
-            if let Some(difference) = earlier.and_then(|earlier| earlier.difference(&verdict)) {
-                warning!(StoredVerdictDiffers, "{difference}");
-            }
-            exit_of(verdict.verdict)
-        }
-        Err(error) => {
-            to_stderr!("{error}");
-            match error {
-                CheckError::Usage(_) => Exit::Usage,
-                _ => Exit::BadInput,
-            }
-        }
-    }
+    Ok(exit_of(verdict.verdict))
 }
 
-fn print(verdict: &Verdict, json: bool, path: &Path) {
-    if json {
-        let text = serde_json::to_string(verdict).expect("a verdict is JSON");
-        to_stdout!("{text}");
-    } else {
-        crate::runs::print_verdict(verdict, "", path);
-        for (name, total) in &verdict.totals {
-            to_stdout!("  {name}: {total}");
-        }
-        crate::runs::print_not_checked(verdict);
-    }
+pub fn report(args: &Report) -> Result<Exit, Refusal> {
+    let text = args.run().map_err(refusal)?;
+    to_stdout_raw!("{text}");
+    Ok(Exit::Valid)
 }
 
-/// Regenerates a run's report.
-pub fn report(dir: &Path, json: bool) -> Exit {
-    let of_a_run = ["history.jsonl", "verdict.json", "run.json"];
-    if dir.is_dir() && !of_a_run.iter().any(|file| dir.join(file).exists()) {
-        let dir = dir.display();
+pub fn explain(args: &Explain) -> Result<Exit, Refusal> {
+    let text = args.run().map_err(refusal)?;
+    to_stdout_raw!("{text}");
+    let shrunk = args.path.join(harness_hunt::investigation::SHRUNK);
+    if shrunk.is_dir() {
+        let shrunk = harness_base::program::quoted(&shrunk.to_string_lossy());
         to_stderr!(
-            "{dir} is not a run's folder: it has none of {}",
-            of_a_run.join(", ")
+            "This run was shrunk: {} explain {shrunk}",
+            harness_base::invocation::program_name()
         );
-        return Exit::BadInput;
     }
-    match checker_report::render(dir) {
-        Ok(files) => {
-            match json {
-                true => to_stdout!("{}", serde_json::json!({ "report": files.html })),
-                false => to_stdout!("{}", files.html.display()),
-            }
-            Exit::Valid
-        }
-        Err(error) => {
-            to_stderr!("{error}");
-            Exit::BadInput
-        }
-    }
+    Ok(Exit::Valid)
 }

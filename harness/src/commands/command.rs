@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use checker::command_line::Explain;
+use checker::command_line::{Check, Explain, Report};
 use clap::{Arg, Parser, Subcommand};
 
 use super::conform::{self, ConformArgs};
@@ -15,10 +15,9 @@ use crate::bench::BenchArgs;
 use crate::bundle::BundleArgs;
 use crate::dry_run::DryRun;
 use crate::hunt::{self, HuntArgs, HuntFlags, OnRunArgs, Repetition};
-use crate::matrix::MatrixArgs;
 use crate::pods::{CollectArgs, ImageArgs, InsideCommand, PodArgs};
 use crate::runs::replay::MovedFiles;
-use crate::runs::{PowerLossArgs, ReplayArgs, Sparing};
+use crate::runs::{ReplayArgs, Sparing};
 use harness_base::exit;
 use harness_index::IndexArgs;
 use harness_options::RunOptions;
@@ -41,7 +40,7 @@ use harness_results::confidence::ConfidenceArgs;
 pub struct Cli {
     /// What to do (default: run).
     #[command(subcommand)]
-    pub command: Option<Command>,
+    pub(crate) command: Option<Command>,
     /// Flags of `run`.
     #[command(flatten)]
     pub run: RunOptions,
@@ -49,7 +48,7 @@ pub struct Cli {
 
 /// What the harness can do.
 #[derive(Debug, Subcommand)]
-pub enum Command {
+pub(crate) enum Command {
     /// Start a cluster, inject faults, check the history and report (the default).
     #[command(mut_args = help::arrange, after_help = help::FOOTER, after_long_help = exit::table())]
     Run(Box<RunOptions>),
@@ -115,32 +114,9 @@ pub enum Command {
     },
     /// Measure throughput, latency and failover time.
     Bench(Box<BenchArgs>),
-    /// Run every seeded bug many times, and count how often it is caught.
-    Matrix {
-        #[command(flatten)]
-        args: Box<MatrixArgs>,
-        /// Blind hunts of 30 s for each bug, in simulation; the first failure is shrunk.
-        #[arg(long, default_value_t = 0, value_name = "N",
-            value_parser = clap::value_parser!(u64).range(0..=1_000))]
-        hunts: u64,
-        /// Do not shrink what the blind hunts find.
-        #[arg(long, requires = "hunts")]
-        no_shrink: bool,
-        #[command(flatten)]
-        dry_run: DryRun,
-    },
-    /// Simulate power loss on one, two or all brokers, and show what survives.
-    PowerLoss {
-        #[command(flatten)]
-        args: PowerLossArgs,
-        #[command(flatten)]
-        dry_run: DryRun,
-    },
     /// Count the clean runs of each setup, and bound its failure probability.
     ///
     /// Runs have the same setup if they differ only in their seed. A bound needs ten clean runs.
-    /// `harness power` is another name for this command.
-    #[command(alias = "power")]
     Confidence(ConfidenceArgs),
     /// Summarize a folder of runs: one page with trends, junit.xml and summary.md.
     Index(IndexArgs),
@@ -178,32 +154,14 @@ pub enum Command {
     /// registry from which your nodes can pull, and name it with --harness-image.
     Image(ImageArgs),
     /// Check a stored run or a history again, and exit with its verdict's code.
-    Check {
-        /// A run's folder, or a history file.
-        #[arg(value_name = "DIR")]
-        path: PathBuf,
-        /// Print JSON on standard output.
-        #[arg(long)]
-        json: bool,
-        /// Which anomalies are allowed (`checker profiles` lists them) [default: the run's profile,
-        /// or the profile that fits the history's settings].
-        #[arg(long, value_name = "NAME")]
-        profile: Option<String>,
-    },
+    Check(Check),
     /// Render the report of a stored run again.
-    Report {
-        /// A run's folder (`results/latest`).
-        #[arg(value_name = "DIR")]
-        dir: PathBuf,
-        /// Print JSON on standard output.
-        #[arg(long)]
-        json: bool,
-    },
+    Report(Report),
     /// Show every setting, and where its value comes from.
     ///
     /// Settings are the flags of `run`. They can also be set in the environment
     /// (HARNESS_MESSAGES=5), or in ./harness.toml or ~/.config/harness/config.toml (messages = 5),
-    /// where the tables [bench], [matrix] and [power-loss] hold the flags of those commands. Flags
+    /// where the table [bench] holds the flags of that command. Flags
     /// override the environment, which overrides ./harness.toml, which overrides the user's file.
     /// --overlap=false turns a switch off.
     #[command(mut_args = help::arrange)]
@@ -217,17 +175,6 @@ pub enum Command {
     Completions {
         /// Which shell.
         shell: clap_complete::Shell,
-    },
-    /// Print the man page of the harness, or of one command.
-    Man {
-        /// Which command.
-        command: Option<String>,
-    },
-    /// Write the manual pages and completion scripts of all programs into a folder.
-    #[command(hide = true)]
-    Pages {
-        /// Which folder.
-        dir: PathBuf,
     },
     /// Run one client of the workload, controlled through standard input.
     #[command(hide = true)]

@@ -173,7 +173,7 @@ pub fn main(args: ConformArgs, origins: &Origins) -> Result<Exit, (Exit, String)
     if let Some(folder) = &args.baseline {
         run.baseline = read_baseline(folder).map_err(|why| (Exit::BadInput, why))?;
     }
-    runs::try_main(&run)
+    runs::main(&run)
 }
 
 /// `folder` may also be the `verdict.json` of a run, which is small enough to be committed.

@@ -201,7 +201,7 @@ impl Requests {
             request,
             percent,
             partition: None,
-            lie: error,
+            error,
         }))
     }
 }

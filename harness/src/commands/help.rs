@@ -1,5 +1,7 @@
-//! The layout of the help. `-h` has examples, the commands and the common flags, and fits on two
-//! screens. `--help` has every flag, under the same headings.
+//! The layout of the help. The program's has examples, the commands and the common flags, and fits
+//! on two screens. `run --help` has every flag, under the same headings.
+
+use std::ffi::OsString;
 
 use clap::{Arg, Command};
 use harness_base::flag::{Definition, Registry, Section};
@@ -12,7 +14,7 @@ pub const TEMPLATE: &str =
     "{about-with-newline}\n{before-help}{usage-heading} {usage}\n\n{all-args}{after-help}";
 
 pub const FOOTER: &str = "\
-These are the common flags; --help lists all flags and exit codes, and says where the manual is.
+These are the common flags. `harness run --help` has all flags and exit codes.
 Exit codes: 0 valid, 1 invalid, 2 unknown, 3 vacuous, 4 stalled, 5 infrastructure.";
 
 /// Each command, and its purpose.
@@ -47,13 +49,12 @@ pub fn examples() -> String {
 
 /// The subcommands by task.
 #[rustfmt::skip]
-const TASKS: [(&str, &[&str]); 6] = [
+const TASKS: [(&str, &[&str]); 5] = [
     ("Commands that test a broker", &["conform", "hunt", "run", "bench"]),
     ("Commands that test an application", &["exec", "fault"]),
     ("Commands for a failed run", &["explain", "replay", "shrink", "cause", "bundle"]),
     ("Commands for stored runs", &["check", "report", "diff", "index", "confidence", "collect"]),
-    ("Commands for your setup", &["doctor", "heal", "image", "config", "list", "completions", "man"]),
-    ("Commands for the harness's maintainers", &["matrix", "power-loss"]),
+    ("Commands for your setup", &["doctor", "heal", "image", "config", "list", "completions"]),
 ];
 
 /// The same program for printing its help. clap knows only one list of subcommands, so that list is
@@ -73,10 +74,21 @@ pub fn with_commands_by_task(program: Command) -> Command {
     }
     let manual = manual::paragraph();
     let arranged = |command| ending_with(with_workload_together(command), &manual);
-    arranged(program)
+    program
+        .after_help(format!("{FOOTER}\n\n{manual}"))
         .mut_subcommands(|command| arranged(command).hide(true))
         .override_usage("harness [OPTIONS]\n       harness <COMMAND> [OPTIONS]")
         .help_template(TEMPLATE.replace("{all-args}", &format!("{lists}{{all-args}}")))
+}
+
+/// The arguments that ask for the same help. That of the whole program is always the short one.
+pub fn with_short_help_of_program(program: &Command, arguments: &[OsString]) -> Vec<OsString> {
+    let names_command = |word: &OsString| program.find_subcommand(word).is_some();
+    match &arguments[1..] {
+        [first, ..] if names_command(first) => arguments.to_vec(),
+        [help, _, ..] if help == "help" => arguments.to_vec(),
+        _ => vec![arguments[0].clone(), "-h".into()],
+    }
 }
 
 /// Appends a paragraph to the command's `--help`, if that has more to say than its `-h`.
@@ -192,7 +204,8 @@ mod tests {
     #[test]
     fn the_long_help_has_the_parts_of_the_workload_in_a_row_and_ends_with_the_manual() {
         let mut program = with_commands_by_task(Cli::command());
-        let help = program.render_long_help().to_string();
+        let run = program.find_subcommand_mut("run").expect("a command");
+        let help = run.render_long_help().to_string();
         let parts = WORKLOAD_PARTS.iter().map(|(heading, _)| *heading);
         let headings = ["Faults", LOAD].into_iter().chain(parts);
         let headings = headings.chain(["Cluster", "Exit codes", "Manual"]);

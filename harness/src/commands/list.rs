@@ -1,7 +1,6 @@
 //! `harness list`: the names of faults, workloads, anomalies, seeded bugs, oddities and notes.
 
-use broker::chaos::catalogue;
-use broker::chaos::seeded_bug::SeededBug;
+use broker_base::seeded_bug::SeededBug;
 use checker_report::glossary;
 use clap::ValueEnum;
 use nemesis_core::{FaultKind, Platform};
@@ -170,16 +169,15 @@ fn entries(what: Listing) -> Vec<(String, String)> {
             let terms = glossary::ANOMALIES.iter();
             terms.map(|term| owned((term.name, term.what))).collect()
         }
-        Listing::Oddities => Oddity::known()
+        Listing::Oddities => Oddity::DISKLESS
+            .into_iter()
             .map(|oddity| (oddity.name().to_owned(), oddity.about()))
             .collect(),
-        Listing::SeededBugs => catalogue::entries()
-            .into_iter()
-            .map(|entry| {
-                let name = entry.bug.map_or("-", SeededBug::name);
-                (name.to_owned(), entry.about())
-            })
-            .collect(),
+        Listing::SeededBugs => {
+            let about = |bug: &SeededBug| format!("{}  removes: {}", bug.id(), bug.rule());
+            let row = |bug: &SeededBug| (bug.name().to_owned(), about(bug));
+            SeededBug::ALL.iter().map(row).collect()
+        }
     }
 }
 

@@ -7,7 +7,7 @@ const BOOK: &str = "book/index.html";
 /// Where a package has the manual, beside the folder of its programs.
 const IN_PACKAGE: &str = "share/doc/harness";
 
-/// The end of `harness --help`, and of the long help of its commands.
+/// The end of the help of the program, and of the long help of its commands.
 pub fn paragraph() -> String {
     paragraph_for(&std::env::current_exe().unwrap_or_default())
 }

@@ -14,37 +14,33 @@ mod from_pod;
 mod help;
 mod list;
 mod manual;
-mod pages;
 mod parse;
 mod stored_settings;
 mod unparsed;
 
 use std::ffi::OsString;
 
-use checker::command_line::Explain;
-use checker_base::CheckError;
 use checker_base::duration::Limits;
+use clap::CommandFactory as _;
 use clap::error::ErrorKind;
 use harness_base::exit::Exit;
-use harness_security::secrets;
+use harness_base::secrets;
 
 use crate::dry_run::Description;
-use crate::{bench, bundle, hunt, matrix, pods, runs};
-pub(crate) use command::{Cli, Command};
-pub use diff::DiffArgs;
+use crate::{bench, bundle, hunt, pods, runs};
+pub use command::Cli;
+pub(crate) use command::Command;
 use harness_options::availability::{ClusterFlags, examine};
 use harness_options::settings::Origins;
 use harness_options::{Form, RuntimeName, flags, settings};
-pub use list::Listing;
+use list::Listing;
 use parse::{ParseError, parse};
 
-#[must_use]
 pub fn main(arguments: impl IntoIterator<Item = OsString>) -> Exit {
     main_in(arguments, &settings::Surroundings::of_process())
 }
 
 /// Like [`main`], with the given environment variables and configuration files.
-#[must_use]
 pub fn main_in(
     arguments: impl IntoIterator<Item = OsString>,
     around: &settings::Surroundings,
@@ -115,7 +111,7 @@ fn dispatch(command: Command, origins: &Origins) -> Result<Exit, (Exit, String)>
     }
     let is_given = |cluster: &ClusterFlags| cluster.0.iter().len() > 0;
     Ok(match command {
-        Command::Run(options) => runs::try_main(&options)?,
+        Command::Run(options) => runs::main(&options)?,
         Command::Exec(_) => unreachable!("`exec` is parsed as `run --exec`"),
         Command::Conform(args) => conform::main(*args, origins)?,
         Command::Fault(args) => fault::main(args)?,
@@ -127,7 +123,7 @@ fn dispatch(command: Command, origins: &Origins) -> Result<Exit, (Exit, String)>
         },
         Command::Shrink(args) => hunt::shrink(&args)?,
         Command::Cause(args) => hunt::cause(&args)?,
-        Command::Explain(args) => explain(&args)?,
+        Command::Explain(args) => check::explain(&args)?,
         Command::Bundle(args) => bundle::main(&args).map(|()| Exit::Valid)?,
         Command::Replay {
             args,
@@ -136,25 +132,13 @@ fn dispatch(command: Command, origins: &Origins) -> Result<Exit, (Exit, String)>
             sparing,
         } => hunt::replay(&args, &repetition, &moved, &sparing)?,
         Command::Bench(args) => bench::main(&args),
-        Command::Matrix {
-            args,
-            hunts,
-            no_shrink,
-            dry_run,
-        } => matrix::with_hunts(&args, hunts, !no_shrink, dry_run.form),
-        Command::PowerLoss { args, dry_run } => match dry_run.form {
-            Some(form) => described(&runs::power_loss::describe(&args), form, args.json),
-            None => runs::power_loss(&args),
-        },
         Command::Confidence(args) => harness_results::confidence::main(&args),
         Command::Index(args) => harness_index::main(&args),
         Command::Image(args) => pods::build_image(&args)?,
         Command::Collect(args) => pods::collect(&args)?,
         Command::Pod(command) => pods::inside::main(command)?,
         Command::Diff(args) => diff::diff(&args),
-        Command::Completions { shell } => pages::completions(shell),
-        Command::Man { command } => pages::manual(command.as_deref()),
-        Command::Pages { dir } => pages::pages(&dir),
+        Command::Completions { shell } => completions(shell),
         Command::Heal { out, json, dry_run } => match dry_run.form {
             Some(form) => described(&dry_runs::heal(&out)?, form, json),
             None => runs::heal_after(pods::heal(&out), &out, json),
@@ -168,13 +152,9 @@ fn dispatch(command: Command, origins: &Origins) -> Result<Exit, (Exit, String)>
             None if is_given(&cluster) => runs::doctor_with(&examine(cluster.0, true)?, json),
             None => runs::doctor(json),
         },
-        Command::Check {
-            path,
-            json,
-            profile,
-        } => check::check(&path, profile.as_deref(), json),
-        Command::Report { dir, json } => check::report(&dir, json),
-        Command::Client => harness_workload::clients::apart::serve(),
+        Command::Check(args) => check::check(&args)?,
+        Command::Report(args) => check::report(&args)?,
+        Command::Client => harness_workload::clients::subprocess::serve(),
         Command::List {
             what,
             json,
@@ -202,21 +182,11 @@ fn described(description: &Description, form: Form, as_json: bool) -> Exit {
     Exit::Valid
 }
 
-fn explain(args: &Explain) -> Result<Exit, (Exit, String)> {
-    let text = args.run().map_err(|error| match error.downcast_ref() {
-        Some(CheckError::Usage(_)) => (Exit::Usage, format!("{error:#}")),
-        _ => (Exit::BadInput, format!("{error:#}")),
-    })?;
-    to_stdout_raw!("{text}");
-    let shrunk = args.path.join(harness_hunt::investigation::SHRUNK);
-    if shrunk.is_dir() {
-        let shrunk = harness_base::program::quoted(&shrunk.to_string_lossy());
-        to_stderr!(
-            "This run was shrunk: {} explain {shrunk}",
-            harness_base::invocation::called()
-        );
-    }
-    Ok(Exit::Valid)
+fn completions(shell: clap_complete::Shell) -> Exit {
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut Cli::command(), "harness", &mut script);
+    to_stdout_raw!("{}", String::from_utf8_lossy(&script));
+    Exit::Valid
 }
 
 /// Simulated brokers run in this process, and would log every fault. librdkafka logs each lost
@@ -227,7 +197,7 @@ fn log_filter(command: &Command) -> &'static str {
         Command::Run(options) if options.runtime() == RuntimeName::Sim => "off",
         Command::Conform(args) if args.is_simulated() => "off",
         Command::Hunt { .. } | Command::Shrink(_) | Command::Cause(_) => "off",
-        Command::Replay { .. } | Command::Matrix { .. } | Command::PowerLoss { .. } => "off",
+        Command::Replay { .. } => "off",
         Command::Doctor { .. } | Command::List { .. } => "off",
         _ => "warn,librdkafka=off,rdkafka=off",
     }

@@ -6,7 +6,7 @@ use std::ffi::OsString;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _};
 use harness_base::flag::AnyFlag as _;
-use harness_security::secrets;
+use harness_base::secrets;
 
 use super::command::{Cli, Command};
 use super::help;
@@ -87,6 +87,7 @@ fn refuse_stored_allowances(origins: &Origins) -> Result<(), ParseError> {
 fn matches_of(clap: &clap::Command, arguments: &[OsString]) -> Result<ArgMatches, clap::Error> {
     match clap.clone().try_get_matches_from(arguments) {
         Err(error) if error.kind() == ErrorKind::DisplayHelp => {
+            let arguments = help::with_short_help_of_program(clap, arguments);
             help::with_commands_by_task(clap.clone()).try_get_matches_from(arguments)
         }
         Err(error) if error.kind() == ErrorKind::UnknownArgument => {

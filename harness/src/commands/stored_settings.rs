@@ -72,7 +72,7 @@ impl Taker<'_> {
             return Use::Applied;
         }
         Use::Warned(match self.command {
-            Command::Bench(_) | Command::Matrix { .. } | Command::PowerLoss { .. } => {
+            Command::Bench(_) => {
                 format!(
                     "in that place, the setting is meant for single runs; set it under [{name}]"
                 )
@@ -112,8 +112,6 @@ impl Taker<'_> {
                 "a benchmark has its own workloads, and kills brokers only in a cluster that it \
                  starts (--deaths)"
             }
-            Command::Matrix { .. } => "the matrix has its own clusters, settings and faults",
-            Command::PowerLoss { .. } => "`harness power-loss` simulates its own clusters",
             _ => return None,
         })
     }
@@ -132,7 +130,6 @@ fn stops_brokers(flag: &dyn AnyFlag, setting: &Setting) -> bool {
 pub fn why_unused(command: &Command, flag: &str) -> Option<&'static str> {
     match command {
         Command::Bench(args) => args.why_unused(flag),
-        Command::Matrix { args, .. } => args.why_unused(flag),
         Command::Conform(args) => args.why_unused(flag),
         _ => None,
     }

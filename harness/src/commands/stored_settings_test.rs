@@ -12,7 +12,7 @@ use harness_options::flags;
 use harness_options::settings::{Origin, Origins, Setting, Surroundings};
 
 /// The commands that start runs with other flags than those of `run`.
-const STARTING_RUNS: [&str; 9] = [
+const STARTING_RUNS: [&str; 7] = [
     "hunt",
     "hunt --driver driver.toml",
     "conform",
@@ -20,8 +20,6 @@ const STARTING_RUNS: [&str; 9] = [
     "shrink folder",
     "cause folder",
     "bench",
-    "matrix",
-    "power-loss",
 ];
 
 /// A value that the flag accepts.
@@ -157,7 +155,6 @@ fn stored_limits_hold_in_a_hunt_only_on_an_external_cluster() {
 fn a_flag_that_the_other_flags_leave_unused_draws_a_warning() {
     for (line, flag) in [
         ("bench --bootstrap broker:9092 --deaths 2", "deaths"),
-        ("matrix --runtime local --jobs 2", "jobs"),
         ("conform --list --brokers 2", "brokers"),
         ("heal --overlap=false", "overlap"),
         ("doctor", "driver"),

@@ -3,12 +3,12 @@
 use checker_base::text::plural;
 use harness_base::containers::Source;
 use harness_base::flag::{Definition, Flag};
+use harness_base::secrets;
 use harness_base::threads::block_on;
 use harness_hunt::Service;
 use harness_kafka::secure::claim::{self, Names};
 use harness_kafka::secure::concealed;
 use harness_run::{ComparisonMethod, Config, OpenDriver};
-use harness_security::secrets;
 use nemesis_core::FaultKind;
 
 use super::Description;

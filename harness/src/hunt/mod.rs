@@ -35,7 +35,8 @@ pub use args::{HuntArgs, HuntFlags, OnRunArgs, Repetition};
 pub(crate) use progress::shown_time;
 pub(crate) use replay::replay;
 pub(crate) use setup::refuse_flags_of_single_runs;
-pub(crate) use stored_failure::{cause, quiet_shrink, shrink, smallest_failure, stored_options};
+pub use stored_failure::quiet_shrink;
+pub(crate) use stored_failure::{cause, shrink, smallest_failure, stored_options};
 
 /// `harness hunt`. `job` has all the flags that it shares with `run`. `adapt` makes a pod's
 /// hunt a part of its Job's.
@@ -69,7 +70,7 @@ pub(crate) fn conclude(outcome: Outcome, as_json: bool) -> Results {
 }
 
 /// Hunts on the cluster of `settings`, and prints no progress.
-pub(crate) fn quiet_hunt(args: &HuntArgs, settings: Settings) -> Result<Summary, Refusal> {
+pub fn quiet_hunt(args: &HuntArgs, settings: Settings) -> Result<Summary, Refusal> {
     let setup = setup::of(args, settings, &Origins::default())?;
     let out = setup.out.clone();
     let summary = hunt::run(setup, progress::quiet(), Box::new(|_, _| {}))?.summary;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use harness_base::exit::Exit;
-use harness_base::invocation::called;
+use harness_base::invocation::program_name;
 use harness_base::program::quoted;
 use harness_cluster::runtime::namespaces;
 use harness_hunt::Refusal;
@@ -153,7 +153,7 @@ fn mention_shrunk_run(args: &ReplayArgs) {
         let shrunk = quoted(&shrunk.to_string_lossy());
         note(&format!(
             "this run was shrunk; to check a fix, run: {} replay {shrunk} --for 10m",
-            called()
+            program_name()
         ));
     }
 }

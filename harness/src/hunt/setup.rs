@@ -3,7 +3,7 @@
 
 use harness_base::exit::Exit;
 use harness_base::flag::{AnyFlag as _, Definition, InHunts, Scope, Settings};
-use harness_base::invocation::called;
+use harness_base::invocation::program_name;
 use harness_base::program::quoted;
 use harness_base::seed;
 use harness_cluster::runtime::namespaces;
@@ -347,7 +347,7 @@ fn command(args: &HuntArgs, settings: &Settings, turned_off: &[&str]) -> String 
     if let Some(file) = &args.accepted {
         words.push(format!("--accepted={}", file.display()));
     }
-    let mut line = format!("{} hunt", called());
+    let mut line = format!("{} hunt", program_name());
     for word in words {
         line += &format!(" {}", quoted(&word));
     }

@@ -50,7 +50,7 @@ pub(crate) fn shrink(args: &OnRunArgs) -> Result<Exit, Refusal> {
 }
 
 /// Shrinks a stored run, and prints no progress.
-pub(crate) fn quiet_shrink(args: &OnRunArgs) -> Result<ShrinkFile, Refusal> {
+pub fn quiet_shrink(args: &OnRunArgs) -> Result<ShrinkFile, Refusal> {
     shrink_stored_run(args, &progress::quiet())
 }
 

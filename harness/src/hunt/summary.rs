@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use checker_base::text::plural;
 use checker_report::glossary;
-use harness_base::invocation::called;
+use harness_base::invocation::program_name;
 use harness_base::output::for_the_log;
 use harness_base::program::quoted;
 use harness_hunt::hunt::{Group, Summary, Suspected};
@@ -174,7 +174,8 @@ fn write_group(f: &mut Formatter<'_>, number: u32, group: &Group) -> fmt::Result
         false => folder,
     };
     writeln!(f, "  report: {smallest}/report.html")?;
-    let mut suggest = |command, run| writeln!(f, "  next: {} {command} {}", called(), quoted(run));
+    let mut suggest =
+        |command, run| writeln!(f, "  next: {} {command} {}", program_name(), quoted(run));
     if group.cases.is_empty() {
         let is_shrunk = group.shrunk.as_ref().is_some_and(|shrunk| shrunk.finished);
         suggest("explain", smallest)?;

@@ -6,11 +6,12 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use harness_base::exit::Exit;
 use harness_base::flag::Settings;
 use harness_base::invocation::{PROGRAM_NAME_VARIABLE, program_name};
+use harness_base::java_properties;
 use harness_hunt::Refusal;
 use harness_kafka::secure::concealed;
 use harness_options::flags;
 use harness_options::settings::{Origin, Origins, Setting};
-use harness_security::{file, java_properties, text_of};
+use user_file::lossy_text_of;
 
 use super::protocol::{CommandLine, INPUTS};
 use super::relocation::Relocation;
@@ -111,7 +112,7 @@ impl Inputs {
     /// Copies a `client.properties` with the certificates, keys and tokens that it names.
     fn copy_client_settings(&mut self, path: &Path) -> Result<String, Refusal> {
         let invalid = |error| (Exit::BadInput, format!("{}:{error}", path.display()));
-        let entries = java_properties::entries(&text_of(&read(path)?)).map_err(invalid)?;
+        let entries = java_properties::entries(&lossy_text_of(&read(path)?)).map_err(invalid)?;
         let mut text = String::new();
         for entry in entries {
             let mut value = entry.value.clone();
@@ -122,7 +123,7 @@ impl Inputs {
                 }
             }
             let key = java_properties::escaped_key(&entry.key);
-            text += &format!("{key}={}\n", java_properties::escaped_value(&value));
+            text += &format!("{key}={}\n", java_properties::value_in_utf_8(&value));
         }
         Ok(self.add_copy(path, text.as_bytes()))
     }
@@ -162,7 +163,7 @@ fn files_named_by<'a>(key: &str, value: &'a str) -> Vec<&'a str> {
 
 fn read(path: &Path) -> Result<Vec<u8>, Refusal> {
     let unreadable = |error| format!("{} cannot be read: {error}", path.display());
-    file::read(path, LARGEST_FILE_MIB).map_err(|error| (Exit::BadInput, unreadable(error)))
+    user_file::read(path, LARGEST_FILE_MIB).map_err(|error| (Exit::BadInput, unreadable(error)))
 }
 
 fn as_toml(setting: &Setting) -> toml::Value {

@@ -19,18 +19,13 @@ use nemesis_core::{Platform, Schedule};
 use serde_json::json;
 
 use super::console::{Console, print_next_steps, print_not_checked, print_verdict};
-use super::{publish, seeds, series};
+use super::{publish, series};
 use crate::dry_run::Footprint;
+use harness_hunt::runner;
 use harness_options::{Choice, Form, NemesisList, RunOptions, chains_of, flags, schedule_of};
 use harness_options::{driven, repeat, store};
 
-#[must_use]
-pub fn main(args: &RunOptions) -> Exit {
-    try_main(args).unwrap_or_else(print_error)
-}
-
-/// Like [`main`], but leaves it to the caller to print a refusal.
-pub fn try_main(args: &RunOptions) -> Result<Exit, (Exit, String)> {
+pub fn main(args: &RunOptions) -> Result<Exit, (Exit, String)> {
     // The defaults and the schedule's targets depend on the target file.
     let read = args.read_target().and(args.read_application());
     read.map_err(|error| (Exit::BadInput, error.to_string()))?;
@@ -38,16 +33,6 @@ pub fn try_main(args: &RunOptions) -> Result<Exit, (Exit, String)> {
     let read = args.read_schedule();
     read.map_err(|error| (Exit::Usage, format!("{error:#}")))?;
     try_carry_out(args, None)
-}
-
-/// Validates the flags and executes the run or series. Any schedule file must already be read.
-pub(super) fn carry_out(args: &RunOptions) -> Exit {
-    try_carry_out(args.clone(), None).unwrap_or_else(print_error)
-}
-
-fn print_error((exit, why): (Exit, String)) -> Exit {
-    to_stderr!("error: {why}");
-    exit
 }
 
 /// The replay of a failure has a `reproduction`, which counts no run yet.
@@ -94,7 +79,7 @@ fn results_of(
     if let Some(restarts) = Restarts::of(&config) {
         restarts.check_run(&schedule.faults).map_err(usage)?;
     }
-    config.folder = std::env::var_os(seeds::FOLDER).map(Into::into);
+    config.folder = std::env::var_os(runner::FOLDER).map(Into::into);
     if let Some(form) = args.get(&flags::DRY_RUN) {
         print_dry_run(args, &config, &schedule, form);
         return Ok(Results::none());
@@ -236,7 +221,7 @@ pub(crate) fn shard_of(args: &RunOptions) -> Result<Shard, String> {
 
 /// The folder that a parent harness has created for this run.
 fn assigned_folder() -> Option<Folder> {
-    Folder::open(std::env::var_os(seeds::FOLDER)?.as_ref()).ok()
+    Folder::open(std::env::var_os(runner::FOLDER)?.as_ref()).ok()
 }
 
 /// Reports and stores a failure of the test bed that left nothing to check.

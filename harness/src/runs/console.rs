@@ -11,7 +11,7 @@ use checker_base::text::{capitalised, plural, visible};
 use checker_history::conformance::Status;
 use checker_verdict::Verdict;
 use harness_base::folder::Folder;
-use harness_base::invocation::called;
+use harness_base::invocation::program_name;
 use harness_base::program::quoted;
 use harness_base::threads::block_on;
 use harness_run::{Event, Observer, Shutdown};
@@ -302,7 +302,7 @@ pub fn print_next_steps(verdict: &Verdict, folder: &Folder) {
         if command == "bundle"
             || verdict.cases.is_empty() && (command != "shrink" || !verdict.faults.is_empty())
         {
-            to_stdout!("  {} {command:7} {folder}  # {purpose}", called());
+            to_stdout!("  {} {command:7} {folder}  # {purpose}", program_name());
         }
     }
 }

@@ -11,12 +11,6 @@ use harness_run::{journal_dir, report_leftovers_in};
 
 use harness_options::availability::Availability;
 
-/// Removes what killed runs left behind.
-#[must_use]
-pub fn heal(out: &Path, json: bool) -> Exit {
-    heal_after(Ok(runtime::Healed::default()), out, json)
-}
-
 /// The same, and it also reports what has been done about Jobs in Kubernetes.
 pub(crate) fn heal_after(of_jobs: Result<runtime::Healed, String>, out: &Path, json: bool) -> Exit {
     report_leftovers_in(out);
@@ -72,7 +66,6 @@ async fn heal_all(dir: &Path) -> Result<(runtime::Healed, Vec<String>), runtime:
 }
 
 /// Reports what this machine supports. Exits with 0 if a run is possible.
-#[must_use]
 pub fn doctor(json: bool) -> Exit {
     doctor_with(&[], json)
 }

@@ -53,7 +53,6 @@ const UPCOMING: usize = 2;
 
 impl Progress {
     /// The main phase lasts for `main`, and then until `wanted` messages are acknowledged.
-    #[must_use]
     pub fn new(wanted: u64, main: Duration, schedule: &Schedule) -> Self {
         let words = |fault: &Fault| {
             let (name, what) = (wording::fault_name(fault), fault.describe());
@@ -138,7 +137,6 @@ impl Progress {
         }
     }
 
-    #[must_use]
     pub fn view(&self) -> View {
         let shown = self.lock();
         let ends = shown

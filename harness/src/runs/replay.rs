@@ -14,10 +14,8 @@ use serde::Deserialize as _;
 use serde_json::Value as Json;
 
 use super::checkout::Checkouts;
-use super::command::carry_out;
 use super::edits::{Edits, flag_of};
 use super::replay_args::{ReplayArgs, ReplayTargets, ReplayTimes};
-use harness_base::exit::Exit;
 use harness_options::schedules::ScheduleFile;
 use harness_options::settings::Origin;
 use harness_options::{RunOptions, RuntimeName, flags};
@@ -40,17 +38,6 @@ impl MovedFiles {
         run.drop_inapplicable(|name| {
             (name == flags::BROKER_CONFIG_FILE.name).then_some(Origin::Flag)
         })
-    }
-}
-
-#[must_use]
-pub fn replay(args: &ReplayArgs) -> Exit {
-    match again(args) {
-        Ok(again) => carry_out(&again.announced()),
-        Err(error) => {
-            to_stderr!("error: {error:#}");
-            Exit::Usage
-        }
     }
 }
 

@@ -1,8 +1,8 @@
 //! Tests of a run's flags and schedule that need no cluster.
 
 use super::*;
-use crate::runs::replay_command;
 use harness_options::Workload;
+use harness_options::repeat::replay_command;
 
 fn args(line: &str) -> RunOptions {
     RunOptions::parsed(line.split_whitespace().map(str::to_owned)).expect("parses")

@@ -23,11 +23,11 @@ use harness_results::stored::{Run, Setups};
 use harness_run::{IS_DETERMINISTIC, Outcome};
 use serde_json::{Value as Json, json};
 
-use super::console::{print_next_steps, print_not_checked, print_verdict};
+use super::console::{self, print_next_steps, print_not_checked, print_verdict};
 use super::publish;
 use super::record::Record;
-use super::seeds::{Finished, Job, Runner};
 use harness_base::in_order::cores;
+use harness_hunt::runner::{Finished, Job, Runner};
 use harness_options::store::{self, Stored};
 use harness_options::{RunOptions, RuntimeName, flags, schedule_of};
 
@@ -70,7 +70,7 @@ pub fn run(
     } else {
         1
     };
-    let runner = Runner::new(parallelism, false);
+    let runner = Runner::new(parallelism, false, console::brief());
     let ran = runner.run_all(jobs, |_, mut finished| {
         let run = if simulated_broker.is_some() {
             let summary = &mut finished.outcome.summary;

@@ -61,7 +61,7 @@ impl Sparing {
     }
 
     /// The flags and faults of `harness replay`.
-    pub fn options_of_replay(
+    pub(crate) fn options_of_replay(
         &self,
         again: Again,
         moved: &MovedFiles,

@@ -239,18 +239,13 @@ const AWKWARD: &str = "a=C:\\\\data\\\\\nb\\:c : caf\\u00e9 \nd=\\ x\\ny=\\\n   
 fn values_reach_files_and_variables_unchanged() {
     let utf_16 = format!("\u{feff}{}", AWKWARD.replace('\n', "\r\n"));
     let utf_16 = utf_16.encode_utf16().flat_map(u16::to_le_bytes).collect();
-    let latin_1 = AWKWARD.chars().map(|c| c as u8).collect();
-    let saved: [(Vec<u8>, &str); 3] = [
-        (AWKWARD.into(), "thé"),
-        (latin_1, "th\\u00e9"),
-        (utf_16, "th\\u00e9"),
-    ];
-    for (bytes, last_value) in saved {
+    let with_comment_in_latin_1 = [b"# Gr\xf6\xdfe\n", AWKWARD.as_bytes()].concat();
+    for bytes in [AWKWARD.into(), with_comment_in_latin_1, utf_16] {
         let project = Project::new(COPYING, &bytes);
         assert_exit(&project.run(WITH_FILE), 5, "while starting");
         assert_eq!(
             fs::read_to_string(project.path("rendered")).unwrap(),
-            format!("a=C:\\\\data\\\\\nb\\:c=caf\\u00e9 \nd=\\ x\\ny=z\ne={last_value}\n")
+            "a=C:\\\\data\\\\\nb\\:c=caf\\u00e9 \nd=\\ x\\ny=z\ne=thé\n"
         );
         assert_eq!(
             fs::read_to_string(project.path("passed")).unwrap(),

@@ -5,9 +5,11 @@ use std::net::{SocketAddr, TcpListener};
 use std::process::{Command, Output};
 use std::sync::atomic::{AtomicI16, AtomicU32, Ordering};
 
+use bytes::Bytes;
+use harness_kafka::schema::Message;
 use harness_kafka::schema::Message;
 use harness_kafka::wire::KafkaProxy;
-use harness_kafka::wire::gross::{Gross, Script};
+use harness_kafka::wire::{RequestHead, Rewriter};
 use kafka_protocol::ResponseError::{
     InvalidRequest, RequestTimedOut, TopicDeletionDisabled, UnknownLeaderEpoch,
 };
@@ -18,6 +20,38 @@ use test_needs::needs;
 use crate::addresses::free_port;
 use crate::support::{assert_exit, assert_runs, harness, run, stored, stored_text};
 use crate::verdicts::Broker;
+
+/// It gets the API, the version and the request, and edits the response, both as
+/// [`harness_kafka::schema`] decodes them. Or it returns the bytes of another body.
+pub type Script = fn(ApiKey, i16, &Json, &mut Json) -> Option<Vec<u8>>;
+
+struct Player(Script);
+
+impl Rewriter for Player {
+    fn rewritten(&self, head: RequestHead, request: &Bytes, response: &Bytes) -> Option<Bytes> {
+        let (api, version) = (head.api()?, head.version);
+        let ([of_request, of_response], (header, body)) = (
+            Message::of(api as i16)?,
+            response.split_at_checked(head.response_header_len()?)?,
+        );
+        let (request, _) = of_request
+            .decode(version, &request[head.body_at(request)?..])
+            .ok()?;
+        let (mut response, _) = of_response
+            .decode(version, body)
+            .ok()
+            .filter(|it| it.1 == 0)?;
+        let body = self.0(api, version, &request, &mut response);
+        Some(
+            [
+                header,
+                &body.unwrap_or_else(|| of_response.encode(version, &response)),
+            ]
+            .concat()
+            .into(),
+        )
+    }
+}
 
 /// A single broker whose responses a script changes.
 pub struct Scripted {
@@ -31,7 +65,7 @@ impl Scripted {
         let (tokio, port) = (tokio::runtime::Runtime::new().unwrap(), free_port());
         let behind = SocketAddr::from(([127, 0, 0, 1], port));
         let proxy = tokio
-            .block_on(async { KafkaProxy::failing(behind, Gross::scripted(script)) })
+            .block_on(async { KafkaProxy::failing(behind, Player(script)) })
             .unwrap();
         let flags = format!(
             "--client-advertised={} --group-initial-rebalance-delay-ms=0",

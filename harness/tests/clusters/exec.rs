@@ -5,7 +5,7 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use nemesis::agent::AgentReply;
+use nemesis_core::agent::AgentReply;
 use test_needs::needs;
 
 use crate::support::{

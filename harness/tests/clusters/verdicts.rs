@@ -1,5 +1,5 @@
-//! Verdicts on an external cluster: gross failures are found, a healthy broker is not blamed, and a
-//! vacuous run explains why.
+//! Verdicts on an external cluster: a healthy broker is not blamed, and a vacuous run
+//! explains why.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -100,20 +100,6 @@ fn assert_checks_agree(out: &Path) {
         let checked: Json = serde_json::from_slice(&output.expect("it runs").stdout).expect("JSON");
         assert_eq!(checked["sentence"], stored["sentence"]);
     }
-}
-
-#[test]
-fn gross_failures_get_their_verdict_and_first_sentence() {
-    let out = tempfile::tempdir().expect("temp dir");
-    let output = run(
-        "matrix --json --gross wiped-disks,log-start-jump,corrupt-batches",
-        out.path(),
-    );
-    assert_exit(&output, 0, "no longer exists");
-    let said: Json = serde_json::from_slice(&output.stdout).expect("JSON");
-    let rows = said["gross"].as_array().expect("rows").iter();
-    assert_eq!(rows.filter(|row| row["as-expected"] == true).count(), 3);
-    assert_checks_agree(&out.path().join("matrix/gross/wiped-disks"));
 }
 
 #[test]

@@ -17,7 +17,7 @@ use harness_workload::clients::{
 use harness_workload::traffic::pace::Pace;
 use harness_workload::traffic::plan::{Plan, PlanSpec};
 use harness_workload::traffic::{Clients, consumers, producers};
-use nemesis::{Action, Blow, Client, ClientControl, NodeState, Target, WireFault};
+use nemesis_core::{Action, Client, ClientControl, ClientFault, NodeState, Target, WireFault};
 use serde_json::Value;
 use tokio::time::Instant;
 
@@ -65,12 +65,12 @@ pub async fn every_fault_of_clients(kind: RuntimeKind) {
     stage.make_topic(TOPIC, PARTITIONS).await;
     let path = stage.dir.join("history.jsonl");
     let (recorder, writing) = history::start(&path).unwrap();
-    let places = Arc::new(ClientSlots::new(stage::harness().path()));
+    let slots = Arc::new(ClientSlots::new(stage::harness().path()));
     let settings = settings(stage.cluster.bootstrap());
     let clients = Clients::new(recorder, settings, TOPIC.into(), PARTITIONS, RUN);
-    let clients = clients.in_subprocesses(Some(places.clone()));
+    let clients = clients.in_subprocesses(Some(slots.clone()));
     let threads = at_work(&clients);
-    stage.clients = Some(places);
+    stage.clients = Some(slots);
     let stats = &clients.stats;
     makes_progress(&stats.acknowledged, &stats.polled, 50).await;
     for (name, action) in every_fault() {
@@ -92,14 +92,17 @@ pub async fn every_fault_of_clients(kind: RuntimeKind) {
 pub async fn freeze_one_and_print(done: &str) {
     let dir = tempfile::tempdir().unwrap();
     let (recorder, _writing) = history::start(&dir.path().join("history.jsonl")).unwrap();
-    let places = Arc::new(ClientSlots::new(stage::harness().path()));
+    let slots = Arc::new(ClientSlots::new(stage::harness().path()));
     // Nothing listens there, so every operation times out.
     let settings = settings("127.0.0.1:1".to_owned());
     let clients = Clients::new(recorder, settings, TOPIC.into(), PARTITIONS, RUN);
-    let _threads = at_work(&clients.in_subprocesses(Some(places.clone())));
+    let _threads = at_work(&clients.in_subprocesses(Some(slots.clone())));
     let client = Client::Producer { number: 0 };
-    assert_eq!(places.strike("f1", client, Blow::Freeze, 5).await, Ok(true));
-    let frozen = places.struck("f1").await.unwrap();
+    assert_eq!(
+        slots.strike("f1", client, ClientFault::Freeze, 5).await,
+        Ok(true)
+    );
+    let frozen = slots.struck("f1").await.unwrap();
     assert_eq!(frozen.state, NodeState::Paused);
     println!("{done}");
     std::future::pending::<()>().await;
@@ -113,8 +116,8 @@ pub fn settings(bootstrap: String) -> ClientSettings {
         delivery_timeout: Duration::from_secs(30),
         tuning: Vec::new(),
         library: Library::Librdkafka,
-        manners: ClientOptions::default(),
-        who: ClientIdentity::default(),
+        options: ClientOptions::default(),
+        identity: ClientIdentity::default(),
     }
 }
 

@@ -6,9 +6,9 @@ use harness_cluster::runtime::driver::{self, Driven, DriverRun};
 use harness_cluster::runtime::{Runtime as _, RuntimeKind, docker::ComposeDriver};
 use harness_kafka::secure::Access;
 use harness_kafka::wire::Addresses;
-use nemesis::agent::{AgentCommand, Cut, Probe};
-use nemesis::journal::Owner;
-use nemesis::{Cluster, FaultKind, Journal, Listener, NodeId};
+use nemesis_core::agent::{AgentCommand, Cut, Probe};
+use nemesis_core::journal::Owner;
+use nemesis_core::{Cluster, FaultKind, Journal, Listener, NodeId};
 use tokio::time::Instant;
 
 use crate::on_brokers;

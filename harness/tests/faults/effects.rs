@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use harness_cluster::runtime::{self, RuntimeKind};
-use nemesis::agent::AgentCommand;
-use nemesis::executor::ExecutedFault;
-use nemesis::{
+use nemesis_core::agent::AgentCommand;
+use nemesis_core::executor::ExecutedFault;
+use nemesis_core::{
     Action, Execution, Executor, Fault, FaultKind, Listener, NodeId, NodeState, Observer, Schedule,
     ScheduleSpec, Step, StepKind,
 };
@@ -95,7 +95,7 @@ pub async fn every_fault(kind: RuntimeKind) {
 /// No test may exhaust the machine's memory, so this fault misses its target.
 async fn spare_memory_is_held_and_given_back(stage: &Stage) {
     let action = Action::Pressure {
-        target: nemesis::Target::Node { node: NodeId(2) },
+        target: nemesis_core::Target::Node { node: NodeId(2) },
         threads_per_cpu: 0,
         mib: 64,
     };

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use harness_cluster::runtime::{Runtime, RuntimeKind};
-use nemesis::agent::{AgentCommand, AgentReply};
-use nemesis::{
+use nemesis_core::agent::{AgentCommand, AgentReply};
+use nemesis_core::{
     Cluster, ClusterError, DiskOrder, DiskReport, Executor, FaultKind, Layout, Listener, NodeId,
     NodeState, Ports, Service, Target,
 };

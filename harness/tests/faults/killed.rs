@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use harness_cluster::artifacts::{Executable, Role};
 use harness_cluster::runtime::local::ledger::ProcessId;
 use harness_cluster::runtime::{self, RuntimeKind, namespaces};
-use nemesis::Action;
+use nemesis_core::Action;
 
 use crate::clients;
 use crate::effects::{EFFECTIVE, UNTIL_KILLED_MS, execute, something_to_lose};
@@ -221,7 +221,7 @@ pub fn in_namespaces(faults: Faults, test: &str) {
         let left = || -> Vec<u32> { inside.iter().copied().filter(within).collect() };
         wait_while(|| {
             let processes = !processes_of(&agent).is_empty() || !left().is_empty();
-            processes || nemesis::journal::alive(&journal)
+            processes || nemesis_core::journal::alive(&journal)
         });
         assert_eq!(processes_of(&agent), Vec::<u32>::new(), "{fault}");
         let left = left();

@@ -1,7 +1,7 @@
 //! The fault suite on real brokers under traffic, for target files and Compose projects.
 
 use harness_cluster::runtime::RuntimeKind;
-use nemesis::{Action, NodeId, Target, WireFault};
+use nemesis_core::{Action, NodeId, Target, WireFault};
 use tokio::time::Instant;
 
 use crate::effects::{execute, executed, table_of};

@@ -11,8 +11,8 @@ use async_trait::async_trait;
 use harness_cluster::artifacts::{self, Artifacts, Executable, Role, Wanted};
 use harness_cluster::runtime::{self, ClusterSpec, Program, Runtime, RuntimeKind, namespaces};
 use harness_kafka::kafka::{Brokers, CreateTopic};
-use nemesis::journal::Owner;
-use nemesis::{
+use nemesis_core::journal::Owner;
+use nemesis_core::{
     Action, ClientControl, Impairment, Journal, Leadership, Listener, NodeId, NodeState,
     ReplicaSet, Roles, Shape, Skew, Target,
 };

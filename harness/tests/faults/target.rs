@@ -2,8 +2,8 @@
 
 use harness_cluster::runtime::{self, ClusterSpec, Program, RuntimeKind, docker};
 use harness_cluster::target_file::{TargetCluster, TargetFile};
-use nemesis::Journal;
-use nemesis::journal::Owner;
+use nemesis_core::Journal;
+use nemesis_core::journal::Owner;
 use tokio::time::Instant;
 
 use crate::on_brokers;

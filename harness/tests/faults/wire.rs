@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use harness_cluster::runtime::RuntimeKind;
-use nemesis::agent::intercept::{Intercept, SEEN};
-use nemesis::agent::{AgentCommand, Cut, Probe};
-use nemesis::wire::{Lie, Request};
-use nemesis::{Action, Listener, NodeId, Target, WireFault};
+use nemesis_core::agent::intercept::{Intercept, SEEN};
+use nemesis_core::agent::{AgentCommand, Cut, Probe};
+use nemesis_core::wire::{InjectedError, Request};
+use nemesis_core::{Action, Listener, NodeId, Target, WireFault};
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::producer::{FutureProducer, FutureRecord};
 use rdkafka::{Offset, TopicPartitionList};
@@ -24,11 +24,11 @@ const HELD_MS: u64 = 300;
 
 pub fn every_fault() -> Vec<WireFault> {
     let (request, percent) = (Request::Produce, 30);
-    let lie = |request, partition, lie| WireFault::ErrorCode {
+    let error = |request, partition, error| WireFault::ErrorCode {
         request,
         percent,
         partition,
-        lie,
+        error,
     };
     vec![
         WireFault::DropResponse {
@@ -52,10 +52,10 @@ pub fn every_fault() -> Vec<WireFault> {
             percent,
             delay_ms: 100,
         },
-        lie(request, None, Lie::NotLeader),
-        lie(request, None, Lie::TimedOut),
-        lie(request, None, Lie::TooFewReplicas),
-        lie(Request::Fetch, None, Lie::NotLeader),
+        error(request, None, InjectedError::NotLeader),
+        error(request, None, InjectedError::TimedOut),
+        error(request, None, InjectedError::TooFewReplicas),
+        error(Request::Fetch, None, InjectedError::NotLeader),
         WireFault::StaleMetadata,
     ]
 }
@@ -87,14 +87,14 @@ pub async fn between_brokers(kind: RuntimeKind) {
     let stage = Stage::of_brokers(kind).await;
     let traffic = Traffic::begin(&stage).await;
     let (request, percent, target) = (Request::ReplicaFetch, 30, None);
-    let (partition, lie) = (None, Lie::NotLeader);
+    let (partition, error) = (None, InjectedError::NotLeader);
     for wire in [
         WireFault::delay_request(request, percent, 100),
         WireFault::ErrorCode {
             request,
             percent,
             partition,
-            lie,
+            error,
         },
     ] {
         let action = Action::Wire { target: None, wire };

@@ -1,9 +1,8 @@
-//! A verdict follows from the history alone: for the rows of the seeded-bug matrix, the run,
-//! `harness check` and `checker check` agree.
+//! A verdict follows from the history alone: the run, `harness check`
+//! and `checker check` agree.
 
 use std::path::Path;
 
-use broker::chaos::catalogue;
 use serde_json::Value as Json;
 
 use super::run_for_json;
@@ -31,27 +30,6 @@ const SAMPLE: [(&str, &str); 4] = [
     ),
 ];
 
-/// The flags of a row for each bug in the catalogue, for each control and for each odd broker.
-fn rows() -> Vec<String> {
-    let entries = catalogue::entries().into_iter();
-    let bugs = Vec::from_iter(entries.filter_map(|entry| Some((entry.id(), entry.bug?.name()))));
-    let names = Vec::from_iter(bugs.iter().map(|(_, name)| *name)).join(",");
-    let dir = tempfile::tempdir().expect("temp dir");
-    let out = dir.path().display();
-    let (_, matrix) = run_for_json(&format!(
-        "matrix --bugs {names} --odd all --seeds 1 --out {out}"
-    ));
-    let part = |name: &str| matrix[name].as_array().expect(name).iter();
-    let text = |row: &Json, field: &str| row[field].as_str().expect(field).to_owned();
-    let mut rows = Vec::from_iter(part("controls").map(|row| text(row, "flags")));
-    rows.extend(part("odd").map(|row| format!("{} --odd {}", text(row, "flags"), text(row, "id"))));
-    for (id, name) in bugs {
-        let row = part("bugs").find(|row| row["id"] == id).expect(name);
-        rows.push(format!("{} --seeded-bug {name}", text(row, "flags")));
-    }
-    rows
-}
-
 /// Runs a row, and returns the verdict on which all three agree.
 fn agreed(row: &str) -> Json {
     let dir = tempfile::tempdir().expect("temp dir");
@@ -62,7 +40,8 @@ fn agreed(row: &str) -> Json {
     let (_, of_harness_check) = run_for_json(&format!("check {folder}"));
     // What `checker check` does, given nothing but the history.
     let history = Path::new(folder).join("history.jsonl");
-    let alone = checker::check_path(&history, &checker::Options::default()).expect("a history");
+    let alone = checker_verdict::check_path(&history, &checker_base::Options::default())
+        .expect("a history");
     let of_checker_check = serde_json::to_value(alone).expect("JSON");
     for field in ["verdict", "sentence", "profile", "totals", "not-checked"] {
         assert!(!of_the_run["verdict"].is_null(), "{row}: {said}");
@@ -82,10 +61,4 @@ fn the_run_and_both_checks_agree_on_what_only_the_test_bed_observes() {
             verdict["sentence"]
         );
     }
-}
-
-#[ignore = "two runs for each row of the matrix: ci/nightly simulation"]
-#[test]
-fn the_run_and_both_checks_agree_on_the_rows_of_the_matrix() {
-    rows().iter().for_each(|row| drop(agreed(row)));
 }

@@ -55,13 +55,13 @@ fn hunt_and_conform_have_a_short_help_with_examples_and_exit_codes() {
 }
 
 #[test]
-fn the_subcommands_are_grouped_by_task_with_those_of_maintainers_last() {
+fn the_programs_help_fits_on_two_screens_and_groups_the_commands_by_task() {
     for flag in ["-h", "--help", "help"] {
         let help = output_of(flag);
         let position = |command| help.find(&format!("\n  {command}  ")).expect(command);
-        let positions = ["conform", "exec", "explain", "index", "doctor", "matrix"].map(position);
+        let positions = ["conform", "exec", "explain", "index", "doctor"].map(position);
         assert!(positions.is_sorted(), "{help}");
-        assert!(help.contains("maintainers:\n  matrix "), "{help}");
+        assert!(help.lines().count() <= 80, "{help}");
     }
 }
 

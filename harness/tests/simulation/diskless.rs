@@ -1,7 +1,7 @@
 //! The shapes of diskless brokers, which the proxy gives to the reference broker.
 
 use checker::api::Verdict;
-use checker::verdict::Conclusion;
+use checker_verdict::Conclusion;
 
 use crate::ci::step;
 use crate::{arguments, run};

@@ -10,7 +10,7 @@ use serde_json::Value as Json;
 
 /// These only read stored runs, print, or serve a run. `list` and `config` look at a cluster's
 /// flags no further than a dry run does.
-const WITHOUT_CLUSTER: [&str; 15] = [
+const WITHOUT_CLUSTER: [&str; 13] = [
     "image",
     "explain",
     "bundle",
@@ -21,8 +21,6 @@ const WITHOUT_CLUSTER: [&str; 15] = [
     "report",
     "config",
     "completions",
-    "man",
-    "pages",
     "client",
     "pod",
     "list",
@@ -112,10 +110,8 @@ fn every_command_that_acts_on_a_cluster_says_what_it_may_do_and_does_nothing() {
         ("doctor --driver driver.toml", "start an agent"),
         ("collect my-job --kubernetes lab/hunts", "my-job"),
         ("bench", "leader kills"),
-        ("matrix --bugs hw-sync-5s", "--seeded-bug hw-sync-5s"),
-        ("power-loss", "cut the power of 2 of 3 brokers"),
     ];
-    for command in harness::cli::Cli::command().get_subcommands() {
+    for command in harness::Cli::command().get_subcommands() {
         let name = command.get_name();
         let is_tried = (dry_runs.iter()).any(|(line, _)| line.split(' ').next() == Some(name));
         assert!(

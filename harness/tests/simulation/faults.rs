@@ -1,8 +1,8 @@
 //! Every kind of fault that a simulation offers, each in a short run of its own.
 
-use checker::verdict::Conclusion;
 use checker_history::fault_effects::FaultEffect;
 use checker_history::script::script;
+use checker_verdict::Conclusion;
 use nemesis_core::FaultKind;
 use serde_json::{Value as Json, json};
 

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use checker::verdict::Conclusion;
-use harness::internal::schedule_of;
+use checker_verdict::Conclusion;
 use harness_kafka::wire::odd::Latency;
+use harness_options::schedule_of;
 use harness_run::{Event, Outcome};
 use kafka_protocol::messages::ApiKey;
 

@@ -1,6 +1,6 @@
 //! Request faults in simulations, of clients and between brokers.
 
-use checker::verdict::Conclusion;
+use checker_verdict::Conclusion;
 use serde_json::Value as Json;
 
 use super::{RunOptions, run};

@@ -1,6 +1,6 @@
 //! Transactions of both versions, processors and the consumer protocol in simulations.
 
-use checker::verdict::Conclusion;
+use checker_verdict::Conclusion;
 use harness_run::Outcome;
 
 use super::{RunOptions, run};

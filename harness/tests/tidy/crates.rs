@@ -74,13 +74,17 @@ pub const CRATES: &[Crate] = &[
     layer("nemesis/agent", &[]),
     layer("nemesis/core", &["nemesis/agent"]),
     layer("nemesis", &["nemesis/core"]),
-    layer("harness/security", &[]),
-    layer("harness/base", &["checker", "harness/security", "nemesis"]),
-    layer("harness/kafka", &["broker", "harness/base"]),
-    layer("harness/cluster", &["harness/kafka"]),
-    layer("harness/conform", &["harness/kafka"]),
+    // It takes the verdict only for its tests, and so does `conform` the broker.
+    layer("harness/base", &["checker/verdict", "nemesis"]),
+    layer("harness/security", &["harness/base"]),
+    layer(
+        "harness/kafka",
+        &["broker/config", "broker/net", "harness/security"],
+    ),
+    layer("harness/cluster", &["broker", "harness/kafka"]),
+    layer("harness/conform", &["broker", "harness/kafka"]),
     layer("harness/workload", &["harness/kafka"]),
-    layer("harness/results", &["harness/base"]),
+    layer("harness/results", &["checker", "harness/base"]),
     layer(
         "harness/run",
         &[
@@ -177,7 +181,7 @@ fn each_crate_has_only_allowed_dependencies() {
 #[test]
 fn every_crate_is_listed_after_those_that_it_depends_on() {
     for file in source::tracked() {
-        let tools = ["test-needs/", "workspace-hack/"];
+        let tools = ["test-needs/", "user-file/", "workspace-hack/"];
         let listed = of(&file.path).is_some() || tools.iter().any(|it| file.path.starts_with(it));
         assert!(
             listed || !file.path.ends_with("/src/lib.rs"),

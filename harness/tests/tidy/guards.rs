@@ -198,7 +198,7 @@ pub fn exports(source: &Source) -> Vec<String> {
 
 /// The files that read the words of another program, or of a released format.
 const READERS_OF_FOREIGN_TEXT: &[&str] = &[
-    "checker/analysis/src/anomalies/shared/observed/released_messages.rs",
+    "checker/history/src/upgrade.rs",
     // The errors of librdkafka, as histories store them.
     "checker/analysis/src/anomalies/fatal_error/received.rs",
     // Key files, and the logs of brokers.

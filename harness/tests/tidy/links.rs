@@ -88,9 +88,7 @@ fn the_index_lists_every_page() {
     for Page { path, .. } in PAGES.iter().filter(|page| page.path.starts_with("docs/")) {
         let mut links = index.links.iter();
         let listed = links.any(|(_, link)| resolve(INDEX, link) == Path::new(path));
-        let text = std::fs::read_to_string(source::root().join(path)).expect(path);
-        let is_stub = text.starts_with("<!-- moved -->");
-        assert!(listed || is_stub || path == INDEX, "add {path} to {INDEX}");
+        assert!(listed || path == INDEX, "add {path} to {INDEX}");
     }
 }
 

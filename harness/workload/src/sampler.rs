@@ -61,14 +61,12 @@ pub type Ends = Arc<Mutex<BTreeMap<i32, End>>>;
 
 impl Sampler {
     /// Samples in the background until `stop` turns true.
-    #[must_use]
     pub fn spawn(self, stop: watch::Receiver<bool>) -> JoinHandle<()> {
         self.spawn_with(false, stop)
     }
 
     /// Like [`Sampler::spawn`]. Each sample begins with a read_committed search for a recent time,
     /// which must not find a record of a transaction that is still open.
-    #[must_use]
     pub fn spawn_searching(self, stop: watch::Receiver<bool>) -> JoinHandle<()> {
         self.spawn_with(true, stop)
     }
@@ -170,7 +168,7 @@ impl Sampler {
 
     /// By key, the first offset of the last [`SEARCHED_MS`]. A failed search finds nothing.
     async fn search(&self, id: i32, within: Duration) -> Map<String, Json> {
-        let millis = broker::clock::unix_millis() - SEARCHED_MS;
+        let millis = broker_runtime::clock::unix_millis() - SEARCHED_MS;
         let partitions = (&*self.topic, self.partitions);
         let found = self.brokers.search_by_time(id, partitions, millis, within);
         let found = found.await.unwrap_or_default().into_iter();
@@ -293,7 +291,6 @@ fn refusals(offsets: &BTreeMap<i32, PartitionOffsets>) -> BTreeMap<&str, u32> {
 }
 
 /// Writes a line of `metrics.jsonl` for each broker's `/metrics` every second, until `stop`.
-#[must_use]
 pub fn spawn_metrics(
     addresses: Vec<(i32, String)>,
     recorder: Recorder,
@@ -322,12 +319,4 @@ pub fn spawn_metrics(
             }
         }
     })
-}
-
-impl Sampler {
-    #[doc(hidden)]
-    #[deprecated = "renamed to `sample`"]
-    pub async fn ask(&self, id: i32, within: Duration) -> Option<BTreeMap<i32, PartitionOffsets>> {
-        self.sample(id, within).await
-    }
 }

@@ -1,4 +1,4 @@
-//! The agent's command line: [`AgentRequest::arguments`] builds it, and `Invocation` parses it.
+//! The agent's command line: [`AgentCommand::arguments`] builds it, and `Invocation` parses it.
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::path::PathBuf;
@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::{Args, Parser};
 
 use super::disk::{DiskSpec, WithDiskArgs};
-use super::{AgentCommand, AgentRequest, Impair};
+use super::{AgentCommand, Impair};
 
 /// What the agent's program is started to do.
 #[derive(Debug, Parser)]
@@ -16,7 +16,7 @@ pub(crate) enum Invocation {
     /// Owns the network namespace: runs the delayer, reaps, and waits for SIGTERM.
     Hold(HoldArgs),
     #[command(flatten)]
-    Request(AgentRequest),
+    Request(AgentCommand),
     /// Sets up a link of this network namespace.
     Link(LinkArgs),
     /// Runs a command inside fresh user, network, mount and process namespaces.
@@ -99,7 +99,6 @@ pub struct EnterArgs {
 
 impl DiskSpec {
     /// The arguments that make `nemesis-agent` serve this disk.
-    #[must_use]
     pub fn arguments(&self) -> Vec<std::ffi::OsString> {
         let option = |name: &str, value: &std::ffi::OsStr| {
             let mut word = std::ffi::OsString::from(name);
@@ -134,41 +133,6 @@ pub struct EchoArgs {
     /// Where to write lines, some synced and some not
     #[arg(long)]
     pub data: Option<PathBuf>,
-}
-
-impl AgentRequest {
-    /// The arguments that make `nemesis-agent` execute this request.
-    pub fn arguments(&self) -> Vec<String> {
-        match self {
-            Self::Command(command) => command.arguments(),
-            Self::Fetches(fetches) => {
-                let mut words = Words::of(self.name());
-                words.option("--topic", fetches.topics.join(","));
-                words.0
-            }
-            Self::ProcessCounters(listeners) => {
-                let mut words = Words::of(self.name());
-                words.option("--port", listeners.port);
-                words.0
-            }
-            Self::HttpPoints(points) => {
-                let mut words = Words::of(self.name());
-                words.option("--sender", points.sender);
-                words.option("--request", serde_json::json!(points.request));
-                words.0
-            }
-        }
-    }
-
-    /// The request's name in messages.
-    pub fn name(&self) -> &'static str {
-        match self {
-            Self::Command(command) => command.name(),
-            Self::HttpPoints(_) => "http-points",
-            Self::Fetches(_) => "fetches",
-            Self::ProcessCounters(_) => "process-counters",
-        }
-    }
 }
 
 impl AgentCommand {
@@ -225,6 +189,16 @@ impl AgentCommand {
                 words.option("--at", it.at).list("--peer", &it.peers);
                 words.option("--fault", &it.fault);
             }
+            Self::HttpPoints(points) => {
+                words.option("--sender", points.sender);
+                words.option("--request", serde_json::json!(points.request));
+            }
+            Self::Fetches(fetches) => {
+                words.option("--topic", fetches.topics.join(","));
+            }
+            Self::ProcessCounters(listeners) => {
+                words.option("--port", listeners.port);
+            }
         }
         words.0
     }
@@ -245,6 +219,9 @@ impl AgentCommand {
             Self::Press(_) => "press",
             Self::Strain => "strain",
             Self::Intercept(_) => "intercept",
+            Self::HttpPoints(_) => "http-points",
+            Self::Fetches(_) => "fetches",
+            Self::ProcessCounters(_) => "process-counters",
         }
     }
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{AgentReply, host};
 
-/// See [`crate::AgentRequest::ProcessCounters`].
+/// See [`crate::AgentCommand::ProcessCounters`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::Args)]
 #[non_exhaustive]
 pub struct Listeners {
@@ -19,7 +19,6 @@ pub struct Listeners {
 
 impl Listeners {
     /// Describes the request.
-    #[must_use]
     pub fn new(port: u16) -> Self {
         Self { port }
     }
@@ -40,7 +39,6 @@ pub struct ThreadTimes {
 
 impl ThreadTimes {
     /// Describes them.
-    #[must_use]
     pub fn new(ran: Duration, waited: Duration) -> Self {
         Self {
             ran,
@@ -61,7 +59,6 @@ impl ThreadTimes {
 pub type Threads = BTreeMap<i32, ThreadTimes>;
 
 /// It is empty if the process has exited, or the system keeps no such statistics.
-#[must_use]
 pub fn threads_of(pid: u32) -> Threads {
     let read = |thread: i32| {
         let text = |name| fs::read_to_string(format!("/proc/{pid}/task/{thread}/{name}")).ok();
@@ -104,7 +101,6 @@ pub struct ProcessCounters {
 
 impl ProcessCounters {
     /// Reads the counters of these processes.
-    #[must_use]
     pub fn of(pids: impl IntoIterator<Item = u32>) -> Self {
         let text = |path: &str| fs::read_to_string(path).unwrap_or_default();
         let mut counters = Self {
@@ -124,15 +120,7 @@ impl ProcessCounters {
     pub(crate) fn reply_to(request: Listeners) -> AgentReply {
         let pids = host::listeners(request.port).into_iter();
         let counters = Self::of(pids.map(i32::cast_unsigned));
-        AgentReply::carrying(serde_json::json!(counters).to_string())
-    }
-
-    /// Reads such a reply.
-    ///
-    /// # Errors
-    /// The agent's reason for reporting none.
-    pub fn of_reply(reply: &AgentReply) -> Result<Self, String> {
-        reply.report()
+        AgentReply::reporting(counters)
     }
 }
 
@@ -186,7 +174,7 @@ mod tests {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let threads = |port| {
             let reply = ProcessCounters::reply_to(Listeners::new(port));
-            ProcessCounters::of_reply(&reply).unwrap().threads
+            reply.report::<ProcessCounters>().unwrap().threads
         };
         let own_id = std::process::id().cast_signed();
         assert!(threads(listener.local_addr().unwrap().port()).contains_key(&own_id));

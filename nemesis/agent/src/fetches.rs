@@ -4,9 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::AgentReply;
-
-/// See [`crate::AgentRequest::Fetches`].
+/// See [`crate::AgentCommand::Fetches`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, clap::Args)]
 #[non_exhaustive]
 pub struct Fetches {
@@ -17,7 +15,6 @@ pub struct Fetches {
 
 impl Fetches {
     /// Describes the request.
-    #[must_use]
     pub fn new(topics: Vec<String>) -> Self {
         Self { topics }
     }
@@ -37,25 +34,12 @@ pub struct FollowerFetches {
 
 impl FollowerFetches {
     /// Describes them.
-    #[must_use]
     pub fn new(partition: i32, follower: i32, positions: Vec<FetchPosition>) -> Self {
         Self {
             partition,
             follower,
             positions,
         }
-    }
-
-    /// An agent's reply to [`Fetches`].
-    #[must_use]
-    pub fn into_reply(all: &[Self]) -> AgentReply {
-        AgentReply::carrying(serde_json::json!(all).to_string())
-    }
-
-    /// Reads such a reply.
-    #[must_use]
-    pub fn of_reply(reply: &AgentReply) -> Option<Vec<Self>> {
-        serde_json::from_str(&reply.rules.first()?.what).ok()
     }
 }
 
@@ -73,7 +57,6 @@ pub struct FetchPosition {
 
 impl FetchPosition {
     /// Describes it.
-    #[must_use]
     pub fn new(age: Duration, offset: i64, epoch: i32) -> Self {
         let age = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
         Self { age, offset, epoch }

@@ -284,13 +284,13 @@ pub(crate) fn end(tag: Option<&str>) -> io::Result<()> {
 /// Passes a request about points to the proxy. Without one, no point has occurred.
 pub(crate) fn points(command: &HttpPoints) -> io::Result<AgentReply> {
     let response = ask(&Request::Points(command.clone()))?.unwrap_or_default();
-    Ok(response.points.into_reply()?)
+    Ok(AgentReply::reporting(response.points))
 }
 
 /// Asks the proxy for the followers' fetches. Without one, none has been seen.
 pub(crate) fn fetches(request: &Fetches) -> io::Result<AgentReply> {
     let response = ask(&Request::Fetches(request.clone()))?.unwrap_or_default();
-    Ok(FollowerFetches::into_reply(&response.fetches))
+    Ok(AgentReply::reporting(response.fetches))
 }
 
 /// The counters of the faults that are active in the proxy.

@@ -21,16 +21,13 @@ pub mod link;
 mod netlink;
 mod nfqueue;
 mod nft;
-#[doc(hidden)]
 pub mod pattern;
-#[doc(hidden)]
 pub mod pod;
 pub mod pressure;
 mod probe;
 pub mod process;
 mod relay;
 pub mod serve;
-#[doc(hidden)]
 pub mod sidecar;
 pub mod work;
 
@@ -41,39 +38,8 @@ use clap::{Args, Subcommand};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-/// Anything that the agent can be asked to do. Requests are idempotent. A `tag` identifies the
+/// Anything that the agent can be asked to do. Commands are idempotent. A `tag` identifies the
 /// fault that a rule belongs to, so that it can be healed separately.
-#[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
-#[non_exhaustive]
-pub enum AgentRequest {
-    /// A command that every runtime understands.
-    #[command(flatten)]
-    Command(AgentCommand),
-    /// Lists the points of one node's HTTP requests to this service, or makes requests wait there.
-    HttpPoints(disk::objects::HttpPoints),
-    /// Lists the positions from which followers have fetched through this node's proxy.
-    Fetches(fetches::Fetches),
-    /// Reads how long the processes that listen on a port have waited for the CPU and for memory.
-    ProcessCounters(counters::Listeners),
-}
-
-impl AgentRequest {
-    /// Returns the command, if it is one that every runtime understands.
-    pub fn command(&self) -> Option<&AgentCommand> {
-        match self {
-            Self::Command(command) => Some(command),
-            Self::HttpPoints(_) | Self::Fetches(_) | Self::ProcessCounters(_) => None,
-        }
-    }
-}
-
-impl From<AgentCommand> for AgentRequest {
-    fn from(command: AgentCommand) -> Self {
-        Self::Command(command)
-    }
-}
-
-/// The commands that every runtime understands. Further ones are variants of [`AgentRequest`].
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
 pub enum AgentCommand {
     /// Drops packets from these addresses.
@@ -106,6 +72,12 @@ pub enum AgentCommand {
     Strain,
     /// Injects a fault into the requests that other nodes send to a port.
     Intercept(intercept::Intercept),
+    /// Lists the points of one node's HTTP requests to this service, or makes requests wait there.
+    HttpPoints(disk::objects::HttpPoints),
+    /// Lists the positions from which followers have fetched through this node's proxy.
+    Fetches(fetches::Fetches),
+    /// Reads how long the processes that listen on a port have waited for the CPU and for memory.
+    ProcessCounters(counters::Listeners),
 }
 
 /// See [`AgentCommand::Cut`]: one-way, at the receiver.
@@ -301,6 +273,9 @@ pub struct AgentReply {
     /// See [`AgentCommand::Strain`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub strain: Option<Strain>,
+    /// What a command that only reads has found: see [`AgentReply::report`].
+    #[serde(skip_serializing_if = "serde_json::Value::is_null")]
+    pub report: serde_json::Value,
 }
 
 /// The counters of one line of the delayer: the packet queue of one fault and direction.
@@ -382,26 +357,20 @@ impl ProbeResult {
 pub(crate) const TIMEOUT: &str = "timeout";
 
 impl AgentReply {
-    /// A successful reply with a report in JSON. This released type has no field for one.
-    pub(crate) fn carrying(report: String) -> Self {
-        let rule = RuleStatus {
-            tag: String::new(),
-            what: report,
-            packets: 0,
-            bytes: 0,
-        };
+    /// A successful reply with a report.
+    pub fn reporting(report: impl Serialize) -> Self {
         Self {
             ok: true,
-            rules: vec![rule],
+            report: serde_json::json!(report),
             ..Self::default()
         }
     }
 
-    /// Reads the report that such a reply carries.
-    pub(crate) fn report<T: DeserializeOwned>(&self) -> Result<T, String> {
-        let Some(carrier) = self.rules.first() else {
-            return Err(self.error.clone().unwrap_or_default());
-        };
-        serde_json::from_str(&carrier.what).map_err(|error| error.to_string())
+    /// Reads the report, or returns the agent's reason for having none.
+    pub fn report<T: DeserializeOwned>(&self) -> Result<T, String> {
+        match &self.error {
+            Some(why) => Err(why.clone()),
+            None => T::deserialize(&self.report).map_err(|error| error.to_string()),
+        }
     }
 }

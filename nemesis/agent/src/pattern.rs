@@ -6,7 +6,6 @@ const NUMBER: &str = "N";
 const HEXADECIMAL_LENGTH: usize = 6;
 
 /// Whether a pattern covers the whole text.
-#[must_use]
 pub fn matches(pattern: &str, text: &str) -> bool {
     let mut parts = pattern.split('*');
     let Some(mut rest) = parts.next().and_then(|first| text.strip_prefix(first)) else {
@@ -26,7 +25,6 @@ pub fn matches(pattern: &str, text: &str) -> bool {
 
 /// Replaces everything from the first number of a name to its last by `N`. So the partitions of all
 /// generated topics have one name, and so do all segments.
-#[must_use]
 pub fn without_numbers(name: &str) -> String {
     let mut first_start = None;
     let mut last_end = 0;

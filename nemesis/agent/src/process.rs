@@ -17,7 +17,6 @@ use super::{AgentReply, disk, echo, enter, hold, relay, serve, work};
 const USAGE: u8 = 64;
 
 /// Runs the command in `arguments`, which begin with the program's name.
-#[must_use]
 pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     let arguments = Vec::from_iter(arguments);
     let served = match arguments.get(1).and_then(|word| word.to_str()) {
@@ -59,7 +58,7 @@ fn usage(error: &clap::Error) -> ExitCode {
 
 fn run(invocation: Invocation) -> io::Result<AgentReply> {
     let done = match invocation {
-        Invocation::Request(request) => return Ok(work::respond(&request)),
+        Invocation::Request(request) => return Ok(work::execute(&request)),
         Invocation::Hold(HoldArgs { new_network }) => {
             if new_network {
                 unshare(CloneFlags::CLONE_NEWNET)?;

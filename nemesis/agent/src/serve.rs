@@ -17,12 +17,12 @@ use nix::sys::signal::{SigSet, Signal};
 use serde::{Deserialize, Serialize};
 
 use super::cli::Invocation;
-use super::{AgentCommand, AgentReply, AgentRequest, hold, host, work};
+use super::{AgentCommand, AgentReply, hold, host, work};
 
 /// The subcommand.
 pub const COMMAND: &str = "serve";
 /// Changes with every incompatible change of the messages.
-pub const PROTOCOL: u32 = 1;
+pub const PROTOCOL: u32 = 2;
 /// The harness sends a line, which may be empty, at least this often.
 pub const HEARTBEAT: Duration = Duration::from_secs(1);
 /// Faults end when no line has arrived for this long.
@@ -58,7 +58,7 @@ pub struct Greeting {
     pub addresses: Vec<Ipv4Addr>,
 }
 
-/// A request's id, and the result of [`AgentRequest::arguments`].
+/// A request's id, and the result of [`AgentCommand::arguments`].
 pub type Request = (u64, Vec<String>);
 /// A request's id, and its result. Responses can overtake each other.
 pub type Response = (u64, AgentReply);
@@ -157,16 +157,16 @@ pub(crate) fn next_line(events: &Receiver<Event>) -> Option<String> {
 
 fn respond((id, arguments): Request, spare: &[u16], is_leased: &Mutex<bool>) {
     let response = match parse(arguments, spare) {
-        Ok(AgentRequest::Command(
-            command @ (AgentCommand::Probe(_) | AgentCommand::Flood(_) | AgentCommand::Strain),
-        )) => work::execute(&command),
+        Ok(command @ (AgentCommand::Probe(_) | AgentCommand::Flood(_) | AgentCommand::Strain)) => {
+            work::execute(&command)
+        }
         Ok(request) => {
             // The lock keeps a rule from being installed after the final healing.
             let is_leased = is_leased.lock().unwrap_or_else(PoisonError::into_inner);
             if !*is_leased {
                 return;
             }
-            work::respond(&request)
+            work::execute(&request)
         }
         Err(why) => AgentReply {
             error: Some(why),
@@ -179,22 +179,19 @@ fn respond((id, arguments): Request, spare: &[u16], is_leased: &Mutex<bool>) {
 
 /// Parses a command, and exempts the ports that control the node from it. The other commands
 /// affect only the broker's ports.
-pub(crate) fn parse(arguments: Vec<String>, spare: &[u16]) -> Result<AgentRequest, String> {
+pub(crate) fn parse(arguments: Vec<String>, spare: &[u16]) -> Result<AgentCommand, String> {
     let words = [OsString::from("nemesis-agent")].into_iter();
     let parsed = Invocation::try_parse_from(words.chain(arguments.into_iter().map(Into::into)));
     let Invocation::Request(mut request) = parsed.map_err(|error| error.to_string())? else {
         return Err("a resident agent has no such command".to_owned());
     };
     match &mut request {
-        AgentRequest::Command(AgentCommand::Cut(cut)) => cut.spare.extend(spare),
-        AgentRequest::Command(AgentCommand::Impair(impair)) => impair.spare.extend(spare),
-        AgentRequest::Command(AgentCommand::Silence(_)) => {
+        AgentCommand::Cut(cut) => cut.spare.extend(spare),
+        AgentCommand::Impair(impair) => impair.spare.extend(spare),
+        AgentCommand::Silence(_) => {
             return Err("it would cut the agent off".to_owned());
         }
-        AgentRequest::Command(_)
-        | AgentRequest::HttpPoints(_)
-        | AgentRequest::Fetches(_)
-        | AgentRequest::ProcessCounters(_) => {}
+        _ => {}
     }
     Ok(request)
 }

@@ -1,4 +1,4 @@
-//! Executes one [`AgentRequest`] in this process's network namespace.
+//! Executes one [`AgentCommand`] in this process's network namespace.
 //!
 //! Healing must follow this order: set delays to zero, drain the queues, delete the rules, close
 //! the queues.
@@ -10,22 +10,9 @@ use super::counters::ProcessCounters;
 use super::hold::{self, Request};
 use super::nft::{Hook, Rule, Rules, Test, Verdict};
 use super::{
-    AgentCommand, AgentReply, AgentRequest, Cut, Delay, Impair, PortsOf, Press, RuleStatus,
-    Silence, Strain, connections, intercept, pressure, probe,
+    AgentCommand, AgentReply, Cut, Delay, Impair, PortsOf, Press, RuleStatus, Silence, Strain,
+    connections, intercept, pressure, probe,
 };
-
-#[doc(hidden)]
-pub use execute as obey;
-
-/// Executes the request. Any failure is reported in the response.
-pub(crate) fn respond(request: &AgentRequest) -> AgentReply {
-    match request {
-        AgentRequest::Command(command) => execute(command),
-        AgentRequest::HttpPoints(points) => intercept::points(points).unwrap_or_else(failure),
-        AgentRequest::Fetches(fetches) => intercept::fetches(fetches).unwrap_or_else(failure),
-        AgentRequest::ProcessCounters(listeners) => ProcessCounters::reply_to(*listeners),
-    }
-}
 
 /// Executes the command. Any failure is reported in the response.
 pub fn execute(command: &AgentCommand) -> AgentReply {
@@ -53,6 +40,9 @@ pub fn execute(command: &AgentCommand) -> AgentReply {
         AgentCommand::Intercept(command) => {
             intercept::begin(command).and_then(|()| status(Some(&command.tag)))
         }
+        AgentCommand::HttpPoints(points) => intercept::points(points),
+        AgentCommand::Fetches(fetches) => intercept::fetches(fetches),
+        AgentCommand::ProcessCounters(listeners) => Ok(ProcessCounters::reply_to(*listeners)),
     };
     done.unwrap_or_else(failure)
 }

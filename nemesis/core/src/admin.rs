@@ -88,7 +88,6 @@ pub struct TopicState {
 
 impl TopicState {
     /// Describes a topic that is not internal.
-    #[must_use]
     pub fn new(name: String, partitions: BTreeMap<u32, PartitionState>) -> Self {
         Self {
             name,
@@ -118,7 +117,6 @@ pub enum ClusterChange {
 
 impl ClusterChange {
     /// Its name in messages, and that of its command in a driver.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Upgrade(_) => "upgrade",

@@ -10,7 +10,6 @@ use crate::wire::{InjectedError, Request, WireFault};
 
 impl FaultKind {
     /// Whether a fault of this kind can be aimed at this type of request.
-    #[must_use]
     pub fn can_affect(self, request: Request) -> bool {
         match self {
             Self::DropResponse
@@ -122,12 +121,12 @@ fn aimed(drawn: WireFault, request: Request, rng: &mut impl Rng) -> WireFault {
         }
         WireFault::ErrorCode { partition, .. } => {
             let errors = errors(request, partition);
-            let (lie, partition) = errors[rng.random_range(0..errors.len())];
+            let (error, partition) = errors[rng.random_range(0..errors.len())];
             WireFault::ErrorCode {
                 request,
                 percent,
                 partition,
-                lie,
+                error,
             }
         }
         other => other,

@@ -63,13 +63,11 @@ impl Trigger {
     ];
 
     /// Whether a fault's start can wait for it.
-    #[must_use]
     pub fn can_start(self) -> bool {
         !matches!(self, Self::NextFault | Self::LastFault | Self::Recovered)
     }
 
     /// Whether a fault's end can wait for it.
-    #[must_use]
     pub fn can_end(self) -> bool {
         !matches!(self, Self::PreviousFault | Self::PreviousHealed)
     }
@@ -112,7 +110,6 @@ pub struct Timing {
 
 impl Timing {
     /// Describes the timing of a fault that lasts `for_ms`.
-    #[must_use]
     pub fn describe(&self, for_ms: u64) -> String {
         let start = match (self.wait_ms, self.when) {
             (0, Trigger::PreviousFault) => "at once".to_owned(),
@@ -142,7 +139,6 @@ pub struct Chain {
 
 impl Chain {
     /// Creates a chain without faults.
-    #[must_use]
     pub fn new(partition: u32, timeout_ms: u64) -> Self {
         Self {
             partition,
@@ -152,7 +148,6 @@ impl Chain {
     }
 
     /// Returns the timing of a fault, if it belongs to this chain.
-    #[must_use]
     pub fn timing(&self, fault: u32) -> Option<&Timing> {
         self.faults.iter().find(|timing| timing.fault == fault)
     }
@@ -160,7 +155,6 @@ impl Chain {
 
 impl Action {
     /// Whether healing one of the two on a node would undo the other.
-    #[must_use]
     pub fn excludes(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::SlowDisk { .. }, Self::SlowDisk { .. })

@@ -29,7 +29,6 @@ const CONSUMERS: u32 = 2;
 
 impl Client {
     /// Draws a client. Producers are more likely, because their in-flight writes can be lost.
-    #[must_use]
     pub fn draw(rng: &mut impl Rng) -> Self {
         if rng.random_ratio(3, 4) {
             Self::draw_producer(rng)
@@ -64,7 +63,6 @@ impl Client {
     }
 
     /// Resolves this client to one of `all`. Returns `None` if none has its role.
-    #[must_use]
     pub fn among(self, all: impl IntoIterator<Item = Self>) -> Option<Self> {
         let (role, number) = self.parts();
         let alike = all.into_iter().filter(|client| client.parts().0 == role);

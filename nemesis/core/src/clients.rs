@@ -123,16 +123,6 @@ pub trait ApplicationControl: Send + Sync {
     }
 }
 
-#[doc(hidden)]
-#[deprecated = "renamed to `ClientControl`"]
-pub use ClientControl as Clientele;
-#[doc(hidden)]
-#[deprecated = "renamed to `ClientFault`"]
-pub use ClientFault as Blow;
-#[doc(hidden)]
-#[deprecated = "renamed to `FaultedClient`"]
-pub use FaultedClient as Struck;
-
 #[cfg(test)]
 mod tests {
     use super::*;

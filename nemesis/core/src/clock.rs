@@ -41,7 +41,6 @@ impl Skew {
     };
 
     /// Draws a jump, a drift, or both, in either direction.
-    #[must_use]
     pub fn draw(rng: &mut impl Rng) -> Self {
         let jump_ms = *JUMPS_MS.choose(rng).expect("not empty");
         let jump_ms = if rng.random() { jump_ms } else { -jump_ms };
@@ -61,7 +60,6 @@ impl Skew {
     }
 
     /// Returns the clock's offset in milliseconds at this time after the fault started.
-    #[must_use]
     pub fn ahead_ms(self, after: Duration) -> i64 {
         let after = i64::try_from(after.as_millis()).unwrap_or(i64::MAX);
         let gained = after.saturating_mul(self.drift_ppm.into()) / 1_000_000;
@@ -69,7 +67,6 @@ impl Skew {
     }
 
     /// Returns the field and an error message if the skew is too large, or too small to measure.
-    #[must_use]
     pub fn invalid_field(self) -> Option<(&'static str, &'static str)> {
         let jumps = self.jump_ms == 0
             || (MIN_JUMP_MS..=MAX_JUMP_MS).contains(&self.jump_ms.saturating_abs());
@@ -90,7 +87,6 @@ impl Skew {
     }
 
     /// Describes it: `3600 s ahead, gains 50 ms a second`.
-    #[must_use]
     pub fn describe(self) -> String {
         let mut words = Vec::new();
         if self.jump_ms != 0 {
@@ -114,15 +110,6 @@ pub struct ClockReading {
     pub ahead_ms: i64,
     /// The uncertainty in milliseconds: half of the round-trip time.
     pub within_ms: u64,
-}
-
-impl Skew {
-    #[doc(hidden)]
-    #[deprecated = "renamed to `invalid_field`"]
-    #[must_use]
-    pub fn mistake(self) -> Option<(&'static str, &'static str)> {
-        self.invalid_field()
-    }
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use crate::agent::disk::objects::HttpPoints;
 pub use crate::agent::disk::{DiskOrder, DiskReport};
 use crate::agent::disk::{DiskUsage, PointReport, PointRequest, UsageRequest};
 use crate::agent::fetches::{Fetches, FollowerFetches};
-use crate::agent::{AgentCommand, AgentReply, AgentRequest};
+use crate::agent::{AgentCommand, AgentReply};
 use crate::clock::{ClockReading, Skew};
 use crate::node::{Listener, NodeId, Ports};
 pub use crate::node::{NodeState, ProcessCommand};
@@ -155,24 +155,10 @@ pub trait Cluster: Send + Sync {
         None
     }
 
-    /// Runs one command of the agent inside a node's network namespace.
+    /// Runs one command of the agent inside a node's network namespace. A runtime that has
+    /// the agent's program passes it [`AgentCommand::arguments`].
     async fn agent(&self, node: NodeId, command: &AgentCommand)
     -> Result<AgentReply, ClusterError>;
-
-    /// Like [`Cluster::agent`], for any request. A runtime that runs the agent's program overrides
-    /// it, and passes on [`AgentRequest::arguments`].
-    async fn agent_request(
-        &self,
-        node: NodeId,
-        request: &AgentRequest,
-    ) -> Result<AgentReply, ClusterError> {
-        let command = request.command().ok_or_else(|| ClusterError::Refused {
-            what: format!("the agent's `{}`", request.name()),
-            node,
-            why: "this cluster does not support that command".to_owned(),
-        })?;
-        self.agent(node, command).await
-    }
 
     /// Connects from the clients' side without sending anything. Returns the time to connect, or
     /// `None` if there was no connection within `limit`.
@@ -255,17 +241,17 @@ pub trait Cluster: Send + Sync {
         request: &PointRequest,
     ) -> Result<PointReport, ClusterError> {
         let points = HttpPoints::new(self.address(node)?, request.clone());
-        let points = AgentRequest::HttpPoints(points);
+        let points = AgentCommand::HttpPoints(points);
         let mut sum = PointReport::default();
         for service in self.services() {
             if !service.is_drawn || service.port.is_none() {
                 continue;
             }
-            let reply = self.agent_request(service.node, &points).await?;
-            let report = PointReport::of_reply(&reply).ok_or_else(|| ClusterError::Refused {
+            let reply = self.agent(service.node, &points).await?;
+            let report = reply.report().map_err(|why| ClusterError::Refused {
                 what: "watching the points of HTTP requests".to_owned(),
                 node: service.node,
-                why: reply.error.unwrap_or_default(),
+                why,
             })?;
             sum.add(report);
         }
@@ -279,9 +265,9 @@ pub trait Cluster: Send + Sync {
         node: NodeId,
         request: &Fetches,
     ) -> Result<Vec<FollowerFetches>, ClusterError> {
-        let request = AgentRequest::Fetches(request.clone());
-        let reply = self.agent_request(node, &request).await?;
-        Ok(FollowerFetches::of_reply(&reply).unwrap_or_default())
+        let request = AgentCommand::Fetches(request.clone());
+        let reply = self.agent(node, &request).await?;
+        Ok(reply.report().unwrap_or_default())
     }
 
     /// Sends a command to the Kafka proxy in front of a node, and returns its active faults.

@@ -149,7 +149,6 @@ impl Draw {
 
 impl crate::FaultKind {
     /// Draws the target and parameters of one fault, for a cluster of this size.
-    #[must_use]
     pub fn draw_action(self, seed: u64, brokers: u32, partitions: u32) -> crate::Action {
         let mut draw = Draw::new(seed, brokers, partitions);
         // The first card of each deck is always the same.

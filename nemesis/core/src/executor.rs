@@ -85,7 +85,6 @@ pub struct Step {
 
 impl Step {
     /// Describes a step.
-    #[must_use]
     pub fn new(fault: Fault, kind: StepKind, targets: Vec<NodeId>, value: Value) -> Self {
         Self {
             fault,
@@ -154,7 +153,6 @@ const UNAVAILABLE: &str = "unavailable";
 
 impl ExecutedFault {
     /// Returns the node whose broker did not respond again after the fault was healed.
-    #[must_use]
     pub fn unavailable(&self) -> Option<NodeId> {
         NodeId::deserialize(self.measured.get(UNAVAILABLE)?).ok()
     }
@@ -236,7 +234,6 @@ impl Executor {
 
     /// Makes a chain wait at most this long for complete ISRs, even if the cluster's healing limit
     /// is longer. A chain that has waited in vain is skipped.
-    #[must_use]
     pub fn with_longest_wait_for_isrs(mut self, time: Duration) -> Self {
         self.longest_wait_for_isrs = Some(time);
         self
@@ -245,7 +242,6 @@ impl Executor {
     /// Makes faults call `is_interrupted` just before each step that cannot be undone, and leave
     /// the step out if it returns true. A stop request does the same, but has to be passed on by a
     /// task, and [`ManualFaults`] have none.
-    #[must_use]
     pub fn with_interrupt_check(
         mut self,
         is_interrupted: impl Fn() -> bool + Send + Sync + 'static,

@@ -170,7 +170,6 @@ pub(crate) struct Resolved {
 
 impl Fault {
     /// Schedules an action.
-    #[must_use]
     pub fn new(id: u32, at_ms: u64, for_ms: u64, action: Action) -> Self {
         Self {
             id,
@@ -182,7 +181,6 @@ impl Fault {
     }
 
     /// Describes its action, with the topic if it names one.
-    #[must_use]
     pub fn describe(&self) -> String {
         match &self.topic {
             Some(topic) => format!("{}; topic {topic}", self.action.describe()),
@@ -191,7 +189,6 @@ impl Fault {
     }
 
     /// Whether `other` is nested in this fault: it starts later and ends no later.
-    #[must_use]
     pub fn holds_around(&self, other: &Self) -> bool {
         let ends = |fault: &Self| fault.at_ms + fault.for_ms;
         self.id != other.id && self.at_ms < other.at_ms && ends(other) <= ends(self)

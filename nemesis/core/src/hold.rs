@@ -27,7 +27,6 @@ pub struct HeldRequest {
 
 impl HeldRequest {
     /// The next request of this type.
-    #[must_use]
     pub fn new(request: Request) -> Self {
         Self {
             request,
@@ -89,7 +88,6 @@ pub struct Hold {
 
 impl Hold {
     /// Describes a hold.
-    #[must_use]
     pub fn new(
         held: &HeldRequest,
         sender: Option<Ipv4Addr>,

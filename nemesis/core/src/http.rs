@@ -25,7 +25,6 @@ pub struct HttpRequests {
 
 impl HttpRequests {
     /// This share of all requests.
-    #[must_use]
     pub fn new(percent: u32) -> Self {
         Self {
             method: None,
@@ -35,7 +34,6 @@ impl HttpRequests {
     }
 
     /// Whether a request has the method and the path.
-    #[must_use]
     pub fn include(&self, method: &str, path: &str) -> bool {
         self.method.as_ref().is_none_or(|it| it == method)
             && self.path.as_ref().is_none_or(|it| matches(it, path))
@@ -112,7 +110,6 @@ pub struct HttpFault {
 
 impl HttpFault {
     /// Describes a fault.
-    #[must_use]
     pub fn new(requests: HttpRequests, effect: HttpEffect) -> Self {
         Self { requests, effect }
     }

@@ -38,7 +38,6 @@ impl Platform {
     ];
 
     /// Returns the name used by `--runtime`.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Docker => "docker",
@@ -83,7 +82,7 @@ impl FaultKind {
     }
 
     /// Returns the kinds that `all` and `random` stand for. A correct broker loses no data under
-    /// them. The set is fixed, so that existing seeds keep their schedules.
+    /// them. The manual lists them, and users' jobs rely on that list.
     pub fn usual(platform: Platform) -> impl Iterator<Item = Self> {
         Self::offered(platform).filter(move |kind| match kind.definition().in_all {
             // An external cluster has further kinds only if its driver has agents.
@@ -99,7 +98,6 @@ impl FaultKind {
 
     /// Whether a hunt draws it, if the cluster offers it and the user names no kinds. `is_in_all`
     /// says whether `--nemesis all` includes it on that cluster.
-    #[must_use]
     pub fn is_hunted(self, cluster: HuntedCluster, is_in_all: bool) -> bool {
         let is_own = cluster != HuntedCluster::External;
         match self.definition().in_hunts {
@@ -115,25 +113,21 @@ impl FaultKind {
     }
 
     /// Returns the name used on the command line and in histories.
-    #[must_use]
     pub fn name(self) -> &'static str {
         self.definition().name
     }
 
     /// Returns the name used in sentences, where `partition` alone means a topic's partition.
-    #[must_use]
     pub fn title(self) -> &'static str {
         self.definition().title.unwrap_or(self.name())
     }
 
     /// Returns one line for `harness list` and `--help`.
-    #[must_use]
     pub fn about(self) -> &'static str {
         self.definition().about
     }
 
     /// Describes how a runtime implements the fault, and how faithfully. `None` means unsupported.
-    #[must_use]
     pub fn fidelity(self, platform: Platform) -> Option<&'static str> {
         let runtimes = &self.definition().runtimes;
         match platform {
@@ -152,26 +146,22 @@ impl FaultKind {
     }
 
     /// Whether other faults may start and end while it is active.
-    #[must_use]
     pub fn holds(self) -> bool {
         self.definition().nesting == Nesting::Outer
     }
 
     /// Whether a chain can have it. The others take steps of their own, or depend on a measurement
     /// that an overlapping fault would spoil.
-    #[must_use]
     pub fn can_be_chained(self) -> bool {
         self.definition().can_be_chained
     }
 
     /// Whether it takes its targets down, or freezes them, for its whole duration.
-    #[must_use]
     pub fn stops_brokers(self) -> bool {
         self.definition().outage != Outage::None
     }
 
     /// Whether it ends the processes of its targets, which lose what they have only in memory.
-    #[must_use]
     pub fn ends_processes(self) -> bool {
         self.stops_brokers() && self != Self::Pause
             || self.commands().contains(&ProcessCommand::Start)
@@ -179,31 +169,26 @@ impl FaultKind {
     }
 
     /// Returns what it does to its targets.
-    #[must_use]
     pub fn effects(self) -> &'static [FaultEffect] {
         self.definition().effects
     }
 
     /// Whether the machines of its targets lose power.
-    #[must_use]
     pub fn is_power_loss(self) -> bool {
         self.definition().outage == Outage::Machines
     }
 
     /// Whether its targets may lose writes that they have not synced.
-    #[must_use]
     pub fn loses_unsynced(self) -> bool {
         self.definition().loses_unsynced
     }
 
     /// Returns what it needs of a cluster.
-    #[must_use]
     pub fn capabilities(self) -> &'static [Capability] {
         self.definition().needs
     }
 
     /// Whether it needs this of a cluster.
-    #[must_use]
     pub fn needs(self, capability: Capability) -> bool {
         self.capabilities().contains(&capability)
     }
@@ -214,7 +199,6 @@ impl FaultKind {
     }
 
     /// Returns the commands that apply and heal it. Empty if these commands cannot.
-    #[must_use]
     pub fn commands(self) -> &'static [ProcessCommand] {
         let commands = self.capabilities().iter().find_map(|it| match it {
             Capability::Commands(commands) => Some(*commands),
@@ -224,87 +208,73 @@ impl FaultKind {
     }
 
     /// Whether it needs access to the brokers' data directories.
-    #[must_use]
     pub fn needs_data(self) -> bool {
         self.is_of_disks() || self.needs(Capability::ReplaceableDisks)
     }
 
     /// Whether it needs a fault-injecting disk.
-    #[must_use]
     pub fn is_of_disks(self) -> bool {
         self.needs(Capability::FaultyDisks)
     }
 
     /// Whether it acts when a thread reaches a point of its disk.
-    #[must_use]
     pub fn is_at_points(self) -> bool {
         self.needs(Capability::DiskPoints)
     }
 
     /// Whether it holds one request or response between brokers.
-    #[must_use]
     pub fn is_hold(self) -> bool {
         self.needs(Capability::Holds)
     }
 
     /// Whether it acts on the network between nodes, or between nodes and clients.
-    #[must_use]
     pub fn is_of_links(self) -> bool {
         self.needs(Capability::Links)
     }
 
     /// Whether an agent on the nodes applies it. A power loss uses one to silence its node.
-    #[must_use]
     pub fn needs_agent(self) -> bool {
         self.needs(Capability::Agent) || self.needs(Capability::Cuts)
     }
 
     /// Whether it acts on requests and responses, and so needs the Kafka proxy.
-    #[must_use]
     pub fn is_of_the_wire(self) -> bool {
         self.needs(Capability::KafkaProxy)
     }
 
     /// Whether it acts on HTTP requests to a supporting service.
-    #[must_use]
     pub fn is_of_http(self) -> bool {
         self.needs(Capability::HttpProxy)
     }
 
     /// Whether it acts on workload clients rather than on brokers.
-    #[must_use]
     pub fn is_of_clients(self) -> bool {
         self.needs(Capability::ClientProcesses)
     }
 
     /// Whether it acts on the user's application.
-    #[must_use]
     pub fn is_of_application(self) -> bool {
         self.needs(Capability::Application)
     }
 
     /// Whether it needs control of the brokers, and not only their API or the programs on the
     /// harness's side.
-    #[must_use]
     pub fn needs_brokers(self) -> bool {
         let is_local = self.is_of_clients() || self.is_of_the_wire() || self.is_of_application();
         !is_local && !self.needs(Capability::Reassignments)
     }
 
     /// Whether it does nothing but make one broker unavailable for a while.
-    #[must_use]
     pub fn is_of_one_process(self) -> bool {
         self.definition().outage == Outage::OneProcess
     }
 
     /// Whether it targets a single workload client, so each client needs a distinct id.
-    #[must_use]
     pub fn needs_client_ids(self) -> bool {
         self.needs(Capability::ClientIds)
     }
 
     /// Whether it needs at least two brokers.
-    #[must_use]
     pub fn needs_two_brokers(self) -> bool {
         self.is_of_links() || self.needs(Capability::TwoBrokers)
     }

@@ -11,7 +11,6 @@
 //! * [`journal`]: active faults on disk, so that none outlives a harness that was killed.
 //! * [`wire`], [`hold`], [`http`] and [`clock`]: the parameters of request faults and clock skew.
 //! * [`agent`]: the program that acts inside each node's network namespace.
-//! * [`compat`]: the released forms of the types that grow. Nothing else here uses them.
 //!
 //! # Invariants
 //! * A schedule depends only on its seed and spec, never on the broker under test.
@@ -29,7 +28,6 @@ mod client;
 pub mod clients;
 pub mod clock;
 pub mod cluster;
-pub mod compat;
 mod draw;
 mod effect;
 pub mod executor;
@@ -74,7 +72,3 @@ pub use schedule::{Schedule, ScheduleSpec};
 pub use service::Service;
 pub use time_limits::{TimeLimit, TimeLimits};
 pub use wire::{WireCommand, WireFault, WireStatus};
-
-// Former names.
-#[doc(hidden)]
-pub use {clients::Blow, clients::Clientele, clients::Struck, wire::WireOrder};

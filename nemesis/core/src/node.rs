@@ -142,7 +142,6 @@ pub enum ProcessCommand {
 
 impl ProcessCommand {
     /// Returns the key in a driver file.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Start => "start",

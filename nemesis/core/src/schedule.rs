@@ -58,7 +58,6 @@ pub struct ScheduleSpec {
 
 impl ScheduleSpec {
     /// Asks for faults of these kinds, one after another. The other options are off.
-    #[must_use]
     pub fn new(kinds: Vec<FaultKind>, nodes: u32, partitions: u32, main_ms: u64) -> Self {
         Self {
             kinds,
@@ -80,7 +79,6 @@ impl ScheduleSpec {
     }
 
     /// A length of the main phase that leaves room for the whole rolling upgrade, if it has one.
-    #[must_use]
     pub fn time_for_upgrade_ms(&self) -> u64 {
         let kinds = KindsByNesting::of(&self.kinds);
         let per_step = match self.overlap {
@@ -95,7 +93,6 @@ impl ScheduleSpec {
 
     /// A length of the main phase in which every seed has a fault of each kind, and the whole
     /// rolling upgrade.
-    #[must_use]
     pub fn time_for_every_kind_ms(&self) -> u64 {
         let kinds = KindsByNesting::of(&self.kinds);
         let (periods, period_ms, last_ms) = if self.overlap {
@@ -189,7 +186,6 @@ pub struct Schedule {
 
 impl Schedule {
     /// Makes a schedule of given faults, which are in order of time and have ids from 1.
-    #[must_use]
     pub fn new(seed: u64, spec: ScheduleSpec, faults: Vec<Fault>) -> Self {
         Self { seed, spec, faults }
     }

@@ -63,7 +63,6 @@ pub enum Target {
 
 impl Target {
     /// Whether it stands for whichever broker has a role, and not for a fixed node or a service.
-    #[must_use]
     pub fn is_role(&self) -> bool {
         !matches!(
             self,
@@ -153,7 +152,6 @@ impl fmt::Display for Shape {
 
 impl Shape {
     /// Its name in the history and in schedules.
-    #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
             Self::Isolate { .. } => "isolate",
@@ -167,7 +165,6 @@ impl Shape {
     }
 
     /// Returns the role that it targets, if any.
-    #[must_use]
     pub fn target(&self) -> Option<&Target> {
         match self {
             Self::Isolate { target } | Self::OneWay { target, .. } | Self::Clients { target } => {

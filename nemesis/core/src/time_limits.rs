@@ -14,7 +14,6 @@ pub struct TimeLimit {
 
 impl TimeLimit {
     /// The limit of this length and name.
-    #[must_use]
     pub fn new(time: Duration, name: String) -> Self {
         Self { time, name }
     }

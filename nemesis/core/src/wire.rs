@@ -25,13 +25,11 @@ pub enum InjectedError {
 
 impl InjectedError {
     /// Whether the request still reaches the broker.
-    #[must_use]
     pub fn forwards_request(self) -> bool {
         self != Self::NotLeader
     }
 
     /// Its name in schedules and histories.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::NotLeader => "not-leader",
@@ -94,7 +92,8 @@ pub enum WireFault {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         partition: Option<u32>,
         /// The error to return.
-        lie: InjectedError,
+        #[serde(rename = "lie")]
+        error: InjectedError,
     },
     /// Metadata requests get an outdated response.
     StaleMetadata,
@@ -136,7 +135,6 @@ fn produce() -> Request {
 
 impl WireFault {
     /// A `duplicate-request` fault.
-    #[must_use]
     pub fn duplicate_request(request: Request, percent: u32, behind: u32) -> Self {
         match request {
             Request::Produce => Self::DuplicateRequest { percent, behind },
@@ -149,7 +147,6 @@ impl WireFault {
     }
 
     /// A `delay-request` fault.
-    #[must_use]
     pub fn delay_request(request: Request, percent: u32, delay_ms: u32) -> Self {
         match request {
             Request::Produce => Self::DelayRequest { percent, delay_ms },
@@ -162,7 +159,6 @@ impl WireFault {
     }
 
     /// The type of request that it affects, and the percentage; `None` if it affects all types.
-    #[must_use]
     pub fn share(self) -> Option<(Request, u32)> {
         match self {
             Self::DropResponse {
@@ -247,22 +243,6 @@ pub struct WireStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub client: Option<Client>,
 }
-
-impl InjectedError {
-    #[doc(hidden)]
-    #[deprecated = "renamed to `forwards_request`"]
-    #[must_use]
-    pub fn is_told_after(self) -> bool {
-        self.forwards_request()
-    }
-}
-
-#[doc(hidden)]
-#[deprecated = "renamed to `InjectedError`"]
-pub use InjectedError as Lie;
-#[doc(hidden)]
-#[deprecated = "renamed to `WireCommand`"]
-pub use WireCommand as WireOrder;
 
 #[cfg(test)]
 #[path = "wire/wire_test.rs"]

@@ -42,7 +42,6 @@ async fn each<T: Send + 'static>(
 }
 
 /// ListGroups: the groups that this broker coordinates. v4 filters by state, v5 by type.
-#[must_use]
 pub fn list(ctx: &Arc<Context>, version: i16, request: ListGroupsRequest) -> Pending {
     let ctx = ctx.clone();
     Box::pin(async move {
@@ -73,7 +72,6 @@ pub fn list(ctx: &Arc<Context>, version: i16, request: ListGroupsRequest) -> Pen
 }
 
 /// DescribeGroups: classic groups. Any other is `Dead`, which is an error from v6 (KIP-1043).
-#[must_use]
 pub fn describe(ctx: &Arc<Context>, version: i16, request: DescribeGroupsRequest) -> Pending {
     let found = each(ctx.clone(), request.groups, |groups, id, _| {
         groups.describe_classic(id)
@@ -102,7 +100,6 @@ pub fn describe(ctx: &Arc<Context>, version: i16, request: DescribeGroupsRequest
 }
 
 /// ConsumerGroupDescribe: groups of the consumer protocol. v1 marks classic members.
-#[must_use]
 pub fn describe_consumer(
     ctx: &Arc<Context>,
     version: i16,
@@ -131,7 +128,6 @@ pub fn describe_consumer(
 }
 
 /// DeleteGroups: deletes empty groups and their offsets.
-#[must_use]
 pub fn delete(ctx: &Arc<Context>, version: i16, request: DeleteGroupsRequest) -> Pending {
     let deleted = each(ctx.clone(), request.groups_names, Groups::delete);
     Box::pin(async move {

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use broker_group::turn::{Answer, text};
+use broker_group::turn::{DelayedResponse, text};
 use broker_group::{Client, Identity, Joiner};
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use kafka_protocol::messages::leave_group_response::MemberResponse;
@@ -30,7 +30,6 @@ fn joiner(ctx: &Context, client: Client, version: i16, member_id: &str) -> Joine
 
 /// JoinGroup. v1 adds the rebalance timeout, v4 the MEMBER_ID_REQUIRED round trip, v5 static
 /// members; from v7 the protocol name may be null.
-#[must_use]
 pub fn join(
     ctx: &Arc<Context>,
     client: Client,
@@ -50,11 +49,11 @@ pub fn join(
         });
     Box::pin(async move {
         let mut response = match reply.await {
-            Answer::Joined(response) => response,
-            Answer::Refused(error) => JoinGroupResponse::default()
+            DelayedResponse::Joined(response) => response,
+            DelayedResponse::Refused(error) => JoinGroupResponse::default()
                 .with_error_code(error.code())
                 .with_member_id(member_id),
-            Answer::Synced(_) => unreachable!("a JoinGroup was answered as a SyncGroup"),
+            DelayedResponse::Synced(_) => unreachable!("a JoinGroup was answered as a SyncGroup"),
         };
         if response.error_code != 0 {
             response.protocol_name = (version < 7).then(|| text(""));
@@ -64,7 +63,6 @@ pub fn join(
 }
 
 /// SyncGroup. v3 adds static members, v5 the protocol.
-#[must_use]
 pub fn sync(ctx: &Arc<Context>, version: i16, request: SyncGroupRequest) -> Pending {
     let group_partition = ctx.groups.partition_for(&request.group_id);
     let reply = ctx
@@ -74,16 +72,17 @@ pub fn sync(ctx: &Arc<Context>, version: i16, request: SyncGroupRequest) -> Pend
         });
     Box::pin(async move {
         let response = match reply.await {
-            Answer::Synced(response) => response,
-            Answer::Refused(error) => SyncGroupResponse::default().with_error_code(error.code()),
-            Answer::Joined(_) => unreachable!("a SyncGroup was answered as a JoinGroup"),
+            DelayedResponse::Synced(response) => response,
+            DelayedResponse::Refused(error) => {
+                SyncGroupResponse::default().with_error_code(error.code())
+            }
+            DelayedResponse::Joined(_) => unreachable!("a SyncGroup was answered as a JoinGroup"),
         };
         encode(&response, version)
     })
 }
 
 /// Heartbeat. v3 adds static members.
-#[must_use]
 pub fn heartbeat(ctx: &Arc<Context>, version: i16, request: HeartbeatRequest) -> Pending {
     let group_partition = ctx.groups.partition_for(&request.group_id);
     let outcome = ctx.groups.submit(group_partition, move |groups, turn| {
@@ -101,7 +100,6 @@ pub fn heartbeat(ctx: &Arc<Context>, version: i16, request: HeartbeatRequest) ->
 }
 
 /// LeaveGroup. From v3 it lists several members, each with its own error code.
-#[must_use]
 pub fn leave(ctx: &Arc<Context>, version: i16, mut request: LeaveGroupRequest) -> Pending {
     if version < 3 {
         request.members = vec![MemberIdentity::default().with_member_id(request.member_id.clone())];
@@ -134,7 +132,6 @@ pub fn leave(ctx: &Arc<Context>, version: i16, mut request: LeaveGroupRequest) -
 }
 
 /// ConsumerGroupHeartbeat. v1 adds regex subscriptions and client-generated member ids.
-#[must_use]
 pub fn consumer_heartbeat(
     ctx: &Arc<Context>,
     client: Client,

@@ -45,7 +45,6 @@ pub(crate) fn position(offset: i64, leader_epoch: i32, metadata: Option<&str>) -
 
 /// OffsetCommit. The retention time of v2 to v4 is ignored; v6 adds leader epochs, v7 static
 /// members, v9 member epochs.
-#[must_use]
 pub fn commit(ctx: &Arc<Context>, version: i16, mut request: OffsetCommitRequest) -> Pending {
     let topics = std::mem::take(&mut request.topics);
     let positions = topics.iter().flat_map(|topic| {
@@ -91,7 +90,6 @@ pub fn commit(ctx: &Arc<Context>, version: i16, mut request: OffsetCommitRequest
 /// OffsetFetch. v2 can request all partitions and has a top-level error; v8 batches groups, v9 adds
 /// member epochs. With `require_stable` (v7), an offset that an open transaction may change gets
 /// UNSTABLE_OFFSET_COMMIT (KIP-447).
-#[must_use]
 pub fn fetch(ctx: &Arc<Context>, version: i16, mut request: OffsetFetchRequest) -> Pending {
     let ctx = ctx.clone();
     let stable = request.require_stable;
@@ -211,7 +209,6 @@ async fn fetch_group(
 }
 
 /// OffsetDelete.
-#[must_use]
 pub fn delete(ctx: &Arc<Context>, version: i16, request: OffsetDeleteRequest) -> Pending {
     let OffsetDeleteRequest {
         group_id, topics, ..

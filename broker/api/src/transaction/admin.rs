@@ -32,7 +32,6 @@ use crate::group::{MAX_CONCURRENT, code, distinct};
 use crate::{Context, Pending, encode};
 
 /// DescribeProducers, for partitions that this broker leads.
-#[must_use]
 pub fn describe_producers(
     ctx: &Arc<Context>,
     version: i16,
@@ -73,7 +72,6 @@ async fn producers_of(ctx: &Context, topic: &str, index: i32) -> Outcome<Vec<Pro
 }
 
 /// DescribeTransactions, for ids that this broker coordinates.
-#[must_use]
 pub fn describe(ctx: &Arc<Context>, version: i16, request: DescribeTransactionsRequest) -> Pending {
     let ctx = ctx.clone();
     Box::pin(async move {
@@ -124,7 +122,6 @@ fn state_of(txn: &Transaction, image: &MetadataImage) -> TransactionState {
 }
 
 /// ListTransactions, of all coordinators of this broker. v1 filters by duration (KIP-994).
-#[must_use]
 pub fn list(ctx: &Arc<Context>, version: i16, request: ListTransactionsRequest) -> Pending {
     let any_state = request.state_filters.is_empty();
     let (states, unknown): (Vec<_>, Vec<_>) = distinct(request.state_filters)
@@ -163,7 +160,6 @@ pub fn list(ctx: &Arc<Context>, version: i16, request: ListTransactionsRequest) 
 
 /// WriteTxnMarkers from a client: aborts a producer's open transaction in single partitions. Only a
 /// coordinator may commit.
-#[must_use]
 pub fn abort(ctx: &Arc<Context>, version: i16, request: WriteTxnMarkersRequest) -> Pending {
     let ctx = ctx.clone();
     Box::pin(async move {

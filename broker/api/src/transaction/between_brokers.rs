@@ -21,7 +21,6 @@ fn not_from_a_broker() -> Pending {
 }
 
 /// Verifies transactions, or adds a partition to each.
-#[must_use]
 pub fn verify(ctx: &Arc<Context>, version: i16, request: AddPartitionsToTxnRequest) -> Pending {
     let entries = request.transactions.iter().map(Verification::decode);
     let Some(entries) = entries.collect::<Option<Vec<_>>>() else {
@@ -43,7 +42,6 @@ pub fn verify(ctx: &Arc<Context>, version: i16, request: AddPartitionsToTxnReque
 }
 
 /// Writes markers, and responds when they are committed.
-#[must_use]
 pub fn write_markers(ctx: &Arc<Context>, version: i16, request: WriteTxnMarkersRequest) -> Pending {
     let entries = request.markers.iter().map(PartitionMarker::decode);
     let Some(entries) = entries.collect::<Option<Vec<_>>>() else {

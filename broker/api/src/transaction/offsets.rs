@@ -25,7 +25,6 @@ use crate::group::offsets::{named, position};
 use crate::{Context, Pending, encode};
 
 /// Handles TxnOffsetCommit.
-#[must_use]
 pub fn commit(ctx: &Arc<Context>, version: i16, mut request: TxnOffsetCommitRequest) -> Pending {
     let topics = std::mem::take(&mut request.topics);
     let positions = topics.iter().flat_map(|topic| {

@@ -63,7 +63,6 @@ fn add(
 }
 
 /// AddPartitionsToTxn from a client. All partitions are added, or none.
-#[must_use]
 pub fn add_partitions(
     ctx: &Arc<Context>,
     version: i16,
@@ -115,7 +114,6 @@ pub fn add_partitions(
 }
 
 /// AddOffsetsToTxn: adds the group's partition of the offsets topic.
-#[must_use]
 pub fn add_offsets(ctx: &Arc<Context>, version: i16, request: AddOffsetsToTxnRequest) -> Pending {
     let try_add = move |ctx: &Context| {
         let partition = offsets_partition(&request.group_id, &ctx.meta.image())?;
@@ -150,7 +148,6 @@ pub fn add_offsets(ctx: &Arc<Context>, version: i16, request: AddOffsetsToTxnReq
 
 /// EndTxn. The response is sent once the decision is committed, before the markers are written. v5
 /// bumps the epoch, and returns the identity for the next transaction.
-#[must_use]
 pub fn end(ctx: &Arc<Context>, version: i16, request: EndTxnRequest) -> Pending {
     let producer = ProducerIdAndEpoch::new(request.producer_id.0, request.producer_epoch);
     let protocol = if version >= 5 { V2 } else { V1 };

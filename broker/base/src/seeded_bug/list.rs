@@ -2,13 +2,12 @@
 //! branch on it once, in the file that `decided` names.
 //!
 //! An entry starts with the bug's number, its variant of `SeededBug` and its name for
-//! `--seeded-bug`. The fields from `rule` to `shown` are required, in this order, and become a
-//! `broker::chaos::catalogue::Entry`. Any further fields are those of `Reproduction` in the same
-//! module, which configures the runs of `harness matrix`.
+//! `--seeded-bug`. The fields from `rule` to `shown` are required, in this order, and become an
+//! `Entry` of `xtask/src/broker/seeded_bugs.rs`. Any further fields are those of its
+//! `Reproduction`, which configures the runs of `cargo xtask matrix`.
 
 /// Invokes the macro `$callback` with the list of seeded bugs. This crate generates the enum from
-/// it, and the crate `broker` the catalogue.
-#[doc(hidden)]
+/// it, and `xtask` the catalogue.
 #[macro_export]
 macro_rules! with_seeded_bugs {
     ($callback:ident) => { $callback! {

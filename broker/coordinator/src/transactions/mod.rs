@@ -32,7 +32,6 @@ use crate::router::Router;
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns the broker that coordinates a transactional id, if there is one.
-#[must_use]
 pub fn coordinator_of(id: &str, image: &MetadataImage) -> Option<BrokerId> {
     locate(TRANSACTION_STATE_TOPIC, id, image)?.1
 }
@@ -49,7 +48,6 @@ pub struct TransactionRouter {
 
 impl TransactionRouter {
     /// Creates the router without starting any coordinator.
-    #[must_use]
     pub fn new(
         config: Arc<BrokerConfig>,
         meta: MetadataHandle,

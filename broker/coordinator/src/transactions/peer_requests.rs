@@ -75,7 +75,6 @@ pub struct Verification {
 impl Verification {
     /// Creates the question. With `adds`, for transaction version 2, the coordinator adds the
     /// partition if it is missing.
-    #[must_use]
     pub fn new(
         id: &str,
         producer: ProducerIdAndEpoch,
@@ -91,7 +90,6 @@ impl Verification {
     }
 
     /// Parses an entry of a request; `None` if no broker of this kind has sent it.
-    #[must_use]
     pub fn decode(entry: &AddPartitionsToTxnTransaction) -> Option<Self> {
         let topic = entry.topics.first()?;
         Some(Self::new(
@@ -103,7 +101,6 @@ impl Verification {
     }
 
     /// Encodes the result of an entry.
-    #[must_use]
     pub fn result(outcome: Outcome<TransactionNumber>) -> AddPartitionsToTxnResult {
         let result = AddPartitionsToTxnPartitionResult::default();
         let result = match outcome {
@@ -154,7 +151,6 @@ impl PeerRequest for Verification {
 
 /// A coordinator's marker for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct PartitionMarker {
     /// The partition.
     pub partition: TopicPartition,
@@ -164,7 +160,6 @@ pub struct PartitionMarker {
 
 impl PartitionMarker {
     /// Parses an entry of a request; `None` if no broker of this kind has sent it.
-    #[must_use]
     pub fn decode(entry: &WritableTxnMarker) -> Option<Self> {
         let topic = entry.topics.first()?;
         Some(Self {

@@ -106,7 +106,6 @@ impl Groups {
     }
 
     /// Whether a transaction that has not ended may still change the group's offset.
-    #[must_use]
     pub fn is_unstable(&self, id: &str, named: &Named) -> bool {
         self.pending.contains(id, named)
     }

@@ -212,8 +212,8 @@ impl Cluster<'_> {
         let (view, mut records) = (leader.view(), Bytes::new());
         let said = match outcome.try_recv().unwrap() {
             FetchOutcome::Refused(why) => panic!("{why:?}"),
-            FetchOutcome::Diverging(end) => LeaderSaid::Diverging(end),
-            FetchOutcome::OutOfRange { log_start } => LeaderSaid::OutOfRange { log_start },
+            FetchOutcome::Diverging(end) => LeaderResponse::Diverging(end),
+            FetchOutcome::OutOfRange { log_start } => LeaderResponse::OutOfRange { log_start },
             FetchOutcome::Recorded => {
                 let mut cleaned = own.cleaned();
                 cleaned.here = cleaned.here.min(offset);
@@ -232,7 +232,7 @@ impl Cluster<'_> {
                     .bench
                     .ask::<()>(|_| Request::Report(leader_epoch, from, view.cleaned()));
                 let first = headers(&records).flatten().next();
-                LeaderSaid::Records {
+                LeaderResponse::Records {
                     first: first.map(|it| (it.base_offset, it.leader_epoch)),
                     leader_hw: view.hw,
                 }

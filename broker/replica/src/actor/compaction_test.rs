@@ -211,14 +211,14 @@ impl Bench {
         let from = self.actor.log.fetch_position().0;
         let records = leader.read(from.get(), Isolation::Replica);
         let first = headers(&records).next().unwrap().unwrap();
-        let said = LeaderSaid::Records {
+        let said = LeaderResponse::Records {
             first: Some((first.base_offset, first.leader_epoch)),
             leader_hw: Offset(leader.end()),
         };
         self.respond(said, records, 0);
         let leader_hw = Offset(leader.end());
         self.respond(
-            LeaderSaid::Records {
+            LeaderResponse::Records {
                 first: None,
                 leader_hw,
             },

@@ -76,7 +76,7 @@ fn no_snapshot_is_made_at_a_high_watermark_that_has_gone_back() {
     bench.fetch_from(&with_an_abort(compacting(BugSet::NONE)));
     // A new leader does not know yet that the marker is committed.
     bench.respond(
-        LeaderSaid::Records {
+        LeaderResponse::Records {
             first: None,
             leader_hw: Offset(1),
         },

@@ -110,7 +110,7 @@ async fn a_copy_of_a_compacted_log_tells_expired_producers_from_new_ones() {
     let mut new = started(&MemoryStorage::new(), BugSet::NONE);
     new.store.enable_compaction();
     new.image(meta(2, 2, 2, &[1, 2]));
-    let said = LeaderSaid::Records {
+    let said = LeaderResponse::Records {
         first: Some((Offset::ZERO, LeaderEpoch(1))),
         leader_hw: log.end(),
     };

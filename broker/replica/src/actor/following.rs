@@ -3,7 +3,7 @@
 use broker_base::seeded_bug::SeededBug;
 use broker_base::types::Offset;
 use broker_log::AppendError;
-use broker_replication::follower::{FetchAnswer, FollowStep, LeaderSaid};
+use broker_replication::follower::{FetchAnswer, FollowStep, LeaderResponse};
 use bytes::Bytes;
 use tracing::{error, info, warn};
 
@@ -44,7 +44,7 @@ impl Actor {
             FollowStep::Ignore => return Outcome::Applied,
             FollowStep::Refuse => {
                 match answer.said {
-                    LeaderSaid::Diverging(_) => error!(
+                    LeaderResponse::Diverging(_) => error!(
                         partition = %self.tp, ?answer,
                         "the leader's log lacks what is committed here: nothing is cut, and this \
                          replica stays out of sync; when a disk of the leader was replaced, this \
@@ -74,7 +74,7 @@ impl Actor {
             }),
             FollowStep::Truncate(to) => self.truncate(to),
             FollowStep::RestartAt(at) => match answer.said {
-                LeaderSaid::OutOfRange { .. } => self.restart_at(at, records),
+                LeaderResponse::OutOfRange { .. } => self.restart_at(at, records),
                 _ => self.restart_at(at, &[]),
             },
         };
@@ -90,7 +90,7 @@ impl Actor {
             Err(_) => return Outcome::Refused,
         };
         let leader_hw = match answer.said {
-            LeaderSaid::Records { leader_hw, .. } if !again => Some(leader_hw),
+            LeaderResponse::Records { leader_hw, .. } if !again => Some(leader_hw),
             _ => None,
         };
         let effects = self.core.followed(leader_hw, &self.log);

@@ -35,7 +35,6 @@ pub(crate) struct TransactionalAppend {
 impl Partition {
     /// Like [`Partition::append`], for a transactional batch. `verification` asks the transaction
     /// coordinator. It is polled only for a transaction's first batch, and must have a timeout.
-    #[must_use]
     pub fn append_transactional(
         &self,
         batch: ProducedBatch,
@@ -53,13 +52,11 @@ impl Partition {
     }
 
     /// Enqueues a marker. It is acknowledged when it is committed.
-    #[must_use]
     pub fn append_marker(&self, marker: Marker) -> oneshot::Receiver<ProduceOutcome> {
         self.request(|reply| Request::Marker(marker, reply))
     }
 
     /// Enqueues a DescribeProducers request.
-    #[must_use]
     pub fn describe_producers(&self) -> oneshot::Receiver<Outcome<Vec<ProducerState>>> {
         self.request(Request::DescribeProducers)
     }

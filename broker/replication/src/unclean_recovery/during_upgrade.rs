@@ -26,7 +26,6 @@ pub struct UncleanRecovery {
 
 /// What the elected replica does next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum RecoveryStep {
     /// A replica has not fetched yet.
     Wait,
@@ -41,7 +40,6 @@ pub enum RecoveryStep {
 impl UncleanRecovery {
     /// Begins a recovery if `meta` elects this replica as the last known leader. Call it only for a
     /// replica that has not been in sync since its unclean restart.
-    #[must_use]
     pub fn begin(settings: &Settings, meta: &PartitionMeta, now: Duration) -> Option<Self> {
         let is_needed = meta.leader == Some(settings.me)
             && meta.isr.len() == 1
@@ -58,13 +56,11 @@ impl UncleanRecovery {
     }
 
     /// The latest metadata, which the core has not seen.
-    #[must_use]
     pub fn meta(&self) -> &PartitionMeta {
         &self.meta
     }
 
     /// Continues with newer metadata, unless that ends the leader epoch.
-    #[must_use]
     pub fn adopt(self, meta: &PartitionMeta) -> Option<Self> {
         (meta.leader_epoch == self.meta.leader_epoch).then(|| Self {
             meta: meta.clone(),
@@ -80,7 +76,6 @@ impl UncleanRecovery {
     }
 
     /// Decides the next step.
-    #[must_use]
     pub fn step(&self, log: &impl LogFacts, now: Duration) -> RecoveryStep {
         if self.meta.isr.len() > 1 {
             return RecoveryStep::Resign;

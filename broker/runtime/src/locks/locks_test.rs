@@ -22,7 +22,13 @@ fn the_page_lists_every_lock_as_the_code_does() {
     let page = std::fs::read_to_string(path).expect("the page");
     let (_, page) = page.split_once("## Locks").expect("its last section");
     let lines: Vec<_> = page.lines().filter(|line| line.starts_with("| ")).collect();
-    let expected = rows();
+    let row = |lock: &Entry| {
+        format!(
+            "| {} | {} | `{}` | {} |",
+            lock.rank, lock.name, lock.file, lock.guards
+        )
+    };
+    let expected: Vec<String> = REGISTRY.iter().map(row).collect();
     assert_eq!(
         lines.len(),
         expected.len() + 1,

@@ -63,7 +63,6 @@ pub struct Entry {
 
 impl Lock {
     /// Returns the lock's registry entry.
-    #[must_use]
     pub fn entry(self) -> &'static Entry {
         &REGISTRY[self as usize]
     }

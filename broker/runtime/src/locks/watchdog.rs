@@ -157,7 +157,6 @@ mod on {
     }
 
     /// Returns the first thousand reports of this process.
-    #[must_use]
     pub fn reports() -> Vec<Report> {
         locked(&STATE).reports.clone()
     }
@@ -185,40 +184,5 @@ mod off {
     /// Registers the start of a wait by this thread.
     pub fn waits(_: Lock, _: &Holder) -> Watched {
         Watched
-    }
-}
-
-// Released names.
-#[cfg(debug_assertions)]
-#[doc(hidden)]
-pub use set_report_threshold as ring_after;
-
-#[cfg(debug_assertions)]
-impl Holder {
-    #[doc(hidden)]
-    #[deprecated = "renamed to `set_current_thread`"]
-    pub fn is_this_thread(&self) {
-        self.set_current_thread()
-    }
-
-    #[doc(hidden)]
-    #[deprecated = "renamed to `clear`"]
-    pub fn is_nobody(&self) {
-        self.clear()
-    }
-}
-
-#[cfg(not(debug_assertions))]
-impl Holder {
-    #[doc(hidden)]
-    #[deprecated = "renamed to `set_current_thread`"]
-    pub fn is_this_thread(self) {
-        self.set_current_thread()
-    }
-
-    #[doc(hidden)]
-    #[deprecated = "renamed to `clear`"]
-    pub fn is_nobody(self) {
-        self.clear()
     }
 }

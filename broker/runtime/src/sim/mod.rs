@@ -23,7 +23,3 @@ pub mod world;
 
 pub use process::{Process, ProcessStatus};
 pub use world::{Cut, Delay, Links, RuleCount, Watcher, World};
-
-// Released names.
-#[doc(hidden)]
-pub use ProcessStatus as Fate;

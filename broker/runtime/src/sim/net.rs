@@ -75,7 +75,6 @@ impl SimStream {
     }
 
     /// Splits the stream into its halves.
-    #[must_use]
     pub fn into_split(self) -> (SimReadHalf, SimWriteHalf) {
         (self.read, self.write)
     }
@@ -321,7 +320,6 @@ impl SimListener {
     }
 
     /// The bound address.
-    #[must_use]
     pub fn local_addr(&self) -> SocketAddr {
         self.address.into()
     }

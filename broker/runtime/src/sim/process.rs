@@ -31,7 +31,6 @@ struct ExecContext {
 }
 
 /// Returns the simulated process of the running code, if any.
-#[must_use]
 pub fn current() -> Option<Arc<Process>> {
     CURRENT.with_borrow(|here| here.as_ref()?.process.clone())
 }
@@ -40,7 +39,6 @@ pub fn current() -> Option<Arc<Process>> {
 pub const OUTSIDE: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 254);
 
 /// Returns the machine of the running code; [`OUTSIDE`] for the harness.
-#[must_use]
 pub fn machine() -> Ipv4Addr {
     CURRENT
         .with_borrow(|here| here.as_ref().map(|here| here.machine))
@@ -147,13 +145,11 @@ impl Process {
     }
 
     /// Returns the process's current status.
-    #[must_use]
     pub fn status(&self) -> ProcessStatus {
         self.status.borrow().clone()
     }
 
     /// Subscribes to changes of its status.
-    #[must_use]
     pub fn watch_status(&self) -> watch::Receiver<ProcessStatus> {
         self.status.subscribe()
     }
@@ -232,7 +228,6 @@ impl Process {
     }
 
     /// Whether it is stopped by [`Process::pause`].
-    #[must_use]
     pub fn is_paused(&self) -> bool {
         locked(&self.state).stopped
     }
@@ -286,24 +281,6 @@ impl<F> Drop for Hosted<F> {
         locked(&self.process.state).tasks.remove(&self.number);
         let future = locked(&self.slot.0).take();
         within(self.process.context(), || drop(future));
-    }
-}
-
-// Released names.
-#[doc(hidden)]
-pub use ProcessStatus as Fate;
-
-impl Process {
-    #[doc(hidden)]
-    #[deprecated = "renamed to `status`"]
-    pub fn fate(&self) -> ProcessStatus {
-        self.status()
-    }
-
-    #[doc(hidden)]
-    #[deprecated = "renamed to `watch_status`"]
-    pub fn watch_fate(&self) -> watch::Receiver<ProcessStatus> {
-        self.watch_status()
     }
 }
 

@@ -150,7 +150,6 @@ impl Drop for Entered {
 }
 
 /// The world that this thread simulates, if it simulates one.
-#[must_use]
 pub fn current() -> Option<World> {
     WORLD.with_borrow(Clone::clone)
 }
@@ -189,7 +188,6 @@ impl World {
     }
 
     /// The current machine's wall-clock time, in milliseconds since 1970.
-    #[must_use]
     pub fn unix_millis(&self) -> i64 {
         let mut state = self.state();
         let started = *state.started.get_or_insert_with(Instant::now);
@@ -207,7 +205,6 @@ impl World {
     }
 
     /// Creates an empty world. Machines are created on first use.
-    #[must_use]
     pub fn new(seed: u64, links: Links) -> Self {
         Self {
             state: Arc::new(Mutex::new(State {
@@ -222,7 +219,6 @@ impl World {
     }
 
     /// Makes this the world of this thread.
-    #[must_use]
     pub fn enter(&self) -> Entered {
         WORLD.set(Some(self.clone()));
         Entered(())
@@ -270,7 +266,6 @@ impl World {
     }
 
     /// Returns the rules installed on `machine`.
-    #[must_use]
     pub fn rules(&self, machine: Ipv4Addr) -> Vec<RuleCount> {
         let mut state = self.state();
         let machine = state.machine(machine);
@@ -385,7 +380,3 @@ impl State {
         port
     }
 }
-
-// Released names.
-#[doc(hidden)]
-pub use notify as tell;

@@ -68,7 +68,7 @@ pub fn an_operator_finds_and_aborts(client: &mut Client, protocol: Protocol) {
     assert_eq!(described.transaction_state.as_str(), "Ongoing");
     assert_eq!((described.producer_id.0, described.producer_epoch), (id, 0));
     assert_eq!(described.transaction_timeout_ms, TIMEOUT_MS);
-    let age = broker::clock::unix_millis() - described.transaction_start_time_ms;
+    let age = broker_runtime::clock::unix_millis() - described.transaction_start_time_ms;
     assert!((0..i64::from(TIMEOUT_MS)).contains(&age), "{age} ms");
     let topics = described.topics.into_iter();
     let topics: Vec<_> = topics.map(|it| (it.topic, it.partitions)).collect();

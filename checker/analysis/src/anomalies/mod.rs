@@ -29,7 +29,6 @@ macro_rules! definitions {
         impl Kind {
             /// The definition that the type shares with its variants.
             #[doc(hidden)]
-            #[must_use]
             pub const fn anomaly(self) -> &'static Anomaly {
                 match self {
                     $($(Kind::$kind)|+ => &$file::ANOMALY,)*
@@ -57,19 +56,16 @@ impl Kind {
 
     /// The type's definition.
     #[doc(hidden)]
-    #[must_use]
     pub const fn definition(self) -> &'static Anomaly {
         &BY_KIND[self as usize]
     }
 
     /// The type's name.
-    #[must_use]
     pub const fn name(self) -> &'static str {
         self.definition().name
     }
 
     /// Looks up a type by name.
-    #[must_use]
     pub fn named(name: &str) -> Option<Kind> {
         Kind::ALL.iter().copied().find(|kind| kind.name() == name)
     }
@@ -94,21 +90,18 @@ impl Kind {
 
     /// Whether the type has the given tag.
     #[doc(hidden)]
-    #[must_use]
     pub fn is(self, tag: Tag) -> bool {
         let logs = self.definition().logs.as_ref();
         logs.is_some_and(|logs| logs.tags.contains(&tag))
     }
 
     /// Whether it is an anomaly of a user's application, and not of the brokers.
-    #[must_use]
     pub fn is_of_application(self) -> bool {
         let logs = self.definition().logs.as_ref();
         logs.is_some_and(|logs| logs.promise.source == source::APPLICATION)
     }
 
     /// Whether this is an anomaly of logs that jepsen.tests.kafka does not check.
-    #[must_use]
     pub fn is_ours(self) -> bool {
         self.definition().logs.is_some() && !self.is(Tag::Jepsen)
     }
@@ -130,7 +123,6 @@ impl PartialOrd for Kind {
 
 /// Describes a witness in one sentence, or field by field if its type is unknown or has no
 /// `describe`.
-#[must_use]
 pub fn sentence(name: &str, witness: &Json) -> String {
     match Kind::named(name).and_then(|kind| kind.definition().describe) {
         Some(describe) => capitalised(&describe(witness)),

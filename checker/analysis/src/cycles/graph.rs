@@ -32,19 +32,16 @@ impl Rels {
     pub(super) const ALL: Rels = Rels(u8::MAX);
 
     /// The union.
-    #[must_use]
     pub const fn and(self, other: Rels) -> Rels {
         Rels(self.0 | other.0)
     }
 
     /// The intersection.
-    #[must_use]
     pub const fn common(self, other: Rels) -> Rels {
         Rels(self.0 & other.0)
     }
 
     /// The set difference.
-    #[must_use]
     pub const fn without(self, other: Rels) -> Rels {
         Rels(self.0 & !other.0)
     }
@@ -56,13 +53,11 @@ impl Rels {
     }
 
     /// The relation that best explains an edge: ww before wr before rw, and data before time.
-    #[must_use]
     pub const fn strongest(self) -> Rels {
         Rels(self.0 & self.0.wrapping_neg())
     }
 
     /// Whether the sets intersect.
-    #[must_use]
     pub const fn meets(self, other: Rels) -> bool {
         self.0 & other.0 != 0
     }
@@ -81,7 +76,6 @@ pub struct GraphBuilder {
 
 impl GraphBuilder {
     /// Creates a builder for `ops` operations.
-    #[must_use]
     pub fn new(ops: u32) -> GraphBuilder {
         GraphBuilder::with_barriers(ops, 0)
     }
@@ -152,7 +146,6 @@ impl GraphBuilder {
     }
 
     /// Builds the graph. Parallel edges are merged into one with all their relations.
-    #[must_use]
     pub fn finish(self) -> Graph {
         let nodes = (self.ops + self.barriers) as usize;
         let mut edges = by_source(self.edges, nodes);
@@ -209,7 +202,6 @@ pub struct Graph {
 
 impl Graph {
     /// The number of nodes, including barriers.
-    #[must_use]
     pub fn nodes(&self) -> u32 {
         self.rows.node_count() as u32
     }
@@ -220,13 +212,11 @@ impl Graph {
     }
 
     /// The number of stored edges.
-    #[must_use]
     pub fn edges(&self) -> usize {
         self.rows.edge_count()
     }
 
     /// Whether a node is an operation.
-    #[must_use]
     pub fn is_op(&self, node: u32) -> bool {
         node < self.ops
     }

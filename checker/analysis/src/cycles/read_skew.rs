@@ -160,10 +160,6 @@ fn rw_step(facts: &Facts, a: OpId, b: OpId) -> Option<serde_json::Value> {
     })
 }
 
-#[doc(hidden)]
-#[deprecated = "renamed to `SearchExtent`"]
-pub use SearchExtent as Looked;
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;

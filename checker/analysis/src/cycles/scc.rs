@@ -18,7 +18,6 @@ pub struct Components<'g> {
 
 impl<'g> Components<'g> {
     /// Creates a finder for `graph`.
-    #[must_use]
     pub fn of(graph: &'g Graph) -> Components<'g> {
         let nodes = graph.nodes() as usize;
         Components {

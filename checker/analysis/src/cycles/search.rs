@@ -70,7 +70,6 @@ impl Cycle {
 }
 
 /// Finds the shortest cycle of each class in each component.
-#[must_use]
 pub fn search(graph: &Graph, classes: &[Class]) -> Vec<Cycle> {
     search_within(graph, classes, usize::MAX).0
 }
@@ -78,7 +77,6 @@ pub fn search(graph: &Graph, classes: &[Class]) -> Vec<Cycle> {
 /// Like [`search`], with a budget of `steps` edges over all classes and components. Once it is
 /// spent, only work of linear time is done, so cycles may be longer or missing. Also returns
 /// whether the budget was exhausted.
-#[must_use]
 pub fn search_within(graph: &Graph, classes: &[Class], steps: usize) -> (Vec<Cycle>, bool) {
     let search = LazyCell::new(|| Search::new(classes, RealTime::AllPairs));
     let mut budget = Budget::of(steps);
@@ -88,7 +86,6 @@ pub fn search_within(graph: &Graph, classes: &[Class], steps: usize) -> (Vec<Cyc
 }
 
 /// The shortest cycle of one class in one component.
-#[must_use]
 pub fn shortest(
     graph: &Graph,
     components: &mut Components,
@@ -150,7 +147,6 @@ struct Goal {
 
 impl Search {
     /// Prepares the search. A class should come after those that imply it.
-    #[must_use]
     pub fn new(classes: &[Class], real_time: RealTime) -> Search {
         let goal = |&class: &Class| {
             let implying = models::implying(&[class.kind.name()].into());
@@ -167,7 +163,6 @@ impl Search {
     }
 
     /// The shortest cycle of each class in the component, in the order of the classes.
-    #[must_use]
     pub fn cycles_of(&self, component: &Component) -> Vec<Cycle> {
         self.within(component, &mut Budget::unlimited())
     }

@@ -21,7 +21,6 @@ use successors::replacements;
 
 impl Facts<'_> {
     /// What compaction may have removed.
-    #[must_use]
     pub fn compaction(&self) -> &Compaction {
         self.compaction.get_or_init(|| derive(self))
     }

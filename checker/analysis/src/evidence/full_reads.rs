@@ -29,7 +29,6 @@ pub struct FullRead {
 
 impl FullRead {
     /// Whether it returned that message.
-    #[must_use]
     pub fn returned(&self, number: u32) -> bool {
         self.returned[number as usize]
     }
@@ -55,7 +54,6 @@ pub const UNPROVEN: u32 = u32::MAX;
 
 impl FullReads {
     /// Collects the full reads. Costs nothing if the history has none.
-    #[must_use]
     pub fn collect(facts: &Facts) -> FullReads {
         let mut full_reads = FullReads::default();
         let mut by_process: FxHashMap<ProcessId, Vec<(u32, u32, KeyId, usize)>> =
@@ -160,13 +158,11 @@ impl FullReads {
     }
 
     /// The full reads of a key, in order of completion.
-    #[must_use]
     pub fn of(&self, key: KeyId) -> &[FullRead] {
         self.by_key.get(&key).map_or(&[], Vec::as_slice)
     }
 
     /// The moment from which a message is known to have existed; `UNPROVEN` if there is none.
-    #[must_use]
     pub fn proven_at(&self, key: KeyId, number: u32) -> u32 {
         self.proven
             .get(&key)
@@ -176,7 +172,6 @@ impl FullReads {
 
 /// Whether a read proves that the message was committed. It does not if consumers may see
 /// uncommitted transactional records, or if the message was aborted (`G1a`).
-#[must_use]
 pub fn read_is_proof(facts: &Facts, key: KeyId, number: u32) -> bool {
     let message = &facts.key(key).messages[number as usize];
     let Some(writer) = message.writer() else {

@@ -46,7 +46,6 @@ pub struct Jump {
 
 impl Jump {
     /// The difference of their indices: 1 for adjacent records.
-    #[must_use]
     pub fn delta(&self) -> i64 {
         i64::from(self.to.1) - i64::from(self.from.1)
     }
@@ -173,7 +172,6 @@ struct Walk<'f, 'h> {
 
 impl Jumps {
     /// Scans the history.
-    #[must_use]
     pub fn walk(facts: &Facts) -> Jumps {
         let own = facts.dialect == Dialect::Own;
         let follows = facts.keys.iter().map(|key| follows(facts, key.key));

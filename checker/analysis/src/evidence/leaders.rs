@@ -21,7 +21,6 @@ pub struct Term {
 
 impl Term {
     /// ` (leader epoch 3)`, if that is known.
-    #[must_use]
     pub fn epoch_note(&self) -> String {
         let note = |epoch| format!(" (leader epoch {epoch})");
         self.epoch.map(note).unwrap_or_default()
@@ -29,7 +28,6 @@ impl Term {
 }
 
 /// The terms, in ascending order.
-#[must_use]
 pub fn leader_terms(history: &History, responses: &KeyResponses) -> Vec<Term> {
     let mut terms: Vec<Term> = Vec::new();
     if history.is_leaderless() {

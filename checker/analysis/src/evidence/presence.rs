@@ -27,7 +27,6 @@ pub(crate) fn known_since(facts: &Facts, message: &Message) -> u32 {
 impl Facts<'_> {
     /// Whether a replica's record at a message's offset may be that message. A tombstone has its
     /// identity in a header, so a disk shows it as a record without a value.
-    #[must_use]
     pub fn may_be_stored_as(&self, key: KeyId, number: u32, record: &AuditRecord) -> bool {
         let message = &self.key(key).messages[number as usize];
         if record.value == message.value {

@@ -31,7 +31,6 @@ struct Key {
 
 impl<'f> ReportedWatermarks<'f> {
     /// Creates the comparison without computing anything yet.
-    #[must_use]
     pub fn new(facts: &'f Facts<'f>, watermarks: &'f Watermarks) -> ReportedWatermarks<'f> {
         ReportedWatermarks {
             facts,
@@ -41,13 +40,11 @@ impl<'f> ReportedWatermarks<'f> {
     }
 
     /// Whether the high watermarks reported for this key lag.
-    #[must_use]
     pub fn lag(&self, key: KeyId) -> bool {
         self.key(key).lag
     }
 
     /// Whether a poll that began at that moment or later returned the message.
-    #[must_use]
     pub fn delivered_since(&self, moment: u32, key: KeyId, number: u32) -> bool {
         let delivered = self.key(key).delivered[number as usize];
         delivered != 0 && delivered >= moment
@@ -121,15 +118,6 @@ fn lags(facts: &Facts, key: &KeyFacts, delivered: &[u32], responses: &KeyRespons
                         && responses.is_from_leader(position, offset)
                 })
         })
-}
-
-impl ReportedWatermarks<'_> {
-    #[doc(hidden)]
-    #[deprecated = "renamed to `delivered_since`"]
-    #[must_use]
-    pub fn given_since(&self, moment: u32, key: KeyId, number: u32) -> bool {
-        self.delivered_since(moment, key, number)
-    }
 }
 
 #[cfg(test)]

@@ -96,7 +96,6 @@ impl Period {
 }
 
 /// Whether the run queried the cluster's retention settings and did not get them.
-#[must_use]
 pub fn is_unknown(history: &History) -> bool {
     let settings = history.config.get("topic-config").and_then(Json::as_object);
     let bounds_deletion = |name: &str| {

@@ -38,7 +38,6 @@ pub(crate) fn changes(
 }
 
 /// Whether `min.insync.replicas` was 1, from the start or after a change.
-#[must_use]
 pub fn acknowledges_one_copy(history: &History) -> bool {
     let mut changes = history.keys().iter().flat_map(|key| changes(history, key));
     let is_one = |minimum: &String| minimum.trim() == "1";
@@ -63,7 +62,6 @@ fn is_true(value: &Json) -> bool {
 
 /// Whether the settings let a replica outside the ISR become the leader, from the start or after a
 /// change. It looks at every operation.
-#[must_use]
 pub fn elects_uncleanly(history: &History) -> bool {
     begins_with_unclean_elections(history)
         || switches_of_unclean_elections(history).any(|switch| switch.is_on)

@@ -57,7 +57,6 @@ pub(crate) fn silence_limit(history: &History, options: &Options) -> Option<i64>
 }
 
 /// The limit against which the checker itself times this type of anomaly, if there is one.
-#[must_use]
 pub fn limit_of_check(kind: Kind, history: &History, options: &Options) -> Option<NamedLimit> {
     match kind {
         Kind::NotRecovered | Kind::ProducerStuck | Kind::HangingTransaction => {

@@ -28,7 +28,6 @@ pub struct ListOffsetsResponse {
 impl ListOffsetsResponse {
     /// Whether the responding broker names another broker as the leader, so that its high watermark
     /// lags.
-    #[must_use]
     pub fn is_of_follower(&self) -> bool {
         let both = self.sample.asked.zip(self.sample.leader);
         both.is_some_and(|(asked, leader)| asked != leader)
@@ -95,7 +94,6 @@ pub struct Watermarks {
 
 impl Watermarks {
     /// Groups a history's samples by key.
-    #[must_use]
     pub fn collect(history: &History) -> Watermarks {
         let mut keys: Vec<KeyResponses> = Vec::new();
         keys.resize_with(history.keys().len(), KeyResponses::default);
@@ -151,7 +149,6 @@ impl Watermarks {
     }
 
     /// The responses for one key.
-    #[must_use]
     pub fn of(&self, key: KeyId) -> &KeyResponses {
         &self.keys[key.at()]
     }
@@ -170,7 +167,6 @@ impl Watermarks {
 impl KeyResponses {
     /// The highest offset below which a client had requested deletion by the event `moment`. A
     /// request takes effect at any time after its invocation, unless it failed.
-    #[must_use]
     pub fn requested_below(&self, moment: u32) -> Option<i64> {
         self.last_request(moment).map(|(before, _)| before)
     }
@@ -278,7 +274,6 @@ impl KeyResponses {
     }
 
     /// Whether a client had requested the deletion of `offset` by the event `moment`.
-    #[must_use]
     pub fn was_requested(&self, offset: i64, moment: u32) -> bool {
         self.requested_below(moment) > Some(offset)
     }
@@ -296,7 +291,6 @@ impl KeyResponses {
 
     /// A response, requested after `moment`, whose log start offset is above `offset`: the first
     /// one above it, or else the last response.
-    #[must_use]
     pub fn begins_above(&self, offset: i64, moment: u32) -> Option<&ListOffsetsResponse> {
         let two = [self.first_above(offset), self.answers.last()];
         let mut two = two.into_iter().flatten();
@@ -304,7 +298,6 @@ impl KeyResponses {
     }
 
     /// The number of leader changes that were seen before the event `until`.
-    #[must_use]
     pub fn epochs_begun(&self, until: u32) -> u64 {
         let mut highest = None;
         let seen = self.answers.iter().filter(|it| it.completed < until);
@@ -326,7 +319,6 @@ impl KeyResponses {
     /// to respond, so the next decisive response counts, not simply the next one. A leader that
     /// later covers the offset in its own epoch was the leader all along. If the run was cut off,
     /// the absence of a successor proves nothing.
-    #[must_use]
     pub fn is_from_leader(&self, position: usize, offset: i64) -> bool {
         self.is_from_leader_by(position, offset, |sample| sample.high_watermark)
     }
@@ -453,7 +445,6 @@ pub struct Frontiers {
 
 impl Frontiers {
     /// Creates frontiers with no known offsets.
-    #[must_use]
     pub fn new(watermarks: &Watermarks) -> Frontiers {
         let responses = watermarks.keys.iter().flat_map(|key| &key.answers);
         let mut asked: Vec<u32> = responses.map(|response| response.invoked).collect();
@@ -492,7 +483,6 @@ impl Frontiers {
 
     /// The highest offset of a key known strictly before a request's invocation, and the operation
     /// that proves it. Only the earliest operations count, for which `is_early` holds.
-    #[must_use]
     pub fn before(
         &self,
         key: KeyId,
@@ -516,7 +506,6 @@ impl KeyResponses {
     /// The offset below which the responses and requests leave a deletion possible by the event
     /// `moment`. The checker no longer uses it, because it ignores whether a record was due.
     #[doc(hidden)]
-    #[must_use]
     pub fn deleted_below(&self, moment: u32) -> Option<i64> {
         let has_next = self.last_leader.last().is_some_and(|&(at, _)| at > moment);
         let reported = match (self.deletes, has_next) {
@@ -526,13 +515,6 @@ impl KeyResponses {
             (false, _) => self.log_start_before(moment),
         };
         reported.max(self.requested_below(moment))
-    }
-
-    #[doc(hidden)]
-    #[deprecated = "renamed to `is_from_leader`"]
-    #[must_use]
-    pub fn speaks_for_leader(&self, position: usize, offset: i64) -> bool {
-        self.is_from_leader(position, offset)
     }
 }
 

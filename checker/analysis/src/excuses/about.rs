@@ -51,7 +51,6 @@ pub struct About {
 
 impl About {
     /// Describes a missing message.
-    #[must_use]
     pub fn message(key: KeyId, was_read: bool) -> About {
         About {
             was_read,
@@ -60,7 +59,6 @@ impl About {
     }
 
     /// Sets the event by which the message was stored.
-    #[must_use]
     pub fn stored(self, stored: u32) -> About {
         About { stored, ..self }
     }
@@ -100,7 +98,6 @@ impl About {
     }
 
     /// Sets whether the usual excuse is known not to apply.
-    #[must_use]
     pub fn inexcusable(self, inexcusable: bool) -> About {
         About {
             inexcusable,
@@ -109,7 +106,6 @@ impl About {
     }
 
     /// Sets whether a transaction sent the message.
-    #[must_use]
     pub fn transactional(self, transactional: bool) -> About {
         About {
             transactional,

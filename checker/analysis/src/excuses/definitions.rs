@@ -47,7 +47,6 @@ macro_rules! excuses {
             pub const ALL: &[Excuse] = &[$(Excuse::$variant,)*];
 
             /// Its definition.
-            #[must_use]
             pub fn definition(self) -> &'static Definition {
                 static DEFINITIONS: &[Definition] = &[$($definition,)*];
                 &DEFINITIONS[self as usize]

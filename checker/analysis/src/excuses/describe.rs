@@ -32,7 +32,6 @@ pub struct Description {
 
 impl Ruling {
     /// Describes the reason or the lack, for a finding on that partition.
-    #[must_use]
     pub fn describe(self, history: &History, key: KeyId) -> Option<Description> {
         match self {
             Ruling::Excused(reason) => Some(reason.describe(history, key)),

@@ -136,13 +136,11 @@ impl Lack {
     }
 
     /// The name in `verdict.json`.
-    #[must_use]
     pub fn name(self) -> &'static str {
         self.texts().name
     }
 
     /// A clause that says what is missing, and what to record.
-    #[must_use]
     pub fn says(self) -> String {
         let Texts {
             because, remedy, ..

@@ -58,7 +58,6 @@ pub(crate) struct Replacement {
 
 impl Compaction {
     /// Whether the history has a compacted topic and its record keys.
-    #[must_use]
     pub fn is_judged(&self) -> bool {
         !self.logs.is_empty()
     }
@@ -68,7 +67,6 @@ impl Compaction {
     }
 
     /// Whether compaction may have removed a message by then.
-    #[must_use]
     pub fn may_have_removed(&self, key: KeyId, number: u32, at: Moment) -> bool {
         self.log(key).is_some_and(|log| {
             let expires = log.expires[number as usize];
@@ -85,7 +83,6 @@ impl Compaction {
     }
 
     /// Whether a message is a tombstone.
-    #[must_use]
     pub fn is_tombstone(&self, key: KeyId, number: u32) -> bool {
         (self.log(key)).is_some_and(|log| log.is_tombstone[number as usize])
     }

@@ -28,7 +28,6 @@ pub enum LogBuilder {
 
 impl LogBuilder {
     /// Creates a builder for offsets in the given span.
-    #[must_use]
     pub fn new(offsets: &Span) -> LogBuilder {
         match offsets.table() {
             Some((base, width)) => LogBuilder::Table {
@@ -61,7 +60,6 @@ impl LogBuilder {
     }
 
     /// Builds the log.
-    #[must_use]
     pub fn finish(self) -> Log {
         let mut log = Log::default();
         match self {
@@ -131,7 +129,6 @@ impl Log {
     }
 
     /// Whether several messages were seen at the offset with this index.
-    #[must_use]
     pub fn has_conflict(&self, index: u32) -> bool {
         let found = self.conflicts.binary_search_by_key(&index, |it| it.0);
         found.is_ok()
@@ -146,7 +143,6 @@ impl Log {
     }
 
     /// The index of an offset at which something was seen.
-    #[must_use]
     #[inline]
     pub fn index_of(&self, offset: i64) -> Option<u32> {
         self.offsets.index_of(offset)
@@ -154,7 +150,6 @@ impl Log {
 
     /// The number of leading records, with their message numbers, that match consecutive log
     /// entries starting at index `from`.
-    #[must_use]
     #[inline]
     pub fn in_a_row(&self, from: u32, records: &[Record], messages: &[u32]) -> usize {
         let standing = (from..).zip(self.order.get(from as usize..).unwrap_or_default());

@@ -88,49 +88,42 @@ impl Message {
     }
 
     /// Whether its producer received an acknowledgement.
-    #[must_use]
     #[inline]
     pub fn acknowledged(&self) -> bool {
         self.flags & ACKNOWLEDGED != 0
     }
 
     /// Whether a send of it definitely failed.
-    #[must_use]
     #[inline]
     pub fn failed(&self) -> bool {
         self.flags & FAILED != 0
     }
 
     /// An ok poll returned it.
-    #[must_use]
     #[inline]
     pub fn read_ok(&self) -> bool {
         self.flags & READ_OK != 0
     }
 
     /// A poll of any outcome returned it.
-    #[must_use]
     #[inline]
     pub fn read(&self) -> bool {
         self.flags & READ != 0
     }
 
     /// An ok operation sent it.
-    #[must_use]
     #[inline]
     pub fn sent_ok(&self) -> bool {
         self.flags & SENT_OK != 0
     }
 
     /// The operation that sent it.
-    #[must_use]
     #[inline]
     pub fn writer(&self) -> Option<OpId> {
         (self.writer != NONE).then_some(OpId(self.writer))
     }
 
     /// The first operation that polled it.
-    #[must_use]
     #[inline]
     pub fn first_reader(&self) -> Option<OpId> {
         (self.first_reader != NONE).then_some(OpId(self.first_reader))
@@ -154,14 +147,12 @@ pub struct KeyFacts {
 
 impl KeyFacts {
     /// The first index at which a message was seen, conflicts included; [`NONE`] if none.
-    #[must_use]
     #[inline]
     pub fn first(&self, message: &Message) -> u32 {
         self.span(message).0
     }
 
     /// The last index at which a message was seen, conflicts included; [`NONE`] if none.
-    #[must_use]
     #[inline]
     pub fn last(&self, message: &Message) -> u32 {
         self.span(message).1
@@ -176,14 +167,12 @@ impl KeyFacts {
     }
 
     /// The number of a value's message.
-    #[must_use]
     #[inline]
     pub fn find(&self, value: Value) -> Option<u32> {
         self.numbering.find(value)
     }
 
     /// The message at an index of the version order.
-    #[must_use]
     #[inline]
     pub fn at_index(&self, index: u32) -> &Message {
         &self.messages[self.log.order[index as usize] as usize]
@@ -221,7 +210,6 @@ pub struct Facts<'h> {
 
 impl<'h> Facts<'h> {
     /// Derives the facts in four scans of the records, in parallel by key.
-    #[must_use]
     pub fn derive(history: &'h History, dialect: Dialect) -> Facts<'h> {
         let shards = Shards::of(history);
         let numbered = parallel::each(shards.deal(history.keys().iter()), |keys| {
@@ -269,7 +257,6 @@ impl<'h> Facts<'h> {
 
     /// Whether a transaction wrote to the key, so that its log has control records, which no poll
     /// returns.
-    #[must_use]
     pub fn in_transactions(&self, key: KeyId) -> bool {
         let keys = self.transactional.get_or_init(|| {
             let mut keys = vec![false; self.keys.len()];
@@ -298,7 +285,6 @@ impl<'h> Facts<'h> {
 
     /// The last index of a key at which a message was read; `None` if none was. Duplicated messages
     /// are ignored, because the index at which they were read is not known here.
-    #[must_use]
     pub fn last_read(&self, key: KeyId) -> Option<u32> {
         let last = |key: &KeyFacts| {
             let read = |number: &u32| {
@@ -331,7 +317,6 @@ impl<'h> Facts<'h> {
     }
 
     /// Facts of a key.
-    #[must_use]
     #[inline]
     pub fn key(&self, key: KeyId) -> &KeyFacts {
         &self.keys[key.at()]
@@ -345,14 +330,12 @@ impl<'h> Facts<'h> {
     }
 
     /// The records of a run and their message numbers, as parallel slices.
-    #[must_use]
     #[inline]
     pub fn columns_of(&self, run: &Run) -> (&[Record], &[u32]) {
         (self.history.records(run), self.message_of.of(run))
     }
 
     /// All polled records of a key in storage order, and their message numbers.
-    #[must_use]
     #[inline]
     pub fn read_of(&self, key: KeyId) -> (&[Record], &[u32]) {
         let ([_, records], [_, numbers]) = (
@@ -363,7 +346,6 @@ impl<'h> Facts<'h> {
     }
 
     /// The number of the message at a position in a run; `None` past its end.
-    #[must_use]
     #[inline]
     pub fn message_at(&self, run: &Run, place: u32) -> Option<u32> {
         self.message_of.of(run).get(place as usize).copied()
@@ -372,7 +354,6 @@ impl<'h> Facts<'h> {
     /// Whether the operation completed ok, or is indeterminate but an ok poll read one of its
     /// messages. In the checker's own dialect, a read_uncommitted poll proves nothing about a
     /// transaction.
-    #[must_use]
     #[inline]
     pub fn must_have_committed(&self, op: OpId) -> bool {
         self.committed[op.at()]
@@ -380,7 +361,6 @@ impl<'h> Facts<'h> {
 
     /// Whether this operation's send of the record counts as written, so that it has a position in
     /// the log and can be reported as missing.
-    #[must_use]
     #[inline]
     pub fn counts_as_written(&self, id: OpId, op: &Op, record: Record) -> bool {
         match self.dialect {
@@ -392,7 +372,6 @@ impl<'h> Facts<'h> {
     }
 
     /// The index of a polled or sent record in its key's version order, if known.
-    #[must_use]
     #[inline]
     pub fn index_of(&self, key: KeyId, record: Record, number: u32) -> Option<u32> {
         if number == NONE {
@@ -533,7 +512,6 @@ pub(crate) fn idempotent(history: &History, acks: Acks) -> bool {
 }
 
 /// Whether the producer received an acknowledgement for this message.
-#[must_use]
 #[inline]
 pub fn acknowledged(op: &Op, record: Record) -> bool {
     match op.function {

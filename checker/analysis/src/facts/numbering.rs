@@ -45,13 +45,11 @@ impl Span {
     }
 
     /// The number of values added.
-    #[must_use]
     pub fn count(&self) -> usize {
         usize::try_from(self.count).unwrap_or(usize::MAX)
     }
 
     /// The base and length of a table over the span, if the values are dense enough for one.
-    #[must_use]
     pub fn table(&self) -> Option<(i64, usize)> {
         if self.count == 0 || !self.integers_only {
             return None;
@@ -80,7 +78,6 @@ pub enum Numbering {
 
 impl Numbering {
     /// Creates a numbering for values in the given span.
-    #[must_use]
     pub fn new(span: &Span) -> Numbering {
         match span.table() {
             Some((base, width)) => Numbering::Table {
@@ -92,7 +89,6 @@ impl Numbering {
     }
 
     /// An upper bound on the number of values; 0 if unknown.
-    #[must_use]
     pub fn bound(&self) -> usize {
         match self {
             Numbering::Table { numbers, .. } => numbers.len(),
@@ -117,7 +113,6 @@ impl Numbering {
     }
 
     /// The number of a value, if it has one.
-    #[must_use]
     pub fn find(&self, value: Value) -> Option<u32> {
         match self {
             Numbering::Table { base, numbers } => {

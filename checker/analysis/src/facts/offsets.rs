@@ -23,7 +23,6 @@ impl Default for Offsets {
 
 impl Offsets {
     /// Reserves room for `count` offsets in `base..base + width`.
-    #[must_use]
     #[inline]
     pub fn from_base(base: i64, width: usize, count: usize) -> Offsets {
         match u32::try_from(width) {
@@ -53,7 +52,6 @@ impl Offsets {
     }
 
     /// The offset at an index, which must exist.
-    #[must_use]
     #[inline]
     pub fn at(&self, index: u32) -> i64 {
         match self {
@@ -63,7 +61,6 @@ impl Offsets {
     }
 
     /// The last offset.
-    #[must_use]
     #[inline]
     pub fn last(&self) -> Option<i64> {
         let last = self.len().checked_sub(1)?;
@@ -77,7 +74,6 @@ impl Offsets {
     }
 
     /// The first offset above `offset`.
-    #[must_use]
     #[inline]
     pub fn after(&self, offset: i64) -> Option<i64> {
         let index = self.partition_point(|one| one <= offset);
@@ -85,7 +81,6 @@ impl Offsets {
     }
 
     /// The last offset below `offset`.
-    #[must_use]
     #[inline]
     pub fn before(&self, offset: i64) -> Option<i64> {
         let index = self.partition_point(|one| one < offset);
@@ -93,7 +88,6 @@ impl Offsets {
     }
 
     /// The index of an offset.
-    #[must_use]
     #[inline]
     pub fn index_of(&self, offset: i64) -> Option<u32> {
         let holds = |&index: &usize| index < self.len() && self.at(index as u32) == offset;

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use checker_history::random_reads::{FETCH_AT, OFFSET_FOR_EPOCH, OFFSET_FOR_TIME, RandomRead};
+use checker_history::Function;
+use checker_history::random_reads::RandomRead;
 use checker_history::{History, KeyId, OpId, Outcome, Value};
 
 /// One request, with its result if it is ok.
@@ -51,10 +52,10 @@ impl RandomReads {
     pub fn of(history: &History) -> Self {
         let mut all = Self::default();
         for one in history.observations() {
-            let list = match one.kind {
-                FETCH_AT => &mut all.fetches,
-                OFFSET_FOR_TIME => &mut all.searches,
-                OFFSET_FOR_EPOCH => &mut all.epoch_ends,
+            let list = match one.op.function {
+                Function::FetchAt => &mut all.fetches,
+                Function::OffsetForTime => &mut all.searches,
+                Function::OffsetForEpoch => &mut all.epoch_ends,
                 _ => continue,
             };
             list.extend(RandomRead::of(one.value).and_then(|value| {

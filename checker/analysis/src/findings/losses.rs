@@ -86,26 +86,22 @@ impl ProvenLosses {
     }
 
     /// Whether a message is proven lost.
-    #[must_use]
     pub fn holds(&self, key: KeyId, number: u32) -> bool {
         self.proven.contains_key(&(key, number))
     }
 
     /// The number of messages proven lost.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.proven.len()
     }
 
     /// How many of them have no excuse.
-    #[must_use]
     pub fn unexcused(&self) -> usize {
         let rulings = self.proven.values().map(|&it| self.rulings[it as usize]);
         rulings.filter(|it| *it == Ruling::Forbidden).count()
     }
 
     /// Whether no message is proven lost.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.proven.is_empty()
     }

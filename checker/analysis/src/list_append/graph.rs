@@ -33,7 +33,6 @@ pub enum Clock {
 }
 
 /// Builds the graph if it may have a cycle or is empty; otherwise returns `None`.
-#[must_use]
 pub fn build_if_cyclic(lists: &Lists, clock: Clock) -> Option<Graph> {
     let ops = lists.history.ops();
     let any = Cell::new(clock == Clock::Realtime && points::any_precedes(ops));
@@ -119,7 +118,6 @@ fn writer(lists: &Lists, key: KeyId, number: u32) -> Option<OpId> {
 }
 
 /// Converts a cycle to a finding.
-#[must_use]
 pub fn detail(lists: &Lists, cycle: &Cycle) -> Finding {
     cycle.finding(lists.history, |rel, a, b| {
         let step = match rel {

@@ -66,7 +66,6 @@ impl Demand {
     }
 
     /// Describes the requirement: the models, or the anomalies if no model was specified.
-    #[must_use]
     pub fn named(&self, between: &str) -> String {
         if self.models.is_empty() {
             format!("no {}", self.anomalies.join(&format!("{between}no ")))
@@ -77,7 +76,6 @@ impl Demand {
 
     /// The strongest tested models that no finding contradicts. Anomalies that need an order which
     /// was not required were not searched for.
-    #[must_use]
     pub fn standing(&self, found: &Findings) -> Vec<String> {
         let all = || found.forbidden().chain(found.allowed());
         let names = || all().map(|(kind, _)| kind.name());
@@ -115,13 +113,11 @@ impl Judge for Demand {
 }
 
 /// Runs every analysis.
-#[must_use]
 pub fn run<'d>(history: &History, demand: &'d Demand, options: &Options) -> Findings<'d> {
     find(&Lists::derive(history), demand, options)
 }
 
 /// Runs every analysis on facts that are already derived.
-#[must_use]
 pub fn find<'d>(lists: &Lists, demand: &'d Demand, options: &Options) -> Findings<'d> {
     let none = || Findings::new(demand, options.limit);
     let (cycles, mut findings) = parallel::both_if(

@@ -31,7 +31,6 @@ pub struct Violations {
 }
 
 /// Searches one component.
-#[must_use]
 pub fn of(component: &Component) -> Violations {
     let mut by_class = SEARCH.cycles_of(component);
     let mut by_model: Vec<Cycle> = Vec::new();

@@ -33,7 +33,6 @@ pub struct Element {
 
 impl Element {
     /// The operation that appended it.
-    #[must_use]
     pub fn writer(&self) -> Option<OpId> {
         (self.writer != NONE).then_some(OpId(self.writer))
     }
@@ -69,7 +68,6 @@ pub struct Lists<'h> {
 
 impl<'h> Lists<'h> {
     /// Derives the facts, in parallel by key.
-    #[must_use]
     pub fn derive(history: &'h History) -> Lists<'h> {
         let shards = Shards::of(history);
         let keys = parallel::each(shards.deal(history.keys().iter()), |keys| {
@@ -145,19 +143,16 @@ impl<'h> Lists<'h> {
     }
 
     /// The key's facts.
-    #[must_use]
     pub fn key(&self, key: KeyId) -> &KeyLists {
         &self.keys[key.at()]
     }
 
     /// The numbers of a run's elements.
-    #[must_use]
     pub fn numbers(&self, run: &Run) -> &[u32] {
         self.number_of.of(run)
     }
 
     /// Whether a read is a prefix of the key's longest read.
-    #[must_use]
     pub fn is_prefix(&self, run: &Run) -> bool {
         let longest = self.key(run.key).longest;
         let longest = longest.map_or(&[][..], |(_, longest)| self.numbers(&longest));
@@ -169,7 +164,6 @@ impl<'h> Lists<'h> {
 
     /// By key: the first index in the version order of an element that a failed transaction
     /// appended; [`NONE`] if there is none.
-    #[must_use]
     pub fn first_failed(&self) -> Vec<u32> {
         let mut first = vec![NONE; self.keys.len()];
         for (_, op) in self.txns().filter(|(_, op)| op.outcome == Outcome::Fail) {
@@ -184,7 +178,6 @@ impl<'h> Lists<'h> {
     }
 
     /// The number of an append's element.
-    #[must_use]
     pub fn appended(&self, run: &Run) -> u32 {
         self.number_of.of(run)[0]
     }
@@ -339,7 +332,6 @@ impl KeyLists {
 
     /// The element before an appended one; `None` for the empty list. An element that was never
     /// read came after everything that was read.
-    #[must_use]
     pub fn before(&self, number: u32) -> Option<u32> {
         match self.elements[number as usize].index {
             NONE => self.order.last().copied(),

@@ -67,7 +67,6 @@ impl Readers {
     }
 
     /// The operations that read that state, by number, in their order.
-    #[must_use]
     pub fn of_state(&self, last: Option<u32>) -> &[u32] {
         let row = row(last);
         &self.readers[self.starts[row] as usize..self.starts[row + 1] as usize]

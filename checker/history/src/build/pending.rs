@@ -3,7 +3,7 @@
 use rustc_hash::FxHashMap;
 
 use super::{Builder, Slice, in_transaction, keep};
-use crate::named::FIELDS;
+use crate::extra_fields::FIELDS;
 use crate::select::keeps_operation;
 use crate::{
     Detail, Function, History, KeyId, Moment, NO_DETAIL, Op, Outcome, Process, ProcessId, Record,

@@ -18,7 +18,6 @@ use super::parse::Parser;
 const FIRST: [&str; 6] = ["index", "time", "type", "process", "f", "value"];
 
 /// Converts an operation map to an event; `None` if it is not a map.
-#[must_use]
 pub fn event(op: &Edn) -> Option<Json> {
     let entries = match op {
         Edn::Map(entries) => entries,
@@ -71,7 +70,6 @@ fn is_over_lists(value: &Edn) -> bool {
 }
 
 /// Converts an event to an operation map; `None` if it is not an object.
-#[must_use]
 pub fn op(event: &Json) -> Option<Edn> {
     let event = event.as_object()?;
     let function = event.get("f").and_then(Json::as_str).unwrap_or("");

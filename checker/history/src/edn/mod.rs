@@ -39,13 +39,11 @@ pub enum Edn {
 
 impl Edn {
     /// A keyword.
-    #[must_use]
     pub fn keyword(name: impl Into<String>) -> Edn {
         Edn::Keyword(name.into())
     }
 
     /// The value of a keyword in a map, through tags (`#jepsen.history.Op{...}`).
-    #[must_use]
     pub fn get(&self, name: &str) -> Option<&Edn> {
         match self {
             Edn::Map(entries) => entries

@@ -20,10 +20,6 @@ pub struct SyntaxError {
     pub expected: &'static str,
 }
 
-#[doc(hidden)]
-#[deprecated = "renamed to `SyntaxError`"]
-pub type Fault = SyntaxError;
-
 /// A position in EDN text.
 #[derive(Clone, Debug)]
 pub struct Parser<'a> {
@@ -36,7 +32,6 @@ type Parse<T> = Result<T, SyntaxError>;
 
 impl<'a> Parser<'a> {
     /// Creates a parser at the start of `text`.
-    #[must_use]
     pub fn new(text: &'a [u8]) -> Parser<'a> {
         Parser {
             text,
@@ -46,13 +41,11 @@ impl<'a> Parser<'a> {
     }
 
     /// The current position, in bytes.
-    #[must_use]
     pub fn at(&self) -> usize {
         self.at
     }
 
     /// Line and column of a byte, both from 1.
-    #[must_use]
     pub fn place(&self, at: usize) -> (u64, usize) {
         let before = &self.text[..at.min(self.text.len())];
         let line = before.iter().filter(|&&byte| byte == b'\n').count() as u64 + 1;
@@ -64,7 +57,6 @@ impl<'a> Parser<'a> {
     }
 
     /// Whether an error is at the end of the input, which means that the file was truncated.
-    #[must_use]
     pub fn is_cut_off(&self, error: &SyntaxError) -> bool {
         error.at >= self.text.trim_ascii_end().len()
     }

@@ -70,7 +70,6 @@ pub(super) fn is_retriable(code: &str) -> bool {
 
 /// Kafka's name of the code that Kafka or librdkafka calls `name`. Returns `None` for any other
 /// name, such as that of a client's own timeout.
-#[must_use]
 pub fn kafka_name(name: &str) -> Option<&'static str> {
     let find = |codes: &[&'static str]| Some(codes[codes.binary_search(&name).ok()?]);
     let mut renamed = NAMES_OF_LIBRDKAFKA.into_iter();

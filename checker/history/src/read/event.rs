@@ -10,8 +10,9 @@ use serde_json::Value as Json;
 use super::scan::{Scan, Scanner, Within};
 use super::{control, micro_op};
 use crate::batch::{Batch, EventType, Head, NO_ERROR, Payload};
-use crate::named;
+use crate::extra_fields::FIELDS;
 use crate::observation::{OBSERVATION, RECOVERED};
+use crate::random_reads;
 use crate::{Detail, Function, Process, TopicState};
 
 /// Reads one line into the batch.
@@ -172,9 +173,7 @@ fn extra_field<'a>(scanner: &mut Scanner<'a>, fields: &mut Fields<'a>, name: &[u
             | b"transactional-id"
             | b"producer"
             | b"epoch-bumped"
-    ) || named::FIELDS
-        .iter()
-        .any(|field| field.name.as_bytes() == name);
+    ) || FIELDS.iter().any(|field| field.name.as_bytes() == name);
     if carries_messages && !known {
         return scanner.skip();
     }
@@ -280,6 +279,10 @@ fn function<'a>(scanner: &mut Scanner<'a>) -> Scan<(Function, &'a [u8])> {
         b"drain" => Function::Drain,
         b"audit" => Function::Audit,
         b"list-offsets" => Function::ListOffsets,
+        b"delete-records" => Function::DeleteRecords,
+        b"fetch-at" => Function::FetchAt,
+        b"offset-for-time" => Function::OffsetForTime,
+        b"offset-for-epoch" => Function::OffsetForEpoch,
         b"crash" => Function::Crash,
         _ => Function::Other,
     };
@@ -300,7 +303,7 @@ fn value_field(batch: &mut Batch, scanner: &mut Scanner, fields: &mut Fields) ->
     match (fields.kind, fields.function, fields.process) {
         // The value of an unknown function is parsed at the end, if it is an observation.
         (Some(kind), Some((function, _)), Some(process))
-            if effective_function(function, process) != Function::Other =>
+            if !effective_function(function, process).keeps_value() =>
         {
             let function = effective_function(function, process);
             fields.has_messages = function.is_data() && scanner.peek() == Some(b'[');
@@ -372,6 +375,10 @@ fn value(
         | Function::Drain
         | Function::Audit
         | Function::Crash
+        | Function::DeleteRecords
+        | Function::FetchAt
+        | Function::OffsetForTime
+        | Function::OffsetForEpoch
         | Function::Other => scanner.skip().map(|()| Payload::None),
     }
 }
@@ -392,7 +399,7 @@ fn finish(batch: &mut Batch, scanner: &Scanner, mut fields: Fields) -> Scan<()> 
         return scanner.syntax_error("the operation's name").within("f");
     };
     let process = fields.process.unwrap_or(Process::Unknown);
-    let function = effective_function(function, process);
+    let mut function = effective_function(function, process);
     if fields.has_messages && function.is_data() {
         fields.payload = Some(Payload::Data);
     } else if let Some(at) = fields.value_at {
@@ -402,24 +409,26 @@ fn finish(batch: &mut Batch, scanner: &Scanner, mut fields: Fields) -> Scan<()> 
         let mut again = scanner.moved_to(at);
         fields.payload = Some(value(batch, &mut again, kind, function).within("value")?);
     }
-    if function == Function::Other {
+    if function.keeps_value() {
         let name = String::from_utf8_lossy(name);
         let is_observation = process == Process::Sampler
             && kind != EventType::Invoke
             && [OBSERVATION, RECOVERED].contains(&&*name);
-        let known = named::operation(&name);
         let at = fields
             .value_at
-            .filter(|_| is_observation || known.is_some());
+            .filter(|_| is_observation || function != Function::Other);
         let value = at.map(|at| scanner.moved_to(at).json().within("value"));
-        let is_kept = |value: &Json| is_observation || known.is_some_and(|it| (it.accepts)(value));
-        match value.transpose()?.filter(is_kept) {
+        let is_understood = |value: &Json| {
+            is_observation || function == Function::DeleteRecords || random_reads::accepts(value)
+        };
+        match value.transpose()?.filter(is_understood) {
             Some(value) => {
                 let detail = fields.detail();
                 detail.other.insert("value".to_owned(), value);
-                detail.function_name = Some(name.into_owned());
+                detail.function_name = is_observation.then(|| name.into_owned());
             }
             None => {
+                function = Function::Other;
                 batch.count_unknown(&name);
                 if fields
                     .value_at
@@ -516,6 +525,10 @@ fn control_payload(
         | Function::Audit
         | Function::ListOffsets
         | Function::Crash
+        | Function::DeleteRecords
+        | Function::FetchAt
+        | Function::OffsetForTime
+        | Function::OffsetForEpoch
         | Function::Other => {
             unreachable!("`value` reads no tree of these, and `finish` takes that of a topic")
         }

@@ -99,7 +99,6 @@ pub enum Format {
 
 impl Format {
     /// The format that a file's extension indicates, ignoring a final `.gz` or `.zst`.
-    #[must_use]
     pub fn of(path: &Path) -> Option<Format> {
         let name = path.file_name()?.to_str()?;
         let name = name.strip_suffix(".gz").unwrap_or(name);

@@ -73,7 +73,6 @@ pub struct Scanner<'a> {
 
 impl<'a> Scanner<'a> {
     /// Creates a scanner at the start of a line.
-    #[must_use]
     pub fn new(line: &'a [u8]) -> Scanner<'a> {
         Scanner {
             line,
@@ -84,7 +83,6 @@ impl<'a> Scanner<'a> {
     }
 
     /// Creates a scanner at the start of a line within a piece of a file.
-    #[must_use]
     pub fn within(piece: &'a [u8], line: std::ops::Range<usize>) -> Scanner<'a> {
         Scanner {
             line: &piece[line.clone()],
@@ -95,13 +93,11 @@ impl<'a> Scanner<'a> {
     }
 
     /// The current position, in bytes.
-    #[must_use]
     pub fn at(&self) -> usize {
         self.at
     }
 
     /// The same line, at another position.
-    #[must_use]
     pub fn moved_to(&self, at: usize) -> Scanner<'a> {
         Scanner { at, ..*self }
     }
@@ -153,7 +149,6 @@ impl<'a> Scanner<'a> {
     }
 
     /// The bytes between an earlier position and this one.
-    #[must_use]
     pub fn since(&self, before: &Scanner) -> &'a [u8] {
         &self.line[before.at..self.at]
     }

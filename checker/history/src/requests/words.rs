@@ -9,7 +9,6 @@ const ABORTED_MAX: usize = 4;
 
 impl Request {
     /// `producer-1 to broker 2: Produce v9 (partition 0, 5 records) → offset 120`
-    #[must_use]
     pub fn sentence(&self) -> String {
         let (sender, receiver) = (self.sender(), self.receiver());
         format!(
@@ -20,7 +19,6 @@ impl Request {
     }
 
     /// The client's name.
-    #[must_use]
     pub fn sender(&self) -> String {
         match self.client.as_str() {
             "" => "a client".to_owned(),
@@ -29,14 +27,12 @@ impl Request {
     }
 
     /// `broker 2`
-    #[must_use]
     pub fn receiver(&self) -> String {
         self.broker
             .map_or("a broker".to_owned(), |id| format!("broker {id}"))
     }
 
     /// `Produce v9 (partition 0, 5 records)`
-    #[must_use]
     pub fn question(&self) -> String {
         let partition = self.key.as_ref().and_then(|key| key.rsplit_once('-'));
         let partition = partition.map(|(_, number)| format!("partition {}", clip(number, 12)));
@@ -55,7 +51,6 @@ impl Request {
     }
 
     /// `offset 120`, or the error.
-    #[must_use]
     pub fn answer(&self) -> String {
         if self.responded.is_none() {
             return "no response".to_owned();
@@ -78,7 +73,6 @@ impl Request {
     }
 
     /// Whether it got an error, or no response.
-    #[must_use]
     pub fn has_failed(&self) -> bool {
         self.responded.is_none() || self.response.error.is_some()
     }

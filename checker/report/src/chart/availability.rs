@@ -16,7 +16,6 @@ const ROW: f64 = 19.0;
 const SLIVER: f64 = 1.5;
 
 /// Draws the gaps.
-#[must_use]
 pub fn availability(time: Timeline<'_>, names: &Names<'_>, available: &Availability) -> Picture {
     let (rows, hidden) = rows(names, available);
     let floor = duration(available.floor);

@@ -18,7 +18,6 @@ const MOST_STRIPS: usize = 3;
 const MOST_LABELLED: usize = 80;
 
 /// Assigns each fault a strip, using as few as possible.
-#[must_use]
 pub fn rows(time: &Timeline<'_>) -> Vec<usize> {
     let mut busy_until = [i64::MIN; MOST_STRIPS];
     let mut rows = Vec::with_capacity(time.faults.len());
@@ -36,7 +35,6 @@ pub fn rows(time: &Timeline<'_>) -> Vec<usize> {
 }
 
 /// Height of all strips.
-#[must_use]
 pub fn height(rows: &[usize]) -> f64 {
     match rows.iter().max() {
         None => 4.0,
@@ -45,7 +43,6 @@ pub fn height(rows: &[usize]) -> f64 {
 }
 
 /// A fault's one-line tooltip.
-#[must_use]
 pub fn note(fault: &Fault, end: i64) -> String {
     let mut note = clip(&fault.label(), 80);
     if let Some(role) = &fault.role {
@@ -138,7 +135,6 @@ fn plain(scene: &mut Scene, time: &Timeline<'_>, plot: &Frame, rows: &[usize], t
 }
 
 /// The stages of a fault, as (from, until, opacity, hatched).
-#[must_use]
 pub fn stages(fault: &Fault, end: i64) -> Vec<(i64, i64, f64, bool)> {
     let mut stages = Vec::new();
     if fault.skipped {

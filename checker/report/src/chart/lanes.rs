@@ -19,13 +19,11 @@ struct Lane<'a> {
 }
 
 /// Draws phases, lanes and sightings.
-#[must_use]
 pub fn lanes(time: Timeline<'_>, sightings: &[Sighting]) -> Picture {
     titled(("faults", "The run"), time, sightings)
 }
 
 /// Like [`lanes`], with the given identifier and title.
-#[must_use]
 pub fn titled(
     (id, title): (&'static str, &str),
     time: Timeline<'_>,
@@ -241,7 +239,3 @@ fn gathered(chart: &Chart<'_>, sightings: &[Sighting]) -> Vec<(i64, String)> {
         })
         .collect()
 }
-
-#[doc(hidden)]
-#[deprecated = "renamed to `titled`"]
-pub use titled as called;

@@ -21,7 +21,6 @@ const LINES: [Line; 4] = [
 ];
 
 /// Quantiles by bin.
-#[must_use]
 pub fn quantiles(time: Timeline<'_>, bins: &Bins, latency: &Latency) -> Picture {
     let known = || latency.bins.iter().flatten();
     let low = known().map(|q| q.p50).min().unwrap_or(1_000_000);
@@ -136,7 +135,6 @@ fn spread(chart: &mut Chart<'_>, bins: &Bins, latency: &Latency) {
 const CELL: f64 = 2.5;
 
 /// Draws every operation as a marker whose shape shows its outcome.
-#[must_use]
 pub fn raw(time: Timeline<'_>, latency: &Latency) -> Picture {
     let low = latency.points.iter().map(|p| p.took).filter(|t| *t > 0);
     let high = latency.points.iter().map(|p| p.took).max();

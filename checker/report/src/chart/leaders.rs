@@ -15,7 +15,6 @@ const ROW: f64 = 19.0;
 const SLIVER: f64 = 2.0;
 
 /// Draws the strips.
-#[must_use]
 pub fn leaders(time: Timeline<'_>, names: &Names<'_>, leaders: &Leaders) -> Picture {
     let (rows, hidden) = rows(names, leaders);
     let brokers = brokers(leaders);

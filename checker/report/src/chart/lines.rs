@@ -14,7 +14,6 @@ const MOST_LINES: usize = 8;
 const DASHES: [Dash; 4] = [Dash::Solid, Dash::Long, Dash::Short, Dash::Dots];
 
 /// Sorts series by their maximum, highest first.
-#[must_use]
 pub fn worst_first(mut series: Vec<Series>) -> Vec<Series> {
     let worst = |series: &Series| {
         let values = series.1.iter().flatten().copied();
@@ -43,7 +42,6 @@ pub struct About<'a> {
 }
 
 /// Draws the first [`MOST_LINES`] series as lines.
-#[must_use]
 pub fn lines(
     time: Timeline<'_>,
     bins: &Bins,

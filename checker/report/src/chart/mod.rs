@@ -68,7 +68,6 @@ pub struct Timeline<'a> {
 
 impl Timeline<'_> {
     /// The x coordinate of a time.
-    #[must_use]
     pub fn x(&self, ns: i64) -> f64 {
         let share = ns.clamp(0, self.end) as f64 / self.end.max(1) as f64;
         LEFT + share * (WIDTH - LEFT - RIGHT)
@@ -97,7 +96,6 @@ pub struct Key {
 
 impl Key {
     /// An entry.
-    #[must_use]
     pub fn new(sample: Sample, word: impl Into<String>) -> Key {
         Key {
             sample,
@@ -131,7 +129,6 @@ pub struct Chart<'a> {
 
 impl<'a> Chart<'a> {
     /// Draws title, legend, bands, grid and axes.
-    #[must_use]
     pub fn begin(time: Timeline<'a>, head: Head<'_>) -> Chart<'a> {
         let mut scene = Scene::default();
         scene.words((4.0, 17.0), head.title, TextStyle::TITLE);
@@ -176,19 +173,16 @@ impl<'a> Chart<'a> {
     }
 
     /// The part of the picture below the labels of the bands.
-    #[must_use]
     pub fn plot(&self) -> Frame {
         self.scene.plot
     }
 
     /// The x coordinate of a time.
-    #[must_use]
     pub fn x(&self, ns: i64) -> f64 {
         self.time.x(ns)
     }
 
     /// The y coordinate of a value.
-    #[must_use]
     pub fn y(&self, value: f64) -> f64 {
         let share = self.scale.map_or(0.0, |scale| scale.share(value));
         let plot = self.plot();
@@ -196,7 +190,6 @@ impl<'a> Chart<'a> {
     }
 
     /// Finishes the picture. The clip area includes the bands' labels, which move on zoom.
-    #[must_use]
     pub fn finish(mut self, id: &'static str, title: &str, summary: String) -> Picture {
         let plot = self.scene.plot;
         let top = plot.y - bands::height(&bands::rows(&self.time));
@@ -271,7 +264,6 @@ impl<'a> Chart<'a> {
 }
 
 /// A solid line.
-#[must_use]
 pub fn line(points: &[checker_draw::Point], ink: Ink, width: f64) -> Shape {
     Shape::Path {
         parts: vec![points.to_vec()],
@@ -332,7 +324,6 @@ fn draw_legend(scene: &mut Scene, legend: &[Key], from: (f64, f64)) -> f64 {
 }
 
 /// `from 12.30 s to 14.10 s`
-#[must_use]
 pub fn span(from: i64, until: i64) -> String {
     format!("from {} to {}", moment(from), moment(until))
 }

@@ -5,7 +5,6 @@ use checker_draw::{Fill, Ink, Mark};
 use super::{Chart, Head, Key, Picture, Sample, Timeline};
 
 /// Draws title, legend, faults and the time axis.
-#[must_use]
 pub fn frame(time: Timeline<'_>) -> Picture {
     let head = Head {
         title: "Operations by client",

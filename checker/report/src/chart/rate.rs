@@ -59,7 +59,6 @@ impl Axis {
 }
 
 /// Messages acknowledged per second, and below the axis those that were not.
-#[must_use]
 pub fn written(time: Timeline<'_>, bins: &Bins, rates: &Rates) -> Picture {
     let per_second = |values: &[u64]| per_second(bins, values);
     let (ok, info, fail) = (
@@ -135,7 +134,6 @@ pub fn written(time: Timeline<'_>, bins: &Bins, rates: &Rates) -> Picture {
 }
 
 /// Messages returned by polls per second.
-#[must_use]
 pub fn read(time: Timeline<'_>, bins: &Bins, rates: &Rates) -> Picture {
     let values = per_second(bins, &rates.read);
     let high = values.iter().copied().fold(0.0, f64::max);

@@ -10,7 +10,6 @@ use crate::data::names::Names;
 use crate::data::realtime_lag::RealtimeLag;
 
 /// By partition.
-#[must_use]
 pub fn by_partition(
     time: Timeline<'_>,
     bins: &Bins,
@@ -44,7 +43,6 @@ pub fn by_partition(
 }
 
 /// By consumer.
-#[must_use]
 pub fn by_consumer(
     time: Timeline<'_>,
     bins: &Bins,

@@ -25,7 +25,6 @@ pub enum Scale {
 
 impl Scale {
     /// A linear scale with round ticks that spans 0 and all of `low..=high`.
-    #[must_use]
     pub fn linear(low: f64, high: f64) -> Scale {
         let (low, high) = (low.min(0.0), high.max(0.0));
         let span = (high - low).max(1.0);
@@ -45,7 +44,6 @@ impl Scale {
     }
 
     /// The same scale, extended down to at least `low`, with the same ticks.
-    #[must_use]
     pub fn reaching(self, low: f64) -> Scale {
         match self {
             Scale::Linear { from, to, step } => Scale::Linear {
@@ -58,7 +56,6 @@ impl Scale {
     }
 
     /// A logarithmic scale for durations of `low..=high` ns.
-    #[must_use]
     pub fn log(low: i64, high: i64) -> Scale {
         let from = 10f64.powf((low.max(1) as f64).log10().floor());
         let to = (high.max(2) as f64 * 1.15).max(from * 10.0);
@@ -66,7 +63,6 @@ impl Scale {
     }
 
     /// A value's position between the lowest (0) and the highest (1).
-    #[must_use]
     pub fn share(&self, value: f64) -> f64 {
         let share = match *self {
             Scale::Linear { from, to, .. } => (value - from) / (to - from),
@@ -76,7 +72,6 @@ impl Scale {
     }
 
     /// The values that get a grid line.
-    #[must_use]
     pub fn ticks(&self) -> Vec<f64> {
         match *self {
             Scale::Linear { from, to, step } => {
@@ -97,7 +92,6 @@ impl Scale {
     }
 
     /// A tick's label.
-    #[must_use]
     pub fn label(&self, tick: f64) -> String {
         match self {
             Scale::Linear { .. } => axis_number(tick.abs()),
@@ -107,7 +101,6 @@ impl Scale {
 }
 
 /// The ticks of the time axis: about a dozen at most.
-#[must_use]
 pub fn time_ticks(end: i64) -> Vec<i64> {
     const MS: i64 = 1_000_000;
     const S: i64 = 1_000 * MS;
@@ -146,7 +139,6 @@ pub fn time_ticks(end: i64) -> Vec<i64> {
 }
 
 /// The label of a tick on the time axis.
-#[must_use]
 pub fn time_label(ns: i64) -> String {
     if ns == 0 {
         return "0 s".to_owned();

@@ -16,7 +16,6 @@ const ROWS: [(&str, &[&str]); 4] = [
 ];
 
 /// Draws the strip.
-#[must_use]
 pub fn strip(time: Timeline<'_>, story: &Story) -> Scene {
     let present = Sample::Mark(Ink::Read, Mark::Dot);
     let absent = Sample::Mark(Ink::Alarm, Mark::Cross);

@@ -20,7 +20,6 @@ struct Layer {
 }
 
 /// Draws the stack.
-#[must_use]
 pub fn unseen(time: Timeline<'_>, bins: &Bins, names: &Names<'_>, unseen: &Unseen) -> Picture {
     let layers = layers(bins, names, unseen);
     let total: Vec<u64> = (0..bins.count)

@@ -10,7 +10,6 @@ use crate::data::names::Names;
 use crate::data::watermark::WatermarkLag;
 
 /// The lag of `list-offsets` responses behind acknowledgements.
-#[must_use]
 pub fn by_partition(
     time: Timeline<'_>,
     bins: &Bins,
@@ -61,7 +60,6 @@ pub fn by_partition(
 }
 
 /// Watermark lag of followers, by the brokers' metrics.
-#[must_use]
 pub fn by_follower(time: Timeline<'_>, bins: &Bins, series: Vec<Series>) -> Picture {
     let series = worst_first(series);
     let worst = series

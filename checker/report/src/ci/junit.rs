@@ -62,13 +62,11 @@ impl Sums {
 }
 
 /// The document for these suites, each a name and its runs.
-#[must_use]
 pub fn document(suites: &[(&str, Vec<&Digest>)]) -> String {
     of_job(suites, &|run| run.verdict != Conclusion::Valid)
 }
 
 /// The same, with a failure or an error for exactly those runs that are red.
-#[must_use]
 pub fn of_job(suites: &[(&str, Vec<&Digest>)], is_red: &dyn Fn(&Digest) -> bool) -> String {
     let (mut body, mut all, mut room) = (String::new(), Sums::default(), STORIES);
     for (suite, runs) in suites {

@@ -11,7 +11,6 @@ use super::MARK;
 pub const MOST_BYTES: usize = 60_000;
 
 /// Escapes text as one line, for use outside tables.
-#[must_use]
 pub fn prose(text: &str) -> String {
     let text = visible(text);
     let words = text.split_ascii_whitespace().enumerate();
@@ -30,13 +29,11 @@ pub fn prose(text: &str) -> String {
 }
 
 /// Escapes text for a table cell. Renderers disagree on an escaped `|`, so it becomes `¦`.
-#[must_use]
 pub fn cell(text: &str) -> String {
     prose(&text.replace('|', "¦"))
 }
 
 /// A code block, with a fence that its content cannot close.
-#[must_use]
 pub fn block(language: &'static str, text: &str) -> String {
     let fence = "`".repeat((longest_ticks(text) + 1).max(3));
     format!("{fence}{language}\n{}\n{fence}", visible(text))
@@ -61,7 +58,6 @@ fn is_plain(word: &str) -> bool {
 
 /// Joins parts, most important first, into at most [`MOST_BYTES`]. A part is included whole or
 /// omitted, so that no fence stays open. `rest` names the file that has everything.
-#[must_use]
 pub fn document(parts: &[String], rest: &'static str) -> String {
     const LAST_WORDS: usize = 200;
     let (mut text, mut left_out) = (format!("{MARK}\n"), 0);

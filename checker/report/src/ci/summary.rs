@@ -10,7 +10,6 @@ use crate::digest::{Digest, Excused};
 pub const FILE: &str = "summary.md";
 
 /// The emoji shown before a verdict.
-#[must_use]
 pub fn sign(verdict: Conclusion) -> &'static str {
     match verdict {
         Conclusion::Valid => "✅",
@@ -20,7 +19,6 @@ pub fn sign(verdict: Conclusion) -> &'static str {
 }
 
 /// The summary of one run.
-#[must_use]
 pub fn document(run: &Digest) -> String {
     let what = prose(&format!("{}, {}", run.title, run.label()));
     let mut parts = vec![

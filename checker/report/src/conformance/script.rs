@@ -116,7 +116,6 @@ enum Extent {
 }
 
 /// Where a run's folder and a bundle have the script of a case.
-#[must_use]
 pub fn script_path(case: &CaseResult) -> String {
     let is_plain = |character: char| character.is_ascii_alphanumeric() || character == '-';
     let name = case.name.replace(|character| !is_plain(character), "_");
@@ -124,7 +123,6 @@ pub fn script_path(case: &CaseResult) -> String {
 }
 
 /// The script of a failure, if it has one.
-#[must_use]
 pub fn script(case: &CaseResult) -> Option<String> {
     let reproduction = Reproduction::deserialize(&case.reproduction).ok()?;
     let (imports, client) = LIBRARY.split_once(CASE_MARK)?;

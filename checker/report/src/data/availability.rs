@@ -26,7 +26,6 @@ pub struct Gap {
 
 impl Gap {
     /// Its length in ns.
-    #[must_use]
     pub fn length(&self) -> i64 {
         self.until - self.from
     }
@@ -85,7 +84,6 @@ enum Event {
 }
 
 /// Finds the gaps of at least `floor` ns.
-#[must_use]
 pub fn availability(history: &History, bins: &Bins, floor: i64) -> Availability {
     let keys = history.keys().len();
     let mut events: Vec<Vec<(i64, Event)>> = vec![Vec::new(); keys];
@@ -216,26 +214,22 @@ fn gaps(events: &[(i64, Event)], floor: i64) -> Vec<Gap> {
 
 impl Availability {
     /// The first and the last acknowledgement of a key.
-    #[must_use]
     pub fn span(&self, key: KeyId) -> Option<(i64, i64)> {
         let times = &self.acknowledged_by_key[key.at()];
         Some((*times.first()?, *times.last()?))
     }
 
     /// Whether any send to the key was attempted.
-    #[must_use]
     pub fn wanted(&self, key: KeyId) -> bool {
         self.wanted[key.at()]
     }
 
     /// The longest gap of all keys.
-    #[must_use]
     pub fn worst(&self) -> Option<(KeyId, Gap)> {
         self.worst_within(i64::MIN, i64::MAX)
     }
 
     /// The longest gap of all keys among those that overlap `[from, until]`.
-    #[must_use]
     pub fn worst_within(&self, from: i64, until: i64) -> Option<(KeyId, Gap)> {
         let all = self.keys.iter().enumerate().flat_map(|(key, gaps)| {
             let key = KeyId(key as u32);
@@ -246,13 +240,11 @@ impl Availability {
     }
 
     /// Messages acknowledged in `[from, until]`.
-    #[must_use]
     pub fn acknowledged_within(&self, from: i64, until: i64) -> u64 {
         within(&self.acknowledged, from, until)
     }
 
     /// The impact of a fault in `[from, until]`.
-    #[must_use]
     pub fn cost(&self, from: i64, until: i64) -> Cost {
         let gaps = self.keys.iter().flatten();
         let mut recovery = Recovery::AtOnce;

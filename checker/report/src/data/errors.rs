@@ -32,7 +32,6 @@ pub struct ErrorRow {
 const MOST: usize = 60;
 
 /// Counts errors, the most frequent first.
-#[must_use]
 pub fn errors(history: &History, bins: &Bins) -> Vec<ErrorRow> {
     let mut rows: BTreeMap<(String, String), ErrorRow> = BTreeMap::new();
     for op in history.ops() {

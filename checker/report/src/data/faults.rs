@@ -46,7 +46,6 @@ pub struct Fault {
 
 impl Fault {
     /// How its kind is drawn.
-    #[must_use]
     pub fn ink(&self) -> FaultInk {
         match self.kind.as_str() {
             kind if kind.contains("partition") => FaultInk::Partition,
@@ -58,25 +57,21 @@ impl Fault {
     }
 
     /// Its start: when it took effect, or else when it was requested.
-    #[must_use]
     pub fn from(&self) -> Option<i64> {
         self.effective.or(self.asked)
     }
 
     /// Its end: when it was healed, or else the end of the run.
-    #[must_use]
     pub fn until(&self, end: i64) -> i64 {
         self.healed.or(self.verified).unwrap_or(end)
     }
 
     /// Like [`Fault::until`], but includes the verification of the healing.
-    #[must_use]
     pub fn over(&self, end: i64) -> i64 {
         self.verified.or(self.healed).unwrap_or(end)
     }
 
     /// Whether its effect was observed.
-    #[must_use]
     pub fn took_effect(&self) -> bool {
         self.effective.is_some()
     }
@@ -87,14 +82,12 @@ impl Fault {
     }
 
     /// `fault 3 (network partition)`
-    #[must_use]
     pub fn label(&self) -> String {
         fault_label(&self.number.to_string(), &self.kind)
     }
 }
 
 /// The faults of a run, in the order in which they were requested.
-#[must_use]
 pub fn faults(history: Option<&History>, verdict: Option<&Verdict>) -> Vec<Fault> {
     let mut faults = Vec::new();
     if let Some(history) = history {
@@ -187,14 +180,5 @@ fn nodes(targets: &Json) -> String {
             all.collect::<Vec<_>>().join(", ")
         }
         other => in_words(other),
-    }
-}
-
-impl Fault {
-    #[doc(hidden)]
-    #[deprecated = "renamed to `took_effect`"]
-    #[must_use]
-    pub fn bit(&self) -> bool {
-        self.took_effect()
     }
 }

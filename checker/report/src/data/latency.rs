@@ -44,7 +44,6 @@ pub struct Latency {
 }
 
 /// Computes the latencies of sends and transactions.
-#[must_use]
 pub fn latency(history: &History, bins: &Bins) -> Latency {
     let mut heard: Vec<(u32, i64)> = Vec::new();
     let mut latency = Latency::default();

@@ -25,20 +25,17 @@ pub struct Leaders {
 
 impl Leaders {
     /// Epoch changes of one key.
-    #[must_use]
     pub fn changes(&self, key: KeyId) -> u64 {
         (self.keys[key.at()].len() as u64).saturating_sub(1)
     }
 
     /// Epoch changes of all keys.
-    #[must_use]
     pub fn changes_in_all(&self) -> u64 {
         let changes = self.keys.iter().map(|terms| terms.len().saturating_sub(1));
         changes.sum::<usize>() as u64
     }
 
     /// Epoch changes observed in `[from, until]`.
-    #[must_use]
     pub fn changes_within(&self, from: i64, until: i64) -> u64 {
         let begun = self.keys.iter().flat_map(|terms| terms.iter().skip(1));
         begun
@@ -47,14 +44,12 @@ impl Leaders {
     }
 
     /// Whether any response reported a leader or an epoch.
-    #[must_use]
     pub fn known(&self) -> bool {
         self.keys.iter().any(|terms| !terms.is_empty())
     }
 }
 
 /// The verdict's terms of each key.
-#[must_use]
 pub fn leaders(history: &History, end: i64) -> Leaders {
     let watermarks = Watermarks::collect(history);
     let of_key = |key| {
@@ -76,7 +71,3 @@ pub fn leaders(history: &History, end: i64) -> Leaders {
     let keys = history.keys().iter().map(of_key).collect();
     Leaders { keys }
 }
-
-#[doc(hidden)]
-#[deprecated = "renamed to `LeaderTerm`"]
-pub type Reign = LeaderTerm;

@@ -36,7 +36,6 @@ pub struct Lookup<'a> {
 
 impl<'a> Lookup<'a> {
     /// Indexes the `wanted` operations.
-    #[must_use]
     pub fn new(history: &'a History, wanted: &[i64], end: i64) -> Lookup<'a> {
         let wanted: rustc_hash::FxHashSet<i64> = wanted.iter().copied().collect();
         let found = history.iter().filter(|(_, op)| wanted.contains(&op.index));
@@ -48,20 +47,17 @@ impl<'a> Lookup<'a> {
     }
 
     /// The operation whose completion has this index.
-    #[must_use]
     pub fn op(&self, index: i64) -> Option<&'a Op> {
         self.by_index.get(&index).map(|id| self.history.op(*id))
     }
 
     /// When the operation with this index ended.
-    #[must_use]
     pub fn time(&self, index: i64) -> Option<i64> {
         let op = self.op(index)?;
         (op.invoked.time >= 0).then(|| ended(op, self.end))
     }
 
     /// Formats the operation with this index.
-    #[must_use]
     pub fn row(&self, index: i64) -> Option<OpRow> {
         let op = self.op(index)?;
         let detail = self.history.detail(op);
@@ -159,7 +155,6 @@ fn describe(kind: RunKind, key: &str, count: u64, span: Option<(i64, i64)>) -> S
 }
 
 /// A process's display name where its role is not known.
-#[must_use]
 pub fn process(process: Process) -> String {
     match process {
         Process::Client(id) => format!("client {id}"),

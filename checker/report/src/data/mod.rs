@@ -33,7 +33,6 @@ pub struct Bins {
 
 impl Bins {
     /// Bins of a round width for a run of `end` ns, at most `limit` of them.
-    #[must_use]
     pub fn of(end: i64, limit: usize) -> Bins {
         let end = end.max(1);
         let mut width: i64 = 1_000_000;
@@ -53,26 +52,22 @@ impl Bins {
     }
 
     /// The bin of a moment.
-    #[must_use]
     pub fn at(&self, ns: i64) -> usize {
         ((ns.max(0) / self.width) as usize).min(self.count - 1)
     }
 
     /// When a bin begins.
-    #[must_use]
     pub fn start(&self, bin: usize) -> i64 {
         bin as i64 * self.width
     }
 
     /// When a bin ends. The last one ends with the run.
-    #[must_use]
     pub fn stop(&self, bin: usize) -> i64 {
         (bin as i64 + 1).saturating_mul(self.width).min(self.end)
     }
 }
 
 /// When the last event of the history happened, in ns; 0 where no event has a time.
-#[must_use]
 pub fn end_of(history: &History) -> i64 {
     let ops = history.ops().iter();
     ops.map(|op| op.invoked.time.max(op.completed.time))
@@ -84,7 +79,6 @@ pub fn end_of(history: &History) -> i64 {
 }
 
 /// When an operation completed. Open operations last until `end`.
-#[must_use]
 pub fn ended(op: &Op, end: i64) -> i64 {
     match op.outcome {
         Outcome::Open => end,

@@ -13,7 +13,6 @@ pub struct Names<'a> {
 
 impl<'a> Names<'a> {
     /// Finds short names.
-    #[must_use]
     pub fn new(keys: &'a Keys) -> Names<'a> {
         Names {
             keys,
@@ -22,19 +21,16 @@ impl<'a> Names<'a> {
     }
 
     /// The name in rows and legends.
-    #[must_use]
     pub fn short(&self, key: KeyId) -> &str {
         &self.short[key.at()]
     }
 
     /// The name as the history writes it.
-    #[must_use]
     pub fn full(&self, key: KeyId) -> &str {
         self.keys.name(key)
     }
 
     /// Sorts keys by topic, then numerically by partition.
-    #[must_use]
     pub fn sorted(&self, mut keys: Vec<KeyId>) -> Vec<KeyId> {
         keys.sort_by_cached_key(|key| order(self.keys, *key));
         keys
@@ -59,7 +55,6 @@ fn short(keys: &Keys) -> Vec<String> {
 }
 
 /// The topic, where all keys are partitions of one.
-#[must_use]
 pub fn topic(keys: &Keys) -> Option<&str> {
     let first = keys.iter().next()?;
     let (topic, _) = keys.name(first).rsplit_once('-')?;

@@ -27,9 +27,6 @@ pub struct KeyOffset {
     pub offset: i64,
 }
 
-#[doc(hidden)]
-pub use KeyOffset as Place;
-
 /// What one observer saw at one offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Cell {
@@ -99,7 +96,6 @@ impl Seen {
 type Rows = BTreeMap<Who, Seen>;
 
 /// Builds the tables for all these offsets in one pass over the history.
-#[must_use]
 pub fn orders(history: &History, places: &[KeyOffset], end: i64) -> BTreeMap<KeyOffset, Order> {
     let mut by_key: BTreeMap<KeyId, Vec<(KeyOffset, Rows)>> = BTreeMap::new();
     for place in places.iter().take(PLACES) {

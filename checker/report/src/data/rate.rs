@@ -19,14 +19,12 @@ pub struct Rates {
 
 impl Rates {
     /// Messages acknowledged, indeterminate, failed and read in the whole run.
-    #[must_use]
     pub fn totals(&self) -> [u64; 4] {
         [&self.ok, &self.info, &self.fail, &self.read].map(|bins| bins.iter().sum())
     }
 }
 
 /// Counts every message of the history into its bin.
-#[must_use]
 pub fn rates(history: &History, bins: &Bins) -> Rates {
     let empty = || vec![0; bins.count];
     let mut rates = Rates {

@@ -23,7 +23,6 @@ pub struct RealtimeLag {
 }
 
 /// Computes the lag by key and by consumer.
-#[must_use]
 pub fn realtime_lag(history: &History, bins: &Bins) -> RealtimeLag {
     let mut keys = vec![vec![None; bins.count]; history.keys().len()];
     let mut processes: FxHashMap<ProcessId, Worst> = FxHashMap::default();

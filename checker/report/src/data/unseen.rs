@@ -18,13 +18,11 @@ pub struct Unseen {
 
 impl Unseen {
     /// Messages acknowledged in the whole run.
-    #[must_use]
     pub fn acknowledged_in_all(&self) -> u64 {
         self.acknowledged.iter().sum()
     }
 
     /// Messages acknowledged and never read.
-    #[must_use]
     pub fn never_in_all(&self) -> u64 {
         self.never.iter().sum()
     }
@@ -33,7 +31,6 @@ impl Unseen {
 const NEVER: i64 = i64::MAX;
 
 /// Follows every acknowledged message until its first read.
-#[must_use]
 pub fn unseen(history: &History, bins: &Bins) -> Unseen {
     let keys = history.keys().len();
     // When each message was acknowledged, and when it was first read.

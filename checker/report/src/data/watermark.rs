@@ -29,7 +29,6 @@ pub struct WatermarkLag {
 const ABSURD: i64 = 1 << 40;
 
 /// Compares each response with what had been acknowledged before its request.
-#[must_use]
 pub fn lag(history: &History, bins: &Bins) -> WatermarkLag {
     let acknowledged = acknowledged_ends(history, bins);
     let mut lag = WatermarkLag {

@@ -47,7 +47,6 @@ impl Excused {
     }
 
     /// `Excused by the settings or the protocol, in 1 run (seed 5): 20 lost-write findings.`
-    #[must_use]
     pub fn sentence(&self) -> Option<String> {
         let mut findings = Vec::from_iter(&self.findings);
         findings.sort_by_key(|(name, _)| glossary::severity(name));
@@ -71,7 +70,6 @@ impl Excused {
     }
 
     /// [`Excused::sentence`], and a line for each reason for which findings were accepted.
-    #[must_use]
     pub fn lines(&self) -> Vec<String> {
         let accepted = self.accepted.iter().map(|(reason, runs)| {
             format!("Accepted, in {}: {reason}", plural(*runs, "run", "runs"))

@@ -41,7 +41,6 @@ fn millis(ns: i64) -> u64 {
 }
 
 /// The start and end of the main phase, or of the whole history if it has none.
-#[must_use]
 pub fn main_phase(history: &History) -> (i64, i64) {
     let phases = history.phases.iter();
     let from_main = phases.skip_while(|phase| phase.name != "main");
@@ -52,7 +51,6 @@ pub fn main_phase(history: &History) -> (i64, i64) {
 
 impl Figures {
     /// Measures a history.
-    #[must_use]
     pub fn of(history: &History) -> Figures {
         let end = end_of(history);
         let gaps = availability(history, &Bins::of(end, 2), GAP_FLOOR);

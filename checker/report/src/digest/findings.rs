@@ -35,13 +35,11 @@ pub struct Finding {
 
 impl Finding {
     /// `Lost writes: 40`
-    #[must_use]
     pub fn heading(&self) -> String {
         format!("{}: {}", glossary::title(&self.name), count(self.total))
     }
 
     /// The first witness and the story, as lines of text.
-    #[must_use]
     pub fn text(&self) -> String {
         format!("{}\n{}", self.first, self.story.join("\n"))
     }
@@ -136,13 +134,4 @@ fn operation(lookup: &Lookup<'_>, index: i64) -> Option<String> {
         op.invoked, op.process, op.function, op.outcome, op.took, op.did, op.error
     );
     Some(line.trim_end().to_owned())
-}
-
-impl Finding {
-    #[doc(hidden)]
-    #[deprecated = "renamed to `text`"]
-    #[must_use]
-    pub fn told(&self) -> String {
-        self.text()
-    }
 }

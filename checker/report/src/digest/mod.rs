@@ -99,7 +99,6 @@ pub struct Digest {
 
 impl Digest {
     /// Builds a digest from a run's folder name, `run.json`, verdict and history.
-    #[must_use]
     pub fn of(
         name: &str,
         run: &Json,
@@ -166,13 +165,11 @@ impl Digest {
     }
 
     /// Whether it counts as valid only because its hunt knew all its findings.
-    #[must_use]
     pub fn has_only_known_findings(&self) -> bool {
         self.verdict == Conclusion::Valid && !self.known.is_empty()
     }
 
     /// The incidents as plain text.
-    #[must_use]
     pub fn incidents_text(&self) -> String {
         let incidents = self.incidents.iter();
         let text =
@@ -181,7 +178,6 @@ impl Digest {
     }
 
     /// `seed 42`, or the folder's name where there is no seed.
-    #[must_use]
     pub fn label(&self) -> String {
         match (self.seed, self.name.as_str()) {
             (Some(seed), _) => format!("seed {seed}"),
@@ -232,7 +228,6 @@ fn title<'a>(setting: impl Fn(&str) -> &'a Json) -> String {
 }
 
 /// Formats a timestamp for a digest, so that text order is chronological order.
-#[must_use]
 pub fn stamp(moment: jiff::Timestamp) -> String {
     moment.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
 }

@@ -24,7 +24,6 @@ pub struct Accounts {
 }
 
 /// Builds the section.
-#[must_use]
 pub fn accounts(facts: &Facts<'_>) -> Accounts {
     let Some((verdict, messages)) = facts.verdict.and_then(|it| Some((it, it.messages?))) else {
         return Accounts::default();

@@ -68,7 +68,6 @@ pub struct Attention {
 
 impl Attention {
     /// Operations that the cards name.
-    #[must_use]
     pub fn operations(&self) -> Vec<i64> {
         let all = self.cards.iter().flat_map(|card| &card.operations);
         all.copied().collect()
@@ -83,7 +82,6 @@ const FURTHER: usize = 4_000_000;
 const WEAK: usize = 40;
 
 /// Builds the section.
-#[must_use]
 pub fn attention(facts: &Facts<'_>, orders: &Orders) -> Attention {
     let Some(verdict) = facts.verdict else {
         return Attention {
@@ -261,7 +259,6 @@ fn row(facts: &Facts<'_>, name: &str, one: &Json) -> WitnessRow {
 }
 
 /// Labels of the faults in effect at a moment.
-#[must_use]
 pub fn at(facts: &Facts<'_>, time: i64) -> String {
     let labels: Vec<String> = facts
         .faults

@@ -35,7 +35,6 @@ pub struct BrokerView {
 const NOTABLE: usize = 40;
 
 /// Builds the section.
-#[must_use]
 pub fn brokers(facts: &Facts<'_>) -> Vec<BrokerView> {
     let moments = moments(facts);
     let logs = facts.folder.logs.iter();

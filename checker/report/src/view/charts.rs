@@ -40,7 +40,6 @@ pub struct Charts {
 const ROWS: usize = 40;
 
 /// Builds the section.
-#[must_use]
 pub fn charts(end: i64, faults: &[Fault], pictures: &[Picture]) -> Charts {
     Charts {
         all: pictures.iter().map(view).collect(),

@@ -47,7 +47,6 @@ pub struct Confidence {
 }
 
 /// Builds the section.
-#[must_use]
 pub fn confidence(facts: &Facts<'_>) -> Confidence {
     let criteria = facts.verdict.iter().flat_map(|verdict| &verdict.criteria);
     Confidence {

@@ -126,7 +126,6 @@ fn evidence(guarantee: Guarantee, a: &Amounts) -> (String, bool) {
 }
 
 /// Builds the section.
-#[must_use]
 pub fn guarantees(facts: &Facts<'_>) -> Guarantees {
     let amounts = amounts(facts);
     let all = anomalies::ALL.iter();

@@ -55,7 +55,6 @@ const KNOWN: [(&str, &str); 6] = [
 ];
 
 /// Builds the first section.
-#[must_use]
 pub fn head(facts: &Facts<'_>) -> Head {
     let word = facts.verdict.map(|verdict| verdict.verdict.word());
     let known = word.and_then(|word| KNOWN.iter().find(|(known, _)| *known == word));
@@ -235,7 +234,6 @@ fn worst_gap(facts: &Facts<'_>) -> (String, String, bool) {
 }
 
 /// How many distinct messages are missing, and whether all of them are listed.
-#[must_use]
 pub fn missing(facts: &Facts<'_>) -> (u64, bool) {
     let Some(verdict) = facts.verdict else {
         return (0, true);

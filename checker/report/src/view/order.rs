@@ -48,7 +48,6 @@ const PER_TYPE: usize = 8;
 
 impl Orders {
     /// Builds the tables for the offsets of stories and witnesses.
-    #[must_use]
     pub fn gather(facts: &Facts<'_>) -> Orders {
         let Some(verdict) = facts.verdict else {
             return Orders {
@@ -76,14 +75,12 @@ impl Orders {
     }
 
     /// The table around an offset of a key.
-    #[must_use]
     pub fn at(&self, facts: &Facts<'_>, key: &str, offset: Option<i64>) -> OrderView {
         let order = place(facts, key, offset).and_then(|place| self.found.get(&place));
         order.map(|order| view(key, order)).unwrap_or_default()
     }
 
     /// The table around the offset that a witness names.
-    #[must_use]
     pub fn of(&self, facts: &Facts<'_>, witness: &Json) -> OrderView {
         let order = place_of(facts, witness).and_then(|place| self.found.get(&place));
         let key = witness.get("key").map_or_else(String::new, in_words);

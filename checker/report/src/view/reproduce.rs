@@ -57,7 +57,6 @@ const FILES: [(&str, &str); 9] = [
 ];
 
 /// Builds the section.
-#[must_use]
 pub fn reproduce(facts: &Facts<'_>) -> Reproduce {
     let mut settings = Vec::new();
     let config = Json::Object(facts.history.config.clone());

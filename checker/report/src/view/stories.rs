@@ -80,7 +80,6 @@ pub struct Stories {
 
 impl Stories {
     /// Operations that the stories name.
-    #[must_use]
     pub fn operations(&self) -> Vec<i64> {
         let all = self.chapters.iter().flat_map(|chapter| &chapter.operations);
         all.copied().collect()
@@ -95,7 +94,6 @@ const PICTURES: usize = 8;
 const EVIDENCE: usize = 60;
 
 /// Builds the section.
-#[must_use]
 pub fn stories(facts: &Facts<'_>, orders: &Orders) -> Stories {
     let mut by_type: BTreeMap<(usize, &str), Vec<&Story>> = BTreeMap::new();
     for story in facts.verdict.iter().flat_map(|verdict| &verdict.stories) {

@@ -46,7 +46,6 @@ pub struct AvailabilityTable {
 }
 
 /// Builds the table of faults.
-#[must_use]
 pub fn availability(facts: &Facts<'_>) -> AvailabilityTable {
     let names = Names::new(facts.keys());
     let rows = facts.faults.iter().take(DRAWN).map(|fault| {
@@ -150,7 +149,6 @@ pub struct ErrorTable {
 }
 
 /// Builds the table of errors.
-#[must_use]
 pub fn errors(facts: &Facts<'_>) -> ErrorTable {
     let rows: Vec<ErrorView> = facts
         .errors

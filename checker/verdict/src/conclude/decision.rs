@@ -12,7 +12,6 @@ use crate::{Conclusion, Criterion, application, asked, messages, reasons, testbe
 
 /// Whether a correct cluster can show this anomaly in a run that was interrupted, and so had less
 /// time to recover. A dead broker or a missed failover is a failure even then.
-#[must_use]
 pub fn needs_whole_run(kind: Kind) -> bool {
     let is_proven_at_once = matches!(
         kind,

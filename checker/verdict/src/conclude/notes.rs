@@ -3,7 +3,7 @@
 use checker_analysis::acknowledges_one_copy;
 use checker_analysis::excuses::Excuse;
 use checker_analysis::profile::{self, Allowed, AppliedProfile, Profile};
-use checker_analysis::read_skew::{Looked, OPERATIONS_MAX};
+use checker_analysis::read_skew::{OPERATIONS_MAX, SearchExtent};
 use checker_analysis::{Evidence, Findings, Kind};
 use checker_base::text::{as_clause, clip, plural, visible};
 use checker_history::declarations::{SEARCH_TOLERANCE, VISIBILITY_DELAY};
@@ -258,11 +258,11 @@ fn without_epochs(evidence: &Evidence) -> Option<String> {
 /// A note on cycle searches that were limited or skipped because of a bound.
 fn skipped_searches(evidence: &Evidence) -> Option<String> {
     let how = match evidence.read_skew {
-        Looked::Throughout => return None,
-        Looked::Within => {
+        SearchExtent::Throughout => return None,
+        SearchExtent::Within => {
             "were searched for up to a limit, so there may be more cycles, or shorter cycles"
         }
-        Looked::Not => &format!(
+        SearchExtent::Not => &format!(
             "were not searched for, because there are more than {OPERATIONS_MAX} operations"
         ),
     };

@@ -29,15 +29,10 @@ struct UnrealError {
 
 impl UnrealError {
     fn of(step: &NemesisStep) -> Option<Self> {
-        let wire = &step.value["wire"];
-        let request = wire["request"].as_str()?;
-        let code = match InjectedCode::deserialize(&step.value["injected-code"]) {
-            Ok(code) if code.sent_by_kafka => return None,
-            Ok(code) => code.name,
-            Err(_) => of_earlier_release(request, wire["lie"].as_str()?)?.to_owned(),
-        };
-        let request = request.to_owned();
-        Some(Self { request, code })
+        let request = step.value["wire"]["request"].as_str()?.to_owned();
+        let injected = InjectedCode::deserialize(&step.value["injected-code"]).ok()?;
+        let code = injected.name;
+        (!injected.sent_by_kafka).then_some(Self { request, code })
     }
 
     fn warning(&self, first: &Fault) -> String {
@@ -48,15 +43,6 @@ impl UnrealError {
             clip(&self.request, NAME_MAX),
             clip(&self.code, NAME_MAX)
         )
-    }
-}
-
-/// Histories of releases up to 0.1.2 lack `injected-code`. These were their only such codes.
-fn of_earlier_release(request: &str, error: &str) -> Option<&'static str> {
-    match (request, error) {
-        ("fetch" | "replica-fetch", "timed-out") => Some("REQUEST_TIMED_OUT"),
-        ("fetch", "too-few-replicas") => Some("NOT_ENOUGH_REPLICAS_AFTER_APPEND"),
-        _ => None,
     }
 }
 

@@ -50,7 +50,6 @@ pub struct Rule {
 
 impl Rule {
     /// The rules of this release.
-    #[must_use]
     pub fn all() -> Vec<Self> {
         let without_conditions = |name| Self {
             name,
@@ -85,19 +84,16 @@ impl Fingerprint {
     }
 
     /// Whether the evidence tells its bug from others with the same anomaly.
-    #[must_use]
     pub fn is_specific(&self) -> bool {
         self.names_cause || self.exception.is_some()
     }
 
     /// Whether both are the identity of one bug, as their texts are.
-    #[must_use]
     pub fn is_same_as(&self, other: &Self) -> bool {
         self.to_string() == other.to_string()
     }
 
     /// Its text, with a warning if it is not specific.
-    #[must_use]
     pub fn with_caveat(&self) -> String {
         match self.is_specific() {
             true => self.to_string(),

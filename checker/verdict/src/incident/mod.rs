@@ -149,7 +149,6 @@ pub struct Step {
 
 impl Step {
     /// `time` is in ns.
-    #[must_use]
     pub fn at(time: i64, says: String) -> Self {
         let time = Some(time);
         Self { time, says }
@@ -161,13 +160,11 @@ impl Incident {
     pub const MAX: usize = 50;
 
     /// The story, its likely cause and its evidence, as lines of plain text.
-    #[must_use]
     pub fn lines(&self) -> Vec<String> {
         self.lines_quoting(&[])
     }
 
     /// The same with the quotes from the logs, which are not meant for files that get published.
-    #[must_use]
     pub fn lines_with_logs(&self) -> Vec<String> {
         self.lines_quoting(&self.log_lines)
     }
@@ -199,7 +196,6 @@ impl Incident {
     }
 
     /// The heading of the lines that are quoted from logs.
-    #[must_use]
     pub fn heading_of_log_lines(&self) -> &'static str {
         match self.client_log {
             Some(_) => "From the logs",
@@ -208,7 +204,6 @@ impl Incident {
     }
 
     /// What is known about its cause, as labelled sentences.
-    #[must_use]
     pub fn cause(&self) -> Vec<(&'static str, String)> {
         let fingerprint = self.fingerprint.as_ref().map(Fingerprint::with_caveat);
         let mut parts = vec![
@@ -234,7 +229,6 @@ impl Incident {
     }
 
     /// Whether a finding of this type is among its evidence.
-    #[must_use]
     pub fn has(&self, anomaly: &str) -> bool {
         self.anomalies().any(|name| name == anomaly)
     }

@@ -44,13 +44,11 @@ pub struct Session {
 
 impl Session {
     /// Creates a session that keeps the whole history, so that it can give a verdict.
-    #[must_use]
     pub fn new(options: Options) -> Session {
         Session::with(options, usize::MAX)
     }
 
     /// Creates a watch-only session that remembers at most `messages_per_key` messages per key.
-    #[must_use]
     pub fn watching(options: Options, messages_per_key: usize) -> Session {
         Session::with(options, messages_per_key.max(1))
     }
@@ -58,7 +56,6 @@ impl Session {
     /// Also checks the whole history from time to time, which raises alarms for every anomaly that
     /// a run can prove before its end. This needs events with times, and ends when the history
     /// takes 256 MiB.
-    #[must_use]
     pub fn with_full_checks(self) -> Session {
         Session {
             so_far: Some(SoFar::default()),
@@ -151,7 +148,6 @@ impl Session {
     }
 
     /// The first alarm that the profile forbids.
-    #[must_use]
     pub fn violation(&self) -> Option<&Alarm> {
         self.violation.as_ref()
     }
@@ -170,7 +166,6 @@ impl Session {
 
     /// Describes what was not checked because the window was too small. If this is `Some` and there
     /// is no violation, the result is *unknown*.
-    #[must_use]
     pub fn unchecked(&self) -> Option<String> {
         self.watch.unchecked()
     }

@@ -33,7 +33,6 @@ pub struct Alarm {
 
 impl Alarm {
     /// What was seen, in words.
-    #[must_use]
     pub fn sentence(&self) -> String {
         let Self { key, value, op, .. } = self;
         let of_message = || format!("message {value} in partition {key} (operation {op})");

@@ -81,7 +81,6 @@ pub struct Timer {
 }
 
 impl Timer {
-    #[must_use]
     pub fn new(name: &str, range: RangeInclusive<u64>) -> Self {
         Self {
             name: name.to_owned(),
@@ -92,7 +91,6 @@ impl Timer {
         }
     }
 
-    #[must_use]
     pub fn short_up_to(self, most: u64) -> Self {
         Self {
             most_if_short: Some(most),
@@ -121,13 +119,11 @@ impl Default for Speed {
 }
 
 impl Speed {
-    #[must_use]
     pub fn slowest_ms(self) -> u64 {
         self.failover_ms.max(self.isr_shrink_ms)
     }
 
     /// After this many seconds of an outage, the cluster is not going to make progress.
-    #[must_use]
     pub fn failover_limit(self) -> u64 {
         /// Clients need this long to give up on a broker, and to find the next.
         const CLIENT_TIMEOUT_MS: u64 = 12_000;
@@ -183,7 +179,6 @@ impl Draw<'_> {
     }
 
     /// The share of plans that get a setting which makes the brokers use their disks in more ways.
-    #[must_use]
     pub fn share_of_disk_work(&self, usual_percent: u32) -> u32 {
         match self.theme {
             Theme::DiskPoints | Theme::CrashRecovery => usual_percent.max(40),
@@ -193,20 +188,17 @@ impl Draw<'_> {
     }
 
     /// The share of plans that get a setting for which a dense plan has up to so many draws.
-    #[must_use]
     pub fn share_after_draws(&self, usual_percent: u32, draws: u32) -> u32 {
         let draws = if self.is_dense { draws } else { 1 };
         let missed = (0..draws).fold(100, |missed, _| missed * (100 - usual_percent) / 100);
         100 - missed
     }
 
-    #[must_use]
     pub fn is_free(&self, flag: &Definition) -> bool {
         !self.fixed.contains(&flag.name)
     }
 
     /// Whether the plan or the user turns a switch on.
-    #[must_use]
     pub fn is_on(&self, flag: &Flag<bool>) -> bool {
         self.plan.get(flag) || self.given.get(flag)
     }

@@ -144,7 +144,6 @@ pub enum Shrink {
 
 impl Flag<bool> {
     /// A flag without a value, off by default.
-    #[must_use]
     pub const fn switch(name: &'static str) -> Self {
         let mut flag = Self::parsed(name, "").default("false");
         flag.definition.syntax = Syntax::Switch;
@@ -154,7 +153,6 @@ impl Flag<bool> {
 
 impl<R: Arity<Duration>> Flag<Duration, R> {
     /// A duration with a unit, or a number of the unit that `limits` name.
-    #[must_use]
     pub const fn duration(name: &'static str, limits: Limits) -> Self {
         let mut flag = match limits.unit() {
             Unit::Milliseconds => {
@@ -173,7 +171,6 @@ impl<R: Arity<Duration>> Flag<Duration, R> {
     }
 
     /// Histories have always had its number as a string.
-    #[must_use]
     pub const fn recorded_as_text(mut self) -> Self {
         self.definition.is_recorded_as_text = true;
         self
@@ -181,7 +178,6 @@ impl<R: Arity<Duration>> Flag<Duration, R> {
 }
 
 impl<R: Arity<PathBuf>> Flag<PathBuf, R> {
-    #[must_use]
     pub const fn path(name: &'static str, value_name: &'static str) -> Self {
         let mut flag = Self::text(name, value_name, |text| Ok(text.into()));
         flag.parser = |_| ValueParser::path_buf();
@@ -191,7 +187,6 @@ impl<R: Arity<PathBuf>> Flag<PathBuf, R> {
 
 impl<T: Clone + Send + Sync + 'static, R: Arity<T>> Flag<T, R> {
     /// A flag with its own parser, whose error says what is wrong and how to fix it.
-    #[must_use]
     pub const fn text(
         name: &'static str,
         value_name: &'static str,
@@ -228,7 +223,6 @@ impl<T: Clone + Send + Sync + 'static, R: Arity<T>> Flag<T, R> {
     }
 
     /// A flag whose type parses and prints itself.
-    #[must_use]
     pub const fn parsed(name: &'static str, value_name: &'static str) -> Self
     where
         T: FromStr<Err: Display> + Display,
@@ -238,7 +232,6 @@ impl<T: Clone + Send + Sync + 'static, R: Arity<T>> Flag<T, R> {
     }
 
     /// A whole number from `least` to `most`.
-    #[must_use]
     pub const fn number(name: &'static str, value_name: &'static str, least: i64, most: i64) -> Self
     where
         T: FromStr<Err: Display> + Display + TryFrom<i64, Error: std::error::Error + Send + Sync>,
@@ -253,7 +246,6 @@ impl<T: Clone + Send + Sync + 'static, R: Arity<T>> Flag<T, R> {
     }
 
     /// One of the variants of an enum.
-    #[must_use]
     pub const fn choice(name: &'static str, value_name: &'static str) -> Self
     where
         T: ValueEnum,
@@ -264,54 +256,46 @@ impl<T: Clone + Send + Sync + 'static, R: Arity<T>> Flag<T, R> {
     }
 
     /// How a value is written on a command line. A flag that is drawn needs this.
-    #[must_use]
     pub const fn shown(mut self, show: fn(&T) -> String) -> Self {
         self.show = Some(show);
         self
     }
 
-    #[must_use]
     pub const fn default(mut self, text: &'static str) -> Self {
         self.definition.default = Some(text);
         self
     }
 
     /// Makes it one of the common flags, which `-h` shows with this text.
-    #[must_use]
     pub const fn brief(mut self, text: &'static str) -> Self {
         self.definition.brief = Some(text);
         self
     }
 
     /// Anything else that clap must know, such as conflicts with other flags.
-    #[must_use]
     pub const fn customized(mut self, customize: fn(Arg) -> Arg) -> Self {
         self.definition.customize = customize;
         self
     }
 
     /// Gives it [`Scope::Cluster`]. A hunt needs all such flags.
-    #[must_use]
     pub const fn of_cluster(mut self) -> Self {
         self.definition.scope = Scope::Cluster;
         self.in_hunts(InHunts::Anywhere)
     }
 
     /// Gives it [`Scope::Invocation`].
-    #[must_use]
     pub const fn of_invocation(mut self) -> Self {
         self.definition.scope = Scope::Invocation;
         self
     }
 
-    #[must_use]
     pub const fn in_hunts(mut self, place: InHunts) -> Self {
         self.definition.in_hunts = place;
         self
     }
 
     /// What a cluster must have for a hunt to draw it.
-    #[must_use]
     pub const fn needs(mut self, needs: &'static [Need]) -> Self {
         self.definition.needs = needs;
         self
@@ -319,7 +303,6 @@ impl<T: Clone + Send + Sync + 'static, R: Arity<T>> Flag<T, R> {
 
     /// How a hunt draws it for each run, unless the user gives it. The function sees the flags
     /// before it in the list. `range` tells users what it draws, such as `1 to 9` or `all, 1 or 0`.
-    #[must_use]
     pub const fn drawn(mut self, range: &'static str, draw: fn(&mut Draw<'_>, &mut Rng)) -> Self {
         self.definition.draw = Some(draw);
         self.drawn_elsewhere(range)
@@ -327,7 +310,6 @@ impl<T: Clone + Send + Sync + 'static, R: Arity<T>> Flag<T, R> {
 
     /// Like [`Flag::drawn`], for a setting that needs a cluster of its own. Consecutive seeds share
     /// it.
-    #[must_use]
     pub const fn drawn_per_cluster(
         mut self,
         range: &'static str,
@@ -338,7 +320,6 @@ impl<T: Clone + Send + Sync + 'static, R: Arity<T>> Flag<T, R> {
     }
 
     /// A hunt draws it together with another flag, or with the faults.
-    #[must_use]
     pub const fn drawn_elsewhere(mut self, range: &'static str) -> Self {
         self.definition.drawn_range = Some(range);
         if matches!(self.definition.in_hunts, InHunts::Nowhere) {
@@ -349,20 +330,16 @@ impl<T: Clone + Send + Sync + 'static, R: Arity<T>> Flag<T, R> {
 
     /// The random numbers that it is drawn from. With a number that no other flag has, it leaves
     /// the rest of each seed's plan as it is.
-    #[must_use]
     pub const fn in_stream(mut self, number: u32) -> Self {
         self.definition.stream = number;
         self
     }
 
-    #[must_use]
     pub const fn shrunk(mut self, how: Shrink) -> Self {
         self.definition.shrink = how;
         self
     }
 
-    #[doc(hidden)]
-    #[must_use]
     pub const fn documented(mut self, section: Section, help: &'static str) -> Self {
         (self.definition.section, self.definition.help) = (section, help);
         self
@@ -385,24 +362,20 @@ impl<T, R> Deref for Flag<T, R> {
 
 impl Definition {
     /// Its default as on a command line, unless that depends on other flags.
-    #[must_use]
     pub fn default_text(&self) -> Option<&'static str> {
         self.default
     }
 
-    #[must_use]
     pub fn is_switch(&self) -> bool {
         self.syntax == Syntax::Switch
     }
 
     /// Whether its value is the command line of a user's program.
-    #[must_use]
     pub fn is_command(&self) -> bool {
         self.value_name == COMMAND
     }
 
     /// The durations that it takes, if it takes one.
-    #[must_use]
     pub fn duration_limits(&self) -> Option<Limits> {
         match self.syntax {
             Syntax::Duration(limits) => Some(limits),
@@ -411,7 +384,6 @@ impl Definition {
     }
 
     /// A help text for it, which says what a bare number counts if it takes a duration.
-    #[must_use]
     pub fn help_with_unit(&self, help: &str) -> String {
         match self.duration_limits() {
             Some(limits) => limits.unit().explained_in(help),
@@ -420,7 +392,6 @@ impl Definition {
     }
 
     /// A value in the one spelling that histories have: a duration is a number without a unit.
-    #[must_use]
     pub fn canonical(&self, text: &str) -> String {
         let unit = self.duration_limits().map(|limits| limits.unit());
         let bare = unit.and_then(|unit| Some(unit.bare(unit.parse(text).ok()?)));

@@ -12,12 +12,10 @@ use crate::program;
 /// see [`Flags::recorded`].
 #[derive(Clone, Debug, Default, Serialize)]
 #[serde(transparent)]
-#[non_exhaustive]
 pub struct Flags(pub BTreeMap<String, Json>, #[serde(skip)] Settings);
 
 impl Flags {
     /// `recorded` are the flags that the history has under their own names.
-    #[must_use]
     pub fn new<'a>(settings: Settings, recorded: impl Iterator<Item = &'a Definition>) -> Self {
         let mut view = BTreeMap::new();
         for setting in recorded.flat_map(|flag| settings.in_force(flag)) {
@@ -33,25 +31,21 @@ impl Flags {
     }
 
     /// The value of a flag, or its default.
-    #[must_use]
     pub fn get<T: Clone + Send + Sync + 'static, R: Arity<T>>(&self, flag: &Flag<T, R>) -> R {
         self.1.get(flag)
     }
 
-    #[must_use]
     pub fn settings(&self) -> &Settings {
         &self.1
     }
 
     /// [`Flags::get`] without a copy.
-    #[must_use]
     pub fn text(&self, flag: &Optional<String>) -> Option<&str> {
         self.1.text(flag)
     }
 
     /// The flags that the history has under their own names. Leaving out those at their defaults
     /// means that a new flag changes neither existing histories nor the setup of existing runs.
-    #[must_use]
     pub fn recorded(&self) -> &BTreeMap<String, Json> {
         &self.0
     }

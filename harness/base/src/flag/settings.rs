@@ -77,12 +77,10 @@ impl Setting {
     }
 
     /// See [`Definition::canonical`].
-    #[must_use]
     pub fn canonical_text(&self) -> String {
         self.flag.canonical(&self.text)
     }
 
-    #[must_use]
     pub fn is(&self, flag: &Definition) -> bool {
         self.flag.name == flag.name
     }
@@ -140,7 +138,6 @@ impl Settings {
     }
 
     /// The value in force: the derived one, the given one, or the default.
-    #[must_use]
     pub fn get<T: Clone + Send + Sync + 'static, R: Arity<T>>(&self, flag: &Flag<T, R>) -> R {
         let values = self.in_force(flag).into_iter();
         let mut values = Vec::from_iter(values.filter_map(|it| it.value.downcast_ref().cloned()));
@@ -151,14 +148,12 @@ impl Settings {
     }
 
     /// [`Settings::get`] without a copy.
-    #[must_use]
     pub fn text(&self, flag: &Optional<String>) -> Option<&str> {
         let setting = self.in_force(flag).pop()?;
         setting.value.downcast_ref().map(String::as_str)
     }
 
     /// The derived values of a flag, or else the given ones.
-    #[must_use]
     pub fn in_force(&self, flag: &Definition) -> Vec<&Setting> {
         match self.derived.get(flag.name) {
             Some(derived) => derived.iter().collect(),
@@ -167,7 +162,6 @@ impl Settings {
     }
 
     /// Whether the flag was given, even if with its default value.
-    #[must_use]
     pub fn is_given(&self, flag: &Definition) -> bool {
         self.iter().any(|it| it.is(flag))
     }
@@ -178,7 +172,6 @@ impl Settings {
     }
 
     /// The given settings, as on a command line.
-    #[must_use]
     pub fn words(&self) -> Vec<String> {
         self.iter().map(Setting::to_string).collect()
     }

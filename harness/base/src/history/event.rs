@@ -47,6 +47,9 @@ pub struct Polled {
     pub offset: i64,
     /// The value, or why the payload is corrupt.
     pub value: Result<i64, String>,
+    /// The payload lacks this run's identity.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_foreign: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -80,7 +83,6 @@ pub struct Event {
 }
 
 impl Event {
-    #[must_use]
     pub fn new(process: Process, kind: Kind, f: &'static str, value: Value) -> Self {
         Self {
             process,
@@ -92,14 +94,12 @@ impl Event {
         }
     }
 
-    #[must_use]
     pub fn with_error(mut self, error: Option<Json>) -> Self {
         self.error = error;
         self
     }
 
     /// Approximate size in memory, in bytes, by which the recorder bounds its queue.
-    #[must_use]
     pub fn weight(&self) -> usize {
         let value = match &self.value {
             Value::Sending(_, batch) | Value::Sent(_, batch) => batch.len() * size_of::<Sent>(),
@@ -139,7 +139,6 @@ impl Event {
 
 impl Value {
     /// Joins lists of micro-ops into the value of one transaction.
-    #[must_use]
     pub fn concat(lists: &[Value]) -> Self {
         let mut micro_ops = Vec::new();
         for list in lists {
@@ -271,6 +270,7 @@ mod tests {
     #[test]
     fn a_poll_has_the_fixed_shape_and_marks_corrupt_records() {
         let record = |partition, offset, value: Result<i64, &str>| Polled {
+            is_foreign: false,
             partition,
             offset,
             value: value.map_err(str::to_owned),

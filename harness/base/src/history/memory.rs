@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{Event, OnlineChecker};
+use super::{Event, Watcher};
 
 use crate::threads::lock;
 
 struct Lines {
     text: Vec<u8>,
     next: u64,
-    checker: Option<OnlineChecker>,
+    checker: Option<Box<dyn Watcher>>,
 }
 
 /// The lines recorded so far; clones share them.
@@ -23,7 +23,7 @@ pub struct Memory {
 }
 
 impl Memory {
-    pub(super) fn new(checker: Option<OnlineChecker>) -> Self {
+    pub(super) fn new(checker: Option<Box<dyn Watcher>>) -> Self {
         Self {
             started: Instant::now(),
             lines: Arc::new(Mutex::new(Lines {
@@ -57,14 +57,12 @@ impl Memory {
     }
 
     /// The first violation that the online checker found.
-    #[must_use]
     pub fn violation(&self) -> Option<String> {
         let lines = self.lines();
         lines.checker.as_ref()?.violation().map(str::to_owned)
     }
 
     /// Removes and returns the lines.
-    #[must_use]
     pub fn take(&self) -> Vec<u8> {
         std::mem::take(&mut self.lines().text)
     }

@@ -11,14 +11,10 @@ mod recorder;
 mod stall;
 mod starved;
 
-pub use alarm::{OnlineChecker, Violation};
+pub use alarm::{Violation, Watcher};
 pub use event::{Event, Kind, Polled, Process, Sent, Value};
 pub use memory::Memory;
 pub use observation::{FINAL_PHASE, append_failure};
 pub use recorder::{HistoryError, Recorder, RecorderThread, in_memory, start, start_watched};
 pub use stall::{Proof, Stall};
 pub use starved::record_starvation;
-
-#[doc(hidden)]
-#[deprecated = "renamed to `OnlineChecker`"]
-pub type Sentry = OnlineChecker;

@@ -6,8 +6,8 @@ use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Seek as _, SeekFrom, Write as _};
 use std::path::Path;
 
+use crate::secrets;
 use checker_history::observation::{NOTE, OBSERVATION, RECOVERED, TESTBED_FAILURE};
-use harness_security::secrets;
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 

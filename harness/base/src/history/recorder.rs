@@ -15,9 +15,9 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use harness_security::secrets;
+use crate::secrets;
 
-use super::alarm::{CheckerThread, OnlineChecker, Violation};
+use super::alarm::{CheckerThread, Violation, Watcher};
 use super::{Event, Memory};
 
 use crate::threads::lock;
@@ -89,7 +89,7 @@ pub fn start(path: &Path) -> Result<(Recorder, RecorderThread), HistoryError> {
 /// Like [`start`], and has `checker` check each event on a separate thread.
 pub fn start_watched(
     path: &Path,
-    checker: OnlineChecker,
+    checker: Box<dyn Watcher>,
 ) -> Result<(Recorder, RecorderThread, Violation), HistoryError> {
     let (checker_thread, violation) = CheckerThread::begin(checker).map_err(|e| HistoryError {
         path: path.to_owned(),
@@ -143,8 +143,7 @@ fn begin(
 
 /// An in-memory history on tokio's clock, for a simulation, which ends within seconds. The online
 /// checker sees each event synchronously.
-#[must_use]
-pub fn in_memory(checker: Option<OnlineChecker>) -> (Recorder, Memory) {
+pub fn in_memory(checker: Option<Box<dyn Watcher>>) -> (Recorder, Memory) {
     let memory = Memory::new(checker);
     let sink = Sink::Memory(memory.clone());
     (Recorder { sink }, memory)
@@ -170,7 +169,6 @@ impl Recorder {
     }
 
     /// Time since the run began, by the clock of the history.
-    #[must_use]
     pub fn elapsed(&self) -> Duration {
         match &self.sink {
             Sink::File(shared) => shared.started.elapsed(),
@@ -187,7 +185,6 @@ impl Recorder {
     }
 
     /// The error that stopped the recording, if any.
-    #[must_use]
     pub fn failure(&self) -> Option<HistoryError> {
         match &self.sink {
             Sink::File(shared) if shared.failed.load(Ordering::Acquire) => {

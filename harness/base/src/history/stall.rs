@@ -13,7 +13,6 @@ use crate::limits::{Expired, Unmet};
 
 /// What has made no progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Stall {
     /// The cluster, a topic or a group has not recovered.
     Recovery,
@@ -29,7 +28,6 @@ pub enum Stall {
 
 /// What shows that there will be no progress.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Proof {
     #[error(transparent)]
     Expired(#[from] Expired),
@@ -41,13 +39,11 @@ pub enum Proof {
 
 impl Proof {
     /// What the outcome of a wait proves: nothing, if it succeeded or was interrupted.
-    #[must_use]
     pub fn of(outcome: Result<(), Unmet>) -> Option<Self> {
         outcome.err()?.expired().map(Self::Expired)
     }
 
     /// What is wrong, without the limit.
-    #[must_use]
     pub fn symptom(&self) -> &str {
         match self {
             Self::Expired(expired) => expired.last(),
@@ -56,7 +52,6 @@ impl Proof {
     }
 
     /// Replaces the symptom.
-    #[must_use]
     pub fn described(self, symptom: String) -> Self {
         match self {
             Self::Expired(expired) => Self::Expired(expired.described(symptom)),

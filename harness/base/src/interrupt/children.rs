@@ -16,7 +16,6 @@ const HARNESS_ENDS_WITHIN: Duration = Duration::from_millis(1_500);
 const POLL: Duration = Duration::from_millis(10);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ChildKind {
     /// A command in a process group of its own, with its name for the user.
     Command(String),

@@ -15,7 +15,6 @@ use crate::threads::lock;
 
 /// Something that no file in a results folder records.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum Leftover {
     /// What `harness heal` finds in the container engine, with any `--out`.
     InEngine(String),

@@ -42,7 +42,6 @@ impl State {
 
 impl Limits {
     /// The limits of a run whose faults have yet to begin.
-    #[must_use]
     pub fn new(given: Given) -> Self {
         let limits = Self::default();
         limits.begin_run(given);
@@ -71,50 +70,41 @@ impl Limits {
         self.state().given.start_of_cluster = time;
     }
 
-    #[must_use]
     pub fn response(&self) -> Limit {
         self.state().limit(LimitKind::Response)
     }
 
-    #[must_use]
     pub fn silence(&self) -> Limit {
         self.state().limit(LimitKind::Silence)
     }
 
-    #[must_use]
     pub fn visibility(&self) -> Limit {
         self.state().limit(LimitKind::Visibility)
     }
 
-    #[must_use]
     pub fn recovery(&self) -> Limit {
         self.state().limit(LimitKind::Recovery)
     }
 
-    #[must_use]
     pub fn start(&self) -> Limit {
         self.state().limit(LimitKind::Start)
     }
 
-    #[must_use]
     pub fn stop(&self) -> Limit {
         self.state().limit(LimitKind::Stop)
     }
 
-    #[must_use]
     pub fn exit(&self) -> Limit {
         self.state().limit(LimitKind::Exit)
     }
 
     /// Returns `None` if failovers are not to be timed.
-    #[must_use]
     pub fn failover(&self) -> Option<Limit> {
         let limit = self.state().limit(LimitKind::Failover);
         (!limit.time().is_zero()).then_some(limit)
     }
 
     /// The least timeout for a client that cannot change it when the faults begin or end.
-    #[must_use]
     pub fn least_client_timeout(&self) -> Duration {
         let state = self.state();
         let measured = state.response_time * requests::HEADROOM;
@@ -122,7 +112,6 @@ impl Limits {
     }
 
     /// The seconds of each limit by its name, for the history.
-    #[must_use]
     pub fn to_json(&self) -> Json {
         let state = self.state();
         let seconds = |kind: &LimitKind| (kind.name(), state.limit(*kind).time().as_secs_f64());

@@ -116,13 +116,11 @@ impl Limits {
     }
 
     /// The timeout for a probe that silence must end quickly: `short`, or more on a slow cluster.
-    #[must_use]
     pub fn probe_timeout(&self, short: Duration) -> Duration {
         short.max(self.state().requests.response_time() * HEADROOM)
     }
 
     /// The timeout for an exchange that begins now, and cannot be prolonged later.
-    #[must_use]
     pub fn current_timeout(&self, short: Duration) -> Duration {
         let is_interrupted = self.state().given.is_real_time && interrupt::is_interrupted();
         let has_faults = self.state().requests.stage == FaultStage::During;
@@ -133,7 +131,6 @@ impl Limits {
     }
 
     /// The timer for a connection that is opened now.
-    #[must_use]
     pub fn request_timer(&self) -> RequestTimer {
         RequestTimer {
             limits: self.clone(),
@@ -142,7 +139,6 @@ impl Limits {
     }
 
     /// The last request that got no response within the response limit.
-    #[must_use]
     pub fn unanswered_request(&self) -> Option<Expired> {
         self.state().requests.unanswered.clone()
     }
@@ -153,7 +149,6 @@ impl Limits {
     }
 
     /// The longest wait for an overdue response, while no fault was in effect.
-    #[must_use]
     pub fn slowest_overdue_response(&self) -> Duration {
         self.state().requests.slowest_overdue
     }
@@ -164,7 +159,6 @@ impl Limits {
         self.state().requests.own_failure.get_or_insert(why);
     }
 
-    #[must_use]
     pub fn own_failure(&self) -> Option<String> {
         self.state().requests.own_failure.clone()
     }
@@ -180,7 +174,6 @@ pub struct RequestTimer {
 }
 
 impl RequestTimer {
-    #[must_use]
     pub fn limits(&self) -> &Limits {
         &self.limits
     }

@@ -19,7 +19,6 @@ const RECOVERIES_PER_START: u32 = 4;
 
 /// What is known of the limits before the cluster has responded.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Given {
     /// `--recovery-limit`.
     pub recovery: Duration,
@@ -108,7 +107,6 @@ fn rule(kind: LimitKind) -> String {
 }
 
 /// The table of the limits in the manual, as Markdown.
-#[must_use]
 pub fn manual_table() -> String {
     let mut table = "| limit | what it waits for | flag | default | value |\n".to_owned();
     table += "|---|---|---|---|---|\n";

@@ -34,25 +34,21 @@ impl Limit {
 
     /// The same limit, which begins only after a time in which no progress is due, such as a
     /// transaction timeout. There is no way to shorten a limit.
-    #[must_use]
     pub fn after(mut self, delay: Duration) -> Self {
         self.delay += delay;
         self
     }
 
     /// How long a wait for it lasts.
-    #[must_use]
     pub fn time(self) -> Duration {
         self.delay + self.named.time
     }
 
-    #[must_use]
     pub fn named(self) -> NamedLimit {
         self.named
     }
 
     /// Begins a wait.
-    #[must_use]
     pub fn wait(self, is_interrupted: InterruptCheck<'_>) -> Wait<'_> {
         Wait {
             limit: self,
@@ -86,25 +82,21 @@ pub struct Expired {
 }
 
 impl Expired {
-    #[must_use]
     pub fn limit(&self) -> Limit {
         self.limit
     }
 
     /// The last response, or what else was still missing.
-    #[must_use]
     pub fn last(&self) -> &str {
         &self.last
     }
 
     /// Whether the wait gave up because the test bed was starved, so that it proves nothing.
-    #[must_use]
     pub fn was_starved(&self) -> bool {
         self.was_starved
     }
 
     /// Replaces the description of what was missing.
-    #[must_use]
     pub fn described(self, last: String) -> Self {
         Self { last, ..self }
     }
@@ -112,7 +104,6 @@ impl Expired {
 
 /// Why a wait has ended without its condition.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Unmet {
     #[error(transparent)]
     Expired(Expired),
@@ -123,7 +114,6 @@ pub enum Unmet {
 
 impl Unmet {
     /// Returns `None` after an interrupt.
-    #[must_use]
     pub fn expired(self) -> Option<Expired> {
         match self {
             Self::Expired(expired) => Some(expired),
@@ -177,7 +167,6 @@ impl Wait<'_> {
     }
 
     /// Whether [`Wait::check`] would fail.
-    #[must_use]
     pub fn is_over(&self) -> bool {
         self.check("").is_err()
     }
@@ -188,7 +177,6 @@ impl Wait<'_> {
     }
 
     /// The same wait, for a caller with another reason to stop.
-    #[must_use]
     pub fn interrupted_by<'a>(&self, is_interrupted: InterruptCheck<'a>) -> Wait<'a> {
         Wait {
             limit: self.limit,
@@ -199,18 +187,15 @@ impl Wait<'_> {
     }
 
     /// The time that has counted so far.
-    #[must_use]
     pub fn elapsed(&self) -> Duration {
         self.began.elapsed().saturating_sub(self.starved())
     }
 
-    #[must_use]
     pub fn limit(&self) -> Limit {
         self.limit
     }
 
     /// The time that has not counted.
-    #[must_use]
     pub fn starved(&self) -> Duration {
         let so_far = self.limit.starved_so_far();
         so_far.saturating_sub(self.starved_before)

@@ -14,7 +14,6 @@ pub use kinds::Kind;
 use crate::flag::Definition;
 
 /// Formats a text, and compiles only if its kind has that consequence.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! typed_text {
     ($consequence:ident, $kind:ident, $($text:tt)*) => {{

@@ -23,7 +23,6 @@ pub enum Role {
 }
 
 impl Role {
-    #[must_use]
     pub fn word(self) -> &'static str {
         match self {
             Self::Broker => "broker",
@@ -31,7 +30,6 @@ impl Role {
         }
     }
 
-    #[must_use]
     pub fn of(word: &std::ffi::OsStr) -> Option<Self> {
         let roles = [Self::Broker, Self::Agent];
         roles.into_iter().find(|role| word == role.word())
@@ -72,7 +70,6 @@ impl Executable {
     }
 
     /// The same binary, started in this role.
-    #[must_use]
     pub fn playing(&self, role: Role) -> Self {
         Self {
             role: Some(role),
@@ -80,13 +77,11 @@ impl Executable {
         }
     }
 
-    #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }
 
     /// Whether both are the same file, whatever their roles.
-    #[must_use]
     pub fn is_file_of(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.file, &other.file)
     }
@@ -103,14 +98,12 @@ impl Executable {
     }
 
     /// Its command line, if the file is installed as `name`.
-    #[must_use]
     pub fn words(&self, name: &str) -> Vec<String> {
         let role = self.role.map(Role::word);
         [name].into_iter().chain(role).map(str::to_owned).collect()
     }
 
     /// A command that inherits this process's environment.
-    #[must_use]
     pub fn command(&self) -> Command {
         // The child inherits the descriptor until `exec`.
         let mut command = Command::new(format!("/proc/self/fd/{}", self.file.as_raw_fd()));
@@ -119,7 +112,6 @@ impl Executable {
     }
 
     /// A command with an empty environment, as in a container.
-    #[must_use]
     pub fn command_alone(&self) -> Command {
         let mut command = self.command();
         command.env_clear();

@@ -25,7 +25,6 @@ const LICENSES: [(&str, &str); 3] = [
 ];
 
 /// This program's architecture, as images and Kubernetes call it.
-#[must_use]
 pub fn architecture() -> &'static str {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",

@@ -48,7 +48,6 @@ fn minor_release(printed: &[u8]) -> Option<u32> {
 }
 
 /// If Kubernetes's `message` means that a node cannot run an image, this says so, with the fix.
-#[must_use]
 pub fn wrong_architecture(image: &str, message: &str) -> Option<String> {
     let message = message.to_lowercase();
     let sign = OF_WRONG_ARCHITECTURE
@@ -63,7 +62,6 @@ pub fn wrong_architecture(image: &str, message: &str) -> Option<String> {
 
 /// Why a call of `kubectl` failed. Each message is a whole sentence.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum KubectlError {
     #[error("--kubernetes needs `kubectl`, which is not on the PATH; install it")]
     NotInstalled,
@@ -94,7 +92,6 @@ pub struct Kubectl {
 }
 
 impl Kubectl {
-    #[must_use]
     pub fn new(namespace: Namespace) -> Self {
         Self {
             namespace,
@@ -103,20 +100,17 @@ impl Kubectl {
     }
 
     /// A copy whose calls may take this long.
-    #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Self {
         let namespace = self.namespace.clone();
         Self { namespace, timeout }
     }
 
-    #[must_use]
     pub fn namespace(&self) -> &Namespace {
         &self.namespace
     }
 
     /// The command, for a caller that streams its input or output. It has a process group of its
     /// own, so that Ctrl-C does not end a call that the cleanup needs.
-    #[must_use]
     pub fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new("kubectl");
         command.arg(format!("--context={}", self.namespace.context));

@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 
 /// A namespace of one Kubernetes cluster, written `CONTEXT/NAMESPACE`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Namespace {
     pub context: String,
     pub name: String,

@@ -9,7 +9,6 @@ use super::{Kubectl, KubectlError, Namespace};
 
 /// One verb on one kind of resource, in a namespace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub struct Right {
     /// The API group, which is empty for pods.
     pub group: &'static str,
@@ -19,7 +18,6 @@ pub struct Right {
 }
 
 impl Right {
-    #[must_use]
     pub const fn new(verb: &'static str, group: &'static str, resource: &'static str) -> Self {
         Self {
             group,
@@ -84,7 +82,6 @@ impl Kubectl {
     }
 
     /// A sentence that names the missing rights, and then the Role that grants them.
-    #[must_use]
     pub fn explain_missing(&self, role_name: &str, missing: &[Right]) -> String {
         let namespace = self.namespace();
         let listed = Vec::from_iter(missing.iter().map(Right::to_string)).join(", ");
@@ -96,7 +93,6 @@ impl Kubectl {
 }
 
 /// The Role that grants `rights`, as YAML.
-#[must_use]
 pub fn role(name: &str, namespace: &Namespace, rights: &[Right]) -> String {
     let mut verbs = BTreeMap::<_, Vec<_>>::new();
     for right in rights {

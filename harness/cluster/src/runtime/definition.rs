@@ -106,7 +106,6 @@ macro_rules! runtimes {
             }
 
             /// The runtime that this name selects; `None` for `auto` and `sim`.
-            #[must_use]
             pub fn kind(self) -> Option<RuntimeKind> {
                 match self {
                     $($(Self::$name => Some(RuntimeKind::$kind),)?)*

@@ -22,7 +22,6 @@ const UNREAD_EXITS_MAX: usize = 256;
 
 /// The end of a broker's process, which the harness had not asked for.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub struct Exit {
     /// Tells the exits of one cluster apart.
     pub number: u64,

@@ -50,7 +50,7 @@ use crate::artifacts::Artifacts;
 use crate::target_file::{TargetCluster, TargetFile};
 use harness_kafka::wire::odd::Odd;
 
-pub use driverless::NoCluster;
+pub use driverless::Driverless;
 pub use plan::Program;
 pub use startup::startup_failure;
 
@@ -68,7 +68,6 @@ runtimes! {
 
 impl RuntimeName {
     /// The name on the command line.
-    #[must_use]
     pub fn name(self) -> &'static str {
         self.definition().name
     }
@@ -81,7 +80,6 @@ impl RuntimeName {
 
 impl RuntimeKind {
     /// The runtime of a target file's cluster, given `--runtime` and `--image`.
-    #[must_use]
     pub fn of_target(file: &TargetFile, runtime: RuntimeName, image: Option<&str>) -> Self {
         match runtime {
             RuntimeName::Namespaces => Self::Namespaces,
@@ -473,7 +471,3 @@ pub async fn heal(journal_dir: &Path, kept: bool) -> Result<Healed, RuntimeError
     }
     Ok(healed)
 }
-
-#[doc(hidden)]
-#[deprecated = "renamed to `NoCluster`"]
-pub use NoCluster as Untouched;

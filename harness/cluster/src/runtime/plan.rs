@@ -32,7 +32,6 @@ pub enum Program {
 
 impl Target {
     /// What plays the broker.
-    #[must_use]
     pub fn program(self) -> Program {
         match self {
             Self::Broker => Program::Broker,
@@ -127,12 +126,6 @@ impl Program {
                 arguments
             }
         }
-    }
-
-    #[doc(hidden)]
-    #[deprecated = "renamed to `liveness_request`"]
-    pub fn question(self) -> (Listener, String) {
-        self.liveness_request()
     }
 }
 
@@ -282,8 +275,8 @@ mod tests {
         // The broker's own parser accepts all of them.
         let mut command = vec!["broker".to_owned()];
         command.extend(arguments);
-        let parsed = broker::config::cli::parse(command, []).expect("they parse");
-        let broker::config::cli::Invocation::Serve(serve) = parsed else {
+        let parsed = broker::cli::parse(command, []).expect("they parse");
+        let broker::cli::Invocation::Serve(serve) = parsed else {
             panic!("it is told to serve");
         };
         assert!(serve.warnings.is_empty(), "{:?}", serve.warnings);

@@ -16,10 +16,10 @@ use harness_base::interrupt::{self, ChildKind};
 use harness_base::limits::Limits;
 use nemesis_core::agent::counters::ProcessCounters;
 use nemesis_core::agent::disk::{DiskUsage, PointReport, PointRequest, UsageRequest};
-use nemesis_core::agent::{AgentCommand, AgentReply, AgentRequest};
+use nemesis_core::agent::{AgentCommand, AgentReply};
 use nemesis_core::{
     Cluster, ClusterChange, ClusterError, DiskOrder, DiskReport, Listener, NodeId, NodeState,
-    Ports, Service, TimeLimits, WireOrder, WireStatus,
+    Ports, Service, TimeLimits, WireCommand, WireStatus,
 };
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
@@ -67,7 +67,7 @@ pub trait Network: Send + Sync + 'static {
     fn own_failures(&self) -> Vec<String>;
 
     /// See [`Cluster::agent`].
-    async fn agent(&self, node: NodeId, request: &AgentRequest)
+    async fn agent(&self, node: NodeId, request: &AgentCommand)
     -> Result<AgentReply, ClusterError>;
 
     /// See [`Cluster::reach`].
@@ -283,15 +283,7 @@ impl<N: Network> Cluster for ProcessCluster<N> {
     async fn agent(
         &self,
         node: NodeId,
-        command: &AgentCommand,
-    ) -> Result<AgentReply, ClusterError> {
-        self.agent_request(node, &command.clone().into()).await
-    }
-
-    async fn agent_request(
-        &self,
-        node: NodeId,
-        request: &AgentRequest,
+        request: &AgentCommand,
     ) -> Result<AgentReply, ClusterError> {
         self.network.agent(self.node(node)?.id, request).await
     }
@@ -375,7 +367,11 @@ impl<N: Network> Cluster for ProcessCluster<N> {
         sent.map_err(|error| refused("SIGCONT to the broker", node, error))
     }
 
-    async fn wire(&self, node: NodeId, order: &WireOrder) -> Result<Vec<WireStatus>, ClusterError> {
+    async fn wire(
+        &self,
+        node: NodeId,
+        order: &WireCommand,
+    ) -> Result<Vec<WireStatus>, ClusterError> {
         self.kafka_proxies.obey(node, order).await
     }
 

@@ -5,6 +5,7 @@
 //! * [`render`]: the variables of one node, and what it runs
 //! * [`renderer`]: escaping, and the values that are refused
 
+mod document;
 mod model;
 mod parse;
 mod render;

@@ -52,7 +52,6 @@ pub struct TargetFile {
 
 /// How a cluster differs from Apache Kafka by design.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct Differences {
     /// Any broker serves any partition.
     pub is_leaderless: bool,
@@ -76,7 +75,7 @@ impl ExpectedExit {
     pub fn covers(&self, code: Option<i32>, output: &str) -> bool {
         let is_logged = |text: &String| {
             // The log has asterisks where the text has a secret, and those match them.
-            let pattern = format!("*{}*", harness_security::secrets::hidden(text));
+            let pattern = format!("*{}*", harness_base::secrets::hidden(text));
             let mut last_lines = output.lines().rev().take(LAST_LINES);
             last_lines.any(|line| pattern::matches(&pattern, line))
         };
@@ -145,106 +144,89 @@ impl Process {
 
 impl TargetFile {
     /// The name in histories and reports.
-    #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
     /// The broker settings that a hunt may draw, with their ranges.
-    #[must_use]
     pub fn timers(&self) -> &[(String, RangeInclusive<u64>)] {
         &self.timers
     }
 
     /// The broker settings of `--fast-aging`.
-    #[must_use]
     pub fn aging(&self) -> &[(String, String)] {
         &self.aging
     }
 
     /// The further patterns of log lines that raise a suspicion.
-    #[must_use]
     pub fn suspicious(&self) -> &[String] {
         &self.suspicious
     }
 
     /// The default number of brokers, if the file has one.
-    #[must_use]
     pub fn brokers(&self) -> Option<u32> {
         self.brokers
     }
 
     /// The broker's default durability, if the file states it.
-    #[must_use]
     pub fn durability(&self) -> Option<DurabilityName> {
         self.durability
     }
 
-    #[must_use]
     pub fn differences(&self) -> Differences {
         self.differences
     }
 
     /// Whether the cluster's records survive a restart of its brokers.
-    #[must_use]
     pub fn keeps_data(&self) -> bool {
         self.keeps_data
     }
 
     /// Whether the file names an image for the broker.
-    #[must_use]
     pub fn has_image(&self) -> bool {
         self.broker.image.is_some()
     }
 
     /// The time allowed for a process to respond after its start.
-    #[must_use]
     pub fn start_timeout(&self) -> Duration {
         self.start_timeout
     }
 
     /// The broker's ports. A role without a port of its own has that of another.
-    #[must_use]
     pub fn ports(&self) -> Ports {
         self.ports
     }
 
     /// The name of each instance of a supporting service, in the order in which they start.
-    #[must_use]
     pub fn service_instances(&self) -> Vec<String> {
         let instances = |it: &Process| vec![it.name.clone(); it.count as usize];
         self.services.iter().flat_map(instances).collect()
     }
 
     /// The names of the supporting services that have no data directory.
-    #[must_use]
     pub fn services_without_data(&self) -> Vec<String> {
         let those = self.services.iter().filter(|it| it.data.is_empty());
         those.map(|it| it.name.clone()).collect()
     }
 
     /// Whether a service loses nothing when it is killed or loses power. A proxy has nothing.
-    #[must_use]
     pub fn is_durable(&self, service: &str) -> bool {
         let mut services = self.services.iter();
         services.any(|it| it.name == service && (it.is_durable || it.is_proxy))
     }
 
     /// Whether `[upgrade]` describes a second release.
-    #[must_use]
     pub fn has_second_release(&self) -> bool {
         self.upgraded.is_some()
     }
 
     /// Whether any template reads this variable.
-    #[must_use]
     pub fn uses(&self, variable: &str) -> bool {
         let mut templates = self.processes().flat_map(Process::templates);
         templates.any(|template| template.uses(variable))
     }
 
     /// Whether a template may read this variable of the harness's environment.
-    #[must_use]
     pub fn reads_environment(&self, name: &str) -> bool {
         let is_separator = |letter: char| !letter.is_alphanumeric() && letter != '_';
         let mut templates = self.processes().flat_map(Process::templates);
@@ -256,13 +238,11 @@ impl TargetFile {
     }
 
     /// The id of the user of the broker's container, if the file gives it as a number.
-    #[must_use]
     pub fn user_id(&self) -> Option<u32> {
         self.broker.user.as_ref()?.split(':').next()?.parse().ok()
     }
 
     /// Why this target cannot have a kind of fault that the runtime offers, if it cannot.
-    #[must_use]
     pub fn why_not(&self, kind: FaultKind) -> Option<String> {
         let restarts = kind.commands().contains(&ProcessCommand::Start);
         let needs_disk = kind.needs_data();

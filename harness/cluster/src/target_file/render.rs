@@ -5,10 +5,10 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 
+use harness_base::java_properties::{escaped_key, escaped_value};
+use harness_base::secrets;
 use harness_base::source::SourceError;
 use harness_kafka::secure::concealed;
-use harness_security::java_properties::{escaped_key, escaped_value};
-use harness_security::secrets;
 use serde::Serialize;
 use serde_json::{Value as Json, json};
 
@@ -19,7 +19,6 @@ use harness_base::template::Template;
 
 /// A target file, and the flags of a run that its templates can read.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct TargetCluster {
     pub file: Arc<TargetFile>,
     pub durability: DurabilityName,
@@ -81,7 +80,6 @@ pub struct Launch {
 
 impl TargetCluster {
     /// A cluster with the file's defaults.
-    #[must_use]
     pub fn new(file: TargetFile) -> Self {
         Self {
             durability: file.durability.unwrap_or(DurabilityName::Replicated),

@@ -2,10 +2,10 @@
 
 use std::cell::Cell;
 
+use harness_base::secrets;
 use harness_base::source::SourceError;
 use harness_base::template::{NEXT_ARGUMENT, OUTPUT_MIB_MAX, Template, Value};
 use harness_security::harmless::is_number_or_switch;
-use harness_security::secrets;
 use serde_json::Value as Json;
 
 use super::model::TargetFile;

@@ -148,7 +148,7 @@ fn values_stay_text() {
             .unwrap_err()
             .contains("is a secret")
     );
-    harness_security::secrets::remember_confidential("vendor.login", "Dugong61");
+    harness_base::secrets::remember_confidential("vendor.login", "Dugong61");
     let of_file = settings(&[("vendor.login", "Dugong61")]);
     assert!(
         second(&cluster, &of_file)
@@ -218,7 +218,10 @@ fn a_mistake_has_its_line_and_a_suggestion() {
 fn a_file_saved_on_windows_renders_the_same() {
     let text = format!("{PORTS}command = ['b']\nfiles.a = '''\nid={{{{ id }}}}\n'''\n");
     let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
-    let launch = second(&parse(&windows).unwrap(), &[]).unwrap();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), windows).unwrap();
+    let cluster = TargetCluster::new(TargetFile::read(file.path()).unwrap());
+    let launch = second(&cluster, &[]).unwrap();
     assert_eq!(launch.files["/etc/harness/a"], "id=2\n");
 }
 

@@ -96,7 +96,6 @@ pub fn all() -> impl Iterator<Item = &'static Case> {
 
 impl Case {
     /// Such as `fetch/inside-a-batch`.
-    #[must_use]
     pub fn name(&self) -> String {
         format!(
             "{}/{}",
@@ -111,7 +110,6 @@ impl Case {
     }
 
     /// Its result if it passes.
-    #[must_use]
     pub fn result(&self, version: Option<i16>) -> CaseResult {
         let mut result = CaseResult::default();
         (result.name, result.version, result.status) =
@@ -123,7 +121,6 @@ impl Case {
 }
 
 /// Whether `pattern` is `all`, the name, or a part of it up to a slash.
-#[must_use]
 pub fn matches(pattern: &str, name: &str) -> bool {
     let rest = name.strip_prefix(pattern.trim_end_matches(['/', '*']));
     pattern == "all" || rest.is_some_and(|it| it.is_empty() || it.starts_with('/'))

@@ -133,7 +133,7 @@ impl Log {
 }
 
 pub fn now() -> i64 {
-    broker::clock::unix_millis()
+    broker_runtime::clock::unix_millis()
 }
 
 pub fn record(value: &str) -> Record {

@@ -70,7 +70,6 @@ impl Cluster {
     }
 
     /// A record that becomes visible within this time of its acknowledgement only differs.
-    #[must_use]
     pub fn with_visibility_delay(self, visibility_delay: Duration) -> Self {
         Self {
             visibility_delay,
@@ -79,7 +78,6 @@ impl Cluster {
     }
 
     /// A search by time only differs if it finds a record that is up to this much too old.
-    #[must_use]
     pub fn with_search_tolerance(self, search_tolerance: Duration) -> Self {
         Self {
             search_tolerance,
@@ -88,7 +86,6 @@ impl Cluster {
     }
 
     /// Creates the cases' topics with these settings, as far as the cases can work with them.
-    #[must_use]
     pub fn with_topic_settings(self, settings: Vec<(String, String)>) -> Self {
         Self {
             topic_settings: settings.into(),
@@ -97,7 +94,6 @@ impl Cluster {
     }
 
     /// With `true`, the topics of finished cases stay even if the cluster has no room for more.
-    #[must_use]
     pub fn keeping_topics(self, keeps_topics: bool) -> Self {
         Self {
             keeps_topics,

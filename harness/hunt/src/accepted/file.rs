@@ -1,45 +1,25 @@
 //! Reads a file of accepted findings, and refuses the names in it that nothing could match.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
+use std::collections::BTreeSet;
 
 use checker_base::suggest::nearest;
 use checker_base::text::visible;
 use checker_history::fatal_errors::{Api, kafka_names};
 use checker_report::glossary;
 use checker_verdict::Rule;
-use harness_base::source::Text;
+use harness_base::source::{Parsed, Text};
 use harness_options::flags;
 use nemesis_core::FaultKind;
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 use toml::Spanned;
 
 type Word = Spanned<String>;
 
-const FIELDS: [&str; 15] = [
-    "anomalies",
-    "rule",
-    "conditions",
-    "api",
-    "error",
-    "exception",
-    "frames",
-    "cases",
-    "suspicions",
-    "faults",
-    "settings",
-    "signature",
-    "log",
-    "log-names-partitions",
-    "reason",
-];
-
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct File<E> {
-    #[serde(default = "Vec::new")]
-    accepted: Vec<E>,
+struct File {
+    #[serde(default)]
+    accepted: Vec<Entry>,
 }
 
 #[derive(Deserialize)]
@@ -77,27 +57,10 @@ pub(super) struct Entry {
     pub reason: Word,
 }
 
-/// What is wrong, and where.
-struct Mistake {
-    at: Range<usize>,
-    what: String,
-}
-
-impl Mistake {
-    fn at(word: &Word, what: impl Into<String>) -> Self {
-        Self {
-            at: word.span(),
-            what: what.into(),
-        }
-    }
-}
-
 /// The entries, and warnings about what is allowed but probably not meant.
 pub(super) fn parse(name: &str, text: &str) -> Result<(Vec<Entry>, Vec<String>), String> {
     let source = Text { name, text };
-    let entries = checked_entries(text);
-    let entries =
-        entries.map_err(|mistake| source.error_at(mistake.at, mistake.what).to_string())?;
+    let entries = checked_entries(&source).map_err(|error| error.to_string())?;
     let warning = |blank: &Word| {
         format!(
             "{name}:{}: an empty text matches everything, so this entry also hides bugs that you \
@@ -119,19 +82,10 @@ pub(super) fn parse(name: &str, text: &str) -> Result<(Vec<Entry>, Vec<String>),
     Ok((entries, warnings))
 }
 
-fn checked_entries(text: &str) -> Result<Vec<Entry>, Mistake> {
-    let unreadable = |error: toml::de::Error| Mistake {
-        at: error.span().unwrap_or(0..0),
-        what: error.message().to_owned(),
-    };
-    let fields: File<BTreeMap<Word, IgnoredAny>> = toml::from_str(text).map_err(unreadable)?;
-    for field in fields.accepted.iter().flat_map(BTreeMap::keys) {
-        let fix = format!("expected one of {}", FIELDS.join(", "));
-        check_known(field, "field", FIELDS, &fix)?;
-    }
-    let mut file: File<Entry> = toml::from_str(text).map_err(unreadable)?;
+fn checked_entries(source: &Text<'_>) -> Parsed<Vec<Entry>> {
+    let mut file: File = source.deserialize()?;
     for entry in &mut file.accepted {
-        entry.check()?;
+        entry.check(source)?;
         // It is printed inside a line, where it cannot pass for a command of a CI runner.
         let lines = Vec::from_iter(entry.reason.get_ref().lines());
         *entry.reason.get_mut() = visible(&lines.join(" "));
@@ -141,11 +95,12 @@ fn checked_entries(text: &str) -> Result<Vec<Entry>, Mistake> {
 
 /// `fix` is the advice if no known name is near.
 fn check_known<'n>(
+    source: &Text<'_>,
     word: &Word,
     noun: &str,
     known: impl IntoIterator<Item = &'n str>,
     fix: &str,
-) -> Result<(), Mistake> {
+) -> Parsed<()> {
     let known = BTreeSet::from_iter(known);
     if known.contains(word.get_ref().as_str()) {
         return Ok(());
@@ -154,7 +109,7 @@ fn check_known<'n>(
         Some(near) => format!("unknown {noun} `{word}`; did you mean `{near}`?"),
         None => format!("unknown {noun} `{word}`; {fix}"),
     };
-    Err(Mistake::at(word, what))
+    Err(source.error_at(word.span(), what))
 }
 
 impl Entry {
@@ -174,69 +129,79 @@ impl Entry {
         texts.filter(|text| text.get_ref().trim().is_empty())
     }
 
-    fn check(&self) -> Result<(), Mistake> {
+    fn check(&self, source: &Text<'_>) -> Parsed<()> {
         for setting in &self.settings {
-            check_setting(setting.get_ref()).map_err(|why| Mistake::at(setting, why))?;
+            check_setting(setting.get_ref()).map_err(|why| source.error_at(setting.span(), why))?;
         }
         for case in &self.cases {
-            harness_conform::check_pattern(case.get_ref()).map_err(|why| Mistake::at(case, why))?;
+            harness_conform::check_pattern(case.get_ref())
+                .map_err(|why| source.error_at(case.span(), why))?;
         }
-        self.check_combination()?;
+        self.check_combination(source)?;
         for anomaly in self.anomalies() {
             if glossary::anomaly(anomaly.get_ref()).is_none() {
                 let known = glossary::ANOMALIES.iter().map(|term| term.name);
-                check_known(anomaly, "name", known, "see `harness list anomalies`")?;
+                check_known(
+                    source,
+                    anomaly,
+                    "name",
+                    known,
+                    "see `harness list anomalies`",
+                )?;
             }
         }
         for fault in &self.faults {
             if fault.get_ref().parse::<FaultKind>().is_err() {
                 let known = FaultKind::every().map(FaultKind::name);
-                check_known(fault, "name", known, "see `harness list nemeses`")?;
+                check_known(source, fault, "name", known, "see `harness list nemeses`")?;
             }
         }
-        self.check_fingerprint()
+        self.check_fingerprint(source)
     }
 
-    fn check_combination(&self) -> Result<(), Mistake> {
+    fn check_combination(&self, source: &Text<'_>) -> Parsed<()> {
         let mut of_plan = self.faults.iter().chain(&self.settings).chain(&self.log);
         if let Some(word) = of_plan.next().filter(|_| !self.cases.is_empty()) {
             let why = "`faults`, `settings` and `log` do not apply to `cases`; give the cases \
                  their own entry";
-            return Err(Mistake::at(word, why));
+            return Err(source.error_at(word.span(), why));
         }
         let mut of_fingerprint = self.facts_of_incident().chain(&self.exception);
         if let Some(word) = of_fingerprint.next().filter(|_| !self.cases.is_empty()) {
             let why = "a conformance case has no fingerprint; give the cases their own entry";
-            return Err(Mistake::at(word, why));
+            return Err(source.error_at(word.span(), why));
         }
         if let Some(frame) = self.frames.first().filter(|_| self.exception.is_none()) {
             let why = "`frames` belong to an exception; name its class in `exception`";
-            return Err(Mistake::at(frame, why));
+            return Err(source.error_at(frame.span(), why));
         }
         if !self.anomalies().is_empty() {
             return Ok(());
         }
         if let Some(word) = self.facts_of_incident().next() {
             let why = "this describes an incident; name its anomalies in `anomalies`";
-            return Err(Mistake::at(word, why));
+            return Err(source.error_at(word.span(), why));
         }
         if self.cases.is_empty() && self.suspicions.is_empty() && self.exception.is_none() {
             let empty_list = self.anomalies.as_ref().map(Spanned::span);
-            return Err(Mistake {
-                at: empty_list.unwrap_or(self.reason.span()),
-                what: "name at least one anomaly in `anomalies`, a conformance case in `cases`, a \
-                       text in `suspicions`, or a class in `exception`"
-                    .to_owned(),
-            });
+            let why = "name at least one anomaly in `anomalies`, a conformance case in `cases`, a \
+                       text in `suspicions`, or a class in `exception`";
+            return Err(source.error_at(empty_list.unwrap_or(self.reason.span()), why));
         }
         Ok(())
     }
 
-    fn check_fingerprint(&self) -> Result<(), Mistake> {
+    fn check_fingerprint(&self, source: &Text<'_>) -> Parsed<()> {
         let fix = "copy it from the entry that a hunt prints";
         let mut rules = Rule::all();
         if let Some(name) = &self.rule {
-            check_known(name, "rule", rules.iter().map(|rule| rule.name), fix)?;
+            check_known(
+                source,
+                name,
+                "rule",
+                rules.iter().map(|rule| rule.name),
+                fix,
+            )?;
             rules.retain(|rule| rule.name == name.get_ref());
         }
         let noun = match &self.rule {
@@ -245,19 +210,25 @@ impl Entry {
         };
         for condition in &self.conditions {
             let known = rules.iter().flat_map(|rule| &rule.conditions);
-            check_known(condition, noun, known.copied(), fix)?;
+            check_known(source, condition, noun, known.copied(), fix)?;
         }
         if let Some(api) = &self.api {
-            check_known(api, "API", Api::ALL.iter().map(|api| api.name()), fix)?;
+            check_known(
+                source,
+                api,
+                "API",
+                Api::ALL.iter().map(|api| api.name()),
+                fix,
+            )?;
         }
         if let Some(error) = &self.error {
-            check_known(error, "error", kafka_names(), fix)?;
+            check_known(source, error, "error", kafka_names(), fix)?;
         }
         if let Some(class) = &self.exception
             && let Some((_, simple)) = class.get_ref().rsplit_once('.')
         {
             let why = format!("write the class without its package: `{simple}`");
-            return Err(Mistake::at(class, why));
+            return Err(source.error_at(class.span(), why));
         }
         Ok(())
     }
@@ -275,7 +246,7 @@ fn check_setting(setting: &str) -> Result<(), String> {
     let (name, value) = name_and_value(setting);
     let Some(flag) = flags::named(name) else {
         let near = nearest(name, flags::ALL.iter().map(|flag| flag.name));
-        let fix = near.map_or("see `harness --help`".to_owned(), |near| {
+        let fix = near.map_or("see `harness run --help`".to_owned(), |near| {
             format!("did you mean `{near}`?")
         });
         return Err(format!("unknown setting `{name}`; {fix}"));
@@ -284,7 +255,7 @@ fn check_setting(setting: &str) -> Result<(), String> {
     let value = value.filter(|_| name != flags::TARGET.name);
     match value.map(|text| flag.setting(text)) {
         Some(Err(why)) => Err(format!(
-            "`{setting}`: {why}; see --{name} in `harness --help`"
+            "`{setting}`: {why}; see --{name} in `harness run --help`"
         )),
         _ => Ok(()),
     }

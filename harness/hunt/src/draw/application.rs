@@ -68,7 +68,6 @@ const SILENCES_OF_SERVICE: [FaultKind; 3] =
 
 /// What the search knows of an application.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Application {
     /// Its topics, as a schedule names them.
     pub topics: Vec<String>,

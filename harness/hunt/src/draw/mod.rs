@@ -32,7 +32,6 @@ const ATTEMPTS_PER_CLUSTER: u32 = 5;
 const MAIN_STREAM: u32 = 0;
 /// What a cluster and the user's flags leave to the search.
 #[derive(Clone, Default)]
-#[non_exhaustive]
 pub struct Capabilities {
     /// The fault kinds to draw from.
     pub kinds: Vec<FaultKind>,
@@ -89,7 +88,6 @@ pub struct Exclusion {
 }
 
 impl Exclusion {
-    #[must_use]
     pub fn of_flag(flag: &Definition) -> Self {
         Self {
             flag: flag.name,
@@ -97,7 +95,6 @@ impl Exclusion {
         }
     }
 
-    #[must_use]
     pub fn of_values(flag: &Definition, word: &str) -> Self {
         Self {
             flag: flag.name,

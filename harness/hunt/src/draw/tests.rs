@@ -83,9 +83,9 @@ fn every_error_code_is_one_that_kafka_returns_for_its_request() {
     let mut of_fetches = 0;
     for fault in plans(&simulated()).iter().flat_map(|plan| &plan.faults) {
         if let Action::Wire { wire, .. } = fault.action
-            && let WireFault::ErrorCode { request, lie, .. } = wire
+            && let WireFault::ErrorCode { request, error, .. } = wire
         {
-            assert!(request.can_fail_with(lie), "{fault:?}");
+            assert!(request.can_fail_with(error), "{fault:?}");
             of_fetches += usize::from(request == Request::Fetch);
         }
     }

@@ -8,7 +8,6 @@ use crate::draw::application::{Application, KINDS, KINDS_FOR_SERVICES};
 use crate::{Ran, Service};
 
 /// `None` without a command.
-#[must_use]
 pub fn of(args: &RunOptions) -> Option<Application> {
     args.protocols().command()?;
     let topics = args.application_topics();
@@ -34,7 +33,6 @@ pub fn of(args: &RunOptions) -> Option<Application> {
 }
 
 /// The kinds to draw, of those that the cluster must survive.
-#[must_use]
 pub fn kinds(args: &RunOptions, of_cluster: &[FaultKind]) -> Vec<FaultKind> {
     // A command that is expected to end, such as a test suite, would begin again and forget.
     let is_service = args.is_given(&flags::GUARANTEE) || args.get(&flags::EXIT_WITHIN).is_zero();

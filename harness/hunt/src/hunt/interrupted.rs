@@ -12,7 +12,6 @@ use crate::Ran;
 
 /// A run that was stopped before it had shown a new violation of safety. It counts nowhere.
 #[derive(Serialize)]
-#[non_exhaustive]
 pub struct InterruptedRun {
     pub seed: u64,
     pub folder: PathBuf,

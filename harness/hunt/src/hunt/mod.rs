@@ -96,7 +96,6 @@ pub struct Outcome {
 
 impl Setup {
     /// Whether the hunt runs the conformance cases.
-    #[must_use]
     pub fn runs_cases(&self) -> bool {
         let args = &self.subject.args;
         self.limits.runs_cases

@@ -198,7 +198,6 @@ impl Summary {
     }
 
     /// What counts besides its findings: a hunt passes only if it has hunted.
-    #[must_use]
     pub fn ending(&self) -> Ending {
         use Conclusion::{Infrastructure, Unknown, Vacuous};
         let inconclusive = |verdict, sentence: &str| Ending::Inconclusive {
@@ -245,7 +244,6 @@ impl Summary {
     }
 
     /// The conformance cases and the calibration are only preparations.
-    #[must_use]
     pub fn has_hunted(&self) -> bool {
         self.drawn_plans > 0
     }
@@ -304,7 +302,6 @@ pub struct Group {
 /// Failures that an undivided hunt would make a group of their own, but that have an anomaly in
 /// common with the others. The fields describe the first of them.
 #[derive(Serialize)]
-#[non_exhaustive]
 pub struct Variant {
     /// The most severe first.
     pub anomalies: Vec<String>,
@@ -404,12 +401,10 @@ impl Group {
         }
     }
 
-    #[must_use]
     pub fn worst_anomaly(&self) -> &str {
         self.symptoms.worst()
     }
 
-    #[must_use]
     pub fn bugs(&self) -> &[Bug] {
         &self.symptoms.bugs
     }
@@ -438,7 +433,6 @@ impl Group {
     }
 
     /// The fewest fault kinds that are known to describe it, and that its first failure had.
-    #[must_use]
     pub fn known_kinds(&self) -> &[FaultKind] {
         let needs_no_fault = (self.shrunk.as_ref()).is_some_and(|shrunk| shrunk.faults.is_empty());
         let are_needs_known = needs_no_fault || !self.needed_kinds.is_empty();

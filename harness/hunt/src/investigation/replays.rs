@@ -23,7 +23,6 @@ use crate::{
 
 impl SmallestRun {
     /// Whether it has run on a reused cluster, perhaps beside other workloads.
-    #[must_use]
     pub fn has_circumstances(&self) -> bool {
         self.folder.join(Circumstances::FILE).exists()
     }
@@ -107,7 +106,6 @@ impl Replay {
         })
     }
 
-    #[must_use]
     pub fn subject(&self) -> &Subject {
         &self.failure.subject
     }
@@ -118,7 +116,6 @@ impl Replay {
     }
 
     /// The circumstances that it restores, in words.
-    #[must_use]
     pub fn restored(&self) -> Vec<String> {
         let mut restored = Vec::new();
         let others = self.other_workloads().count() as u64;

@@ -38,7 +38,6 @@ impl Reproduction {
     }
 
     /// Whether the plan's failure rate has been measured.
-    #[must_use]
     pub fn has_earlier_rate(&self) -> bool {
         self.earlier_rate.is_some()
     }
@@ -89,7 +88,6 @@ impl Reproduction {
         Some(self.clean_runs()? >= needed)
     }
 
-    #[must_use]
     pub fn to_json(&self) -> Json {
         json!({
             "finding": self.finding,
@@ -106,7 +104,6 @@ impl Reproduction {
         })
     }
 
-    #[must_use]
     pub fn lines(&self) -> Vec<String> {
         let mut details = vec![self.identity()];
         details.extend(self.other_results());

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use checker_analysis::Kind;
 use harness_base::folder::Folder;
-use harness_base::invocation::called;
+use harness_base::invocation::program_name;
 use harness_base::program::quoted;
 use harness_options::flags;
 
@@ -223,7 +223,7 @@ impl<'a> Results<'a> {
             needs: Vec::new(),
             rate: Rate::new(0, 0),
             finished: false,
-            replay: format!("{} replay {}", called(), quoted(&smallest)),
+            replay: format!("{} replay {}", program_name(), quoted(&smallest)),
             runs: 0,
             seconds: 0.0,
             interrupted: false,

@@ -173,7 +173,7 @@ impl<S: tracing::Subscriber> Layer<S> for Collector {
             of_group.entry(key).or_default().push(time, offset);
         } else if fields.is_leader && !fields.topic.starts_with("__") {
             let state = Leader {
-                broker: broker::sim::process::machine().octets()[3].into(),
+                broker: broker_runtime::sim::process::machine().octets()[3].into(),
                 epoch: fields.numbers["epoch"],
                 log_start: fields.numbers["log_start"],
                 lso: fields.numbers["lso"],

@@ -133,13 +133,11 @@ impl HttpProxy {
     }
 
     /// Executes a request about the points of one sender.
-    #[must_use]
     pub fn points(&self, command: HttpPoints) -> PointReport {
         lock(&self.state).points.execute(command)
     }
 
     /// The senders of its connections, which a later fault need not reset.
-    #[must_use]
     pub fn senders(&self) -> Vec<SocketAddrV4> {
         let version_4 = |sender: &SocketAddr| match sender {
             SocketAddr::V4(sender) => Some(*sender),
@@ -153,7 +151,6 @@ impl HttpProxy {
     }
 
     /// The counters of the active faults.
-    #[must_use]
     pub fn status(&self) -> Vec<WireStatus> {
         Vec::from_iter(lock(&self.state).faults.iter().map(|it| it.status.clone()))
     }

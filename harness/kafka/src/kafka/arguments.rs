@@ -50,13 +50,11 @@ impl Arguments {
     }
 
     /// Whether to do something unusual, which is so in this percentage of the calls.
-    #[must_use]
     pub fn sometimes(&self, percent: u64) -> bool {
         self.choose(false, percent, &[true])
     }
 
     /// The text for an optional field that only describes something, such as a rack.
-    #[must_use]
     pub fn label(&self, text: &'static str) -> Option<StrBytes> {
         self.sometimes(30).then(|| StrBytes::from_static_str(text))
     }

@@ -48,7 +48,6 @@ fn first_length(records: &[u8]) -> Option<usize> {
 
 impl Batch {
     /// Splits off the first batch; `None` if there is none, or it is incomplete.
-    #[must_use]
     pub fn take(records: &mut Bytes) -> Option<Self> {
         Some(Self(records.split_to(first_length(records)?)))
     }
@@ -66,7 +65,6 @@ impl Batch {
     }
 
     /// The offset of its first record, which compaction may have removed.
-    #[must_use]
     pub fn base_offset(&self) -> i64 {
         i64::from_be_bytes(self.at(0))
     }
@@ -76,36 +74,30 @@ impl Batch {
     }
 
     /// The offset of its last record, which compaction may have removed.
-    #[must_use]
     pub fn last_offset(&self) -> i64 {
         i64::from_be_bytes(self.at(0)).saturating_add(i32::from_be_bytes(self.at(23)).into())
     }
 
     /// Whether it has no records, as compaction may leave it.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         i32::from_be_bytes(self.at(57)) == 0
     }
 
     /// The epoch of the leader that appended it.
-    #[must_use]
     pub fn leader_epoch(&self) -> i32 {
         i32::from_be_bytes(self.at(12))
     }
 
     /// Whether it belongs to a transaction.
-    #[must_use]
     pub fn is_transactional(&self) -> bool {
         self.0[ATTRIBUTES] & TRANSACTIONAL != 0
     }
 
     /// Whether it holds a control record, such as a transaction marker, instead of messages.
-    #[must_use]
     pub fn is_control(&self) -> bool {
         self.0[ATTRIBUTES] & CONTROL != 0
     }
 
-    #[must_use]
     pub fn sequence(&self) -> Sequence {
         Sequence {
             producer: i64::from_be_bytes(self.at(43)),
@@ -114,13 +106,11 @@ impl Batch {
         }
     }
 
-    #[must_use]
     pub fn bytes(&self) -> &Bytes {
         &self.0
     }
 
     /// The batch without its records, as compaction leaves it: consumers skip its offsets.
-    #[must_use]
     pub fn emptied(&self) -> Bytes {
         let mut head = BytesMut::from(&self.0[..HEAD_BYTES]);
         let length = i32::try_from(HEAD_BYTES - UNCOUNTED).expect("it is small");

@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use broker::meta::image::Endpoint;
-use broker::net;
+use broker_controller::image::Endpoint;
+use broker_net;
 use bytes::{Buf, Bytes, BytesMut};
 use harness_base::limits::{Limits, RequestTimer};
+use harness_base::secrets;
 use harness_base::seed::mix;
-use harness_security::{Connector, Failure, Session, Stream, secrets};
+use harness_security::{Connector, Failure, Session, Stream};
 use kafka_protocol::messages::{
     ApiKey, ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader,
 };
@@ -114,7 +115,7 @@ impl Conn {
         let endpoint = endpoint(address)
             .ok_or_else(|| unreachable("the address is not HOST:PORT".to_owned()))?;
         // The lookup of a name and TCP's handshake can be slow while all responses are quick.
-        let connecting = net::connect(&endpoint, Duration::MAX);
+        let connecting = broker_net::connect(&endpoint, Duration::MAX);
         let short = limits.probe_timeout(within);
         let connected = timer.await_response(CONNECT, address, short, connecting);
         let connected = connected.await.map_err(|waited| {
@@ -193,7 +194,6 @@ impl Conn {
     }
 
     /// The versions of an API that the broker advertises.
-    #[must_use]
     pub fn advertised(&self, key: i16) -> Option<RangeInclusive<i16>> {
         self.offered.get(&key).map(|it| it.min..=it.max)
     }
@@ -225,12 +225,10 @@ impl Conn {
     }
 
     /// The broker's address as it was given.
-    #[must_use]
     pub fn address(&self) -> &str {
         &self.address
     }
 
-    #[must_use]
     pub fn usable(&self) -> bool {
         !self.broken && !self.session.as_ref().is_some_and(Session::is_due)
     }
@@ -298,7 +296,6 @@ impl Conn {
     }
 
     /// Names the sender in the log of requests. Unlike a `client.id`, no broker or fault sees that.
-    #[must_use]
     pub fn of_client(self, client: Option<Client>) -> Self {
         Self { client, ..self }
     }
@@ -604,41 +601,5 @@ impl Conn {
 
     fn broke(&self, why: String) -> RequestError {
         RequestError::of(Failure::Broken(why), &self.address, Duration::ZERO)
-    }
-}
-
-impl Conn {
-    #[doc(hidden)]
-    #[deprecated = "renamed to `request`"]
-    pub async fn ask<R: Request>(
-        &mut self,
-        what: &'static str,
-        request: &R,
-        version: i16,
-        within: Duration,
-    ) -> Result<R::Response, RequestError> {
-        self.request(what, request, version, within).await
-    }
-    #[doc(hidden)]
-    #[deprecated = "renamed to `request_all`"]
-    pub async fn ask_all<R: Request>(
-        &mut self,
-        what: &'static str,
-        requests: &[R],
-        version: i16,
-        within: Duration,
-    ) -> Vec<Result<R::Response, RequestError>> {
-        self.request_all(what, requests, version, within).await
-    }
-    #[doc(hidden)]
-    #[deprecated = "renamed to `send_oneway`"]
-    pub async fn tell<R: Request>(
-        &mut self,
-        what: &'static str,
-        request: &R,
-        version: i16,
-        within: Duration,
-    ) -> Result<(), RequestError> {
-        self.send_oneway(what, request, version, within).await
     }
 }

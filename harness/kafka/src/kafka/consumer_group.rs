@@ -29,7 +29,6 @@ pub struct ConsumerAssignment(TopicPartitions);
 
 impl ConsumerAssignment {
     /// In ascending order.
-    #[must_use]
     pub fn partitions(&self) -> &[i32] {
         &self.0.partitions
     }

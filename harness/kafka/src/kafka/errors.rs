@@ -3,7 +3,6 @@
 use kafka_protocol::ResponseError;
 
 /// The name of a code as Kafka's documentation writes it (`NOT_LEADER_OR_FOLLOWER`).
-#[must_use]
 pub fn name_of(code: i16) -> String {
     if code == 0 {
         return "NONE".to_owned();

@@ -37,13 +37,11 @@ pub enum GroupError {
 
 impl GroupError {
     /// Whether the broker lacks the API, so that retrying is pointless.
-    #[must_use]
     pub fn is_unsupported(&self) -> bool {
         matches!(self, Self::Request(RequestError::Unsupported { .. }))
     }
 
     /// Whether nothing was sent, and a retry would not be sent either.
-    #[must_use]
     pub fn is_unsendable(&self) -> bool {
         self.is_unsupported()
             || matches!(self, Self::Request(error) if error.culprit() == Culprit::Harness)
@@ -61,7 +59,6 @@ pub struct Membership {
 
 impl Membership {
     /// For a client that is not a member.
-    #[must_use]
     pub fn none() -> Self {
         Self {
             member: StrBytes::default(),
@@ -108,7 +105,6 @@ type ErrorListener = Box<dyn Fn(&str, &str, Option<i32>) + Send + Sync>;
 
 impl Coordinator {
     /// Connects on first use.
-    #[must_use]
     pub fn new(bootstrap: &str, group: &str, topic: &str, within: Duration) -> Self {
         Self {
             bootstrap: bootstrap
@@ -139,34 +135,29 @@ impl Coordinator {
     /// Makes [`Self::committed`] fail with UNSTABLE_OFFSET_COMMIT while a transaction's offsets are
     /// pending (KIP-447). An older broker returns the previous offsets instead, so a workload that
     /// fetches offsets during transactions needs [`super::Requirement::FencedOffsets`].
-    #[must_use]
     pub fn requiring_stable(mut self, requires_stable: bool) -> Self {
         self.requires_stable = requires_stable;
         self
     }
 
     /// See [`Conn::in_run`].
-    #[must_use]
     pub fn in_run(self, limits: &Limits) -> Self {
         let limits = limits.clone();
         Self { limits, ..self }
     }
 
     /// See [`Conn::of_client`].
-    #[must_use]
     pub fn of_client(self, client: Option<Client>) -> Self {
         Self { client, ..self }
     }
 
     /// See [`Conn::with_versions`].
-    #[must_use]
     pub fn with_versions(self, versions: Option<RandomVersions>) -> Self {
         Self { versions, ..self }
     }
 
     /// Calls `listener` with Kafka's names of the API and the code when a request fails with an
     /// error code, and with the coordinator's id unless the request was FindCoordinator.
-    #[must_use]
     pub fn on_error(
         self,
         listener: impl Fn(&str, &str, Option<i32>) + Send + Sync + 'static,
@@ -178,7 +169,6 @@ impl Coordinator {
     }
 
     /// Commits this text with each offset.
-    #[must_use]
     pub fn with_metadata(self, metadata: String) -> Self {
         Self {
             metadata: Some(metadata.into()),
@@ -187,7 +177,6 @@ impl Coordinator {
     }
 
     /// Lets `arguments` choose the fields of its requests that are free.
-    #[must_use]
     pub fn with_arguments(self, arguments: Arguments) -> Self {
         Self {
             assignor: arguments.choose(None, 50, &[Some("range"), Some("uniform")]),
@@ -197,7 +186,6 @@ impl Coordinator {
     }
 
     /// Makes its member a static one, if there is an id.
-    #[must_use]
     pub fn with_instance(self, instance: Option<String>) -> Self {
         let instance = instance.map(StrBytes::from_string);
         Self { instance, ..self }

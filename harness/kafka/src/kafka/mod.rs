@@ -60,12 +60,5 @@ pub use topic_shapes::Placement;
 pub use transactions::{TransactionCoordinator, TransactionVersion};
 pub use versions::{RandomVersions, VersionLimits, api_name, unused_versions};
 
-#[doc(hidden)]
-#[deprecated = "renamed to the name that it stands for"]
-pub use {
-    Assignment as Share, CoordinatorKey as Coordinated,
-    DescribeQuorumUnsupported as QuestionUnknown, OffsetSpec as Sought, most_common as most,
-};
-
 /// The `client.id` of this client, unless it is given another.
 pub(crate) const CLIENT_ID: &str = "harness";

@@ -56,7 +56,6 @@ struct Slot {
 
 impl Brokers {
     /// Brokers at their client addresses (`host:port`).
-    #[must_use]
     pub fn new(addresses: impl IntoIterator<Item = (i32, String)>) -> Self {
         let slot = |address| Slot {
             address,
@@ -79,26 +78,22 @@ impl Brokers {
     }
 
     /// Uses TLS and SASL, if there is a connector.
-    #[must_use]
     pub fn secured(self, connector: Option<Arc<Connector>>) -> Self {
         Self { connector, ..self }
     }
 
     /// See [`Conn::in_run`].
-    #[must_use]
     pub fn in_run(self, limits: &Limits) -> Self {
         let limits = limits.clone();
         Self { limits, ..self }
     }
 
     /// The limits of the run that uses these connections.
-    #[must_use]
     pub fn limits(&self) -> &Limits {
         &self.limits
     }
 
     /// Recognises each broker by an address that it may advertise, whatever id it gives itself.
-    #[must_use]
     pub fn recognised_by(self, addresses: BTreeMap<String, i32>) -> Self {
         let only = self
             .slots
@@ -117,7 +112,6 @@ impl Brokers {
     }
 
     /// The same brokers at these addresses, with connections of their own.
-    #[must_use]
     pub fn at(&self, addresses: impl IntoIterator<Item = (i32, String)>) -> Self {
         Self {
             ids: self.ids.clone(),
@@ -128,7 +122,6 @@ impl Brokers {
 
     /// Some of the brokers, with connections of their own that belong to no run. So their requests
     /// keep their short timeouts, and no silence counts against a broker.
-    #[must_use]
     pub fn outside_run(&self, ids: &[i32]) -> Self {
         let chosen = self.addresses().filter(|(id, _)| ids.contains(id));
         let pool = self.at(chosen.map(|(id, address)| (id, address.to_owned())));
@@ -137,14 +130,12 @@ impl Brokers {
     }
 
     /// The id that a broker has in Kafka's requests.
-    #[must_use]
     pub fn kafka_id(&self, id: i32) -> i32 {
         self.ids.id_of(id)
     }
 
     /// The node that has this id in Kafka's responses; `None` if it may have chosen the id since
     /// the last Metadata response.
-    #[must_use]
     pub fn known_node(&self, kafka_id: i32) -> Option<i32> {
         match self.ids.addresses.is_empty() {
             true => Some(kafka_id),
@@ -158,7 +149,6 @@ impl Brokers {
     }
 
     /// Where this pool reaches the broker that advertises an address.
-    #[must_use]
     pub fn route_to<'a>(&'a self, advertised: &'a str) -> &'a str {
         let slot = self
             .ids
@@ -169,7 +159,6 @@ impl Brokers {
     }
 
     /// Whether its connections need TLS or SASL.
-    #[must_use]
     pub fn is_secured(&self) -> bool {
         self.connector.is_some()
     }
@@ -232,7 +221,6 @@ impl Brokers {
     }
 
     /// All ids, in order.
-    #[must_use]
     pub fn ids(&self) -> Vec<i32> {
         self.slots.keys().copied().collect()
     }
@@ -618,7 +606,6 @@ impl Slot {
 }
 
 /// The most common vote. A partitioned broker may still name the node that it knew last.
-#[must_use]
 pub fn most_common(mut votes: Vec<i32>) -> Option<i32> {
     votes.sort_unstable();
     let same = votes.chunk_by(|a, b| a == b);
@@ -626,7 +613,6 @@ pub fn most_common(mut votes: Vec<i32>) -> Option<i32> {
 }
 
 /// For each partition, the view with the highest leader epoch.
-#[must_use]
 pub fn newest(views: &BTreeMap<i32, ClusterView>) -> BTreeMap<i32, PartitionView> {
     let mut newest: BTreeMap<i32, PartitionView> = BTreeMap::new();
     for (partition, view) in views.values().flat_map(|view| &view.partitions) {

@@ -23,14 +23,12 @@ const PERMANENT: [&str; 8] = [
 ];
 
 /// Whether a reassignment or an election has failed for good.
-#[must_use]
 pub fn is_permanent(error: &RequestError) -> bool {
     error.culprit() == Culprit::Harness || PERMANENT.contains(&error.code())
 }
 
 /// A reassignment that the controller lists.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct OngoingReassignment {
     /// The brokers that it lists as both adding and removing. A correct controller has none.
     pub added_and_removed: Vec<i32>,

@@ -3,7 +3,7 @@
 //! `kafka-protocol` holds headers in a map, which cannot repeat a name, and the reference broker's
 //! parser must not check itself. Only the codecs are the broker's.
 
-pub use broker::log::codec::Codec;
+pub use broker_records::codec::Codec;
 use bytes::{Buf as _, BufMut as _, Bytes};
 use harness_base::record::Record;
 
@@ -17,7 +17,6 @@ const UNPACKED_MAX: usize = 64 << 20;
 
 /// A record in a log.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Stored {
     pub offset: i64,
     /// The create time or the log append time.
@@ -28,7 +27,6 @@ pub struct Stored {
 
 impl Batch {
     /// A batch as a producer sends it. A record without a timestamp gets `now`.
-    #[must_use]
     pub fn encode(
         records: &[Record],
         (sequence, is_transactional): (Sequence, bool),
@@ -74,7 +72,6 @@ impl Batch {
     }
 
     /// Its records; `None` if its checksum is wrong, or they cannot be decoded.
-    #[must_use]
     pub fn records(&self) -> Option<Vec<Stored>> {
         // An empty batch may still name a codec, although it has nothing to decompress.
         if self.is_empty() {
@@ -124,7 +121,6 @@ impl Batch {
 }
 
 /// A batch of one record without a key, dated 1970.
-#[must_use]
 pub fn batch_of(value: Option<Bytes>) -> Bytes {
     let record = Record {
         value: value.map(Vec::from),

@@ -6,7 +6,6 @@ use harness_security::Failure;
 
 /// Who is to blame for a failed request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Culprit {
     /// The broker, or a fault between it and the client.
     Cluster,
@@ -103,7 +102,6 @@ impl RequestError {
     }
 
     /// A short name for the history: Kafka's where there is one.
-    #[must_use]
     pub fn code(&self) -> &str {
         match self {
             RequestError::Unreachable { .. } => "UNREACHABLE",
@@ -118,7 +116,6 @@ impl RequestError {
         }
     }
 
-    #[must_use]
     pub fn culprit(&self) -> Culprit {
         match self {
             Self::Unreachable { .. }

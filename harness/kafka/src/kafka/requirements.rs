@@ -6,7 +6,6 @@ use super::Conn;
 
 /// A part of the protocol that a workload needs. Without it, a correct broker would look wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Requirement {
     /// A group fences the offsets that a former member sends in a transaction, and makes the next
     /// owner of a partition wait for its pending offsets (KIP-447).
@@ -25,7 +24,6 @@ pub enum Requirement {
 
 impl Requirement {
     /// Each API that it needs, with the oldest version that will do.
-    #[must_use]
     pub fn oldest_versions(self) -> &'static [(ApiKey, i16)] {
         match self {
             Self::FencedOffsets => &[(ApiKey::TxnOffsetCommit, 3), (ApiKey::OffsetFetch, 7)],
@@ -49,13 +47,11 @@ impl Requirement {
 
 impl Conn {
     /// Whether the broker advertises the necessary versions, and `--max-versions` allows them.
-    #[must_use]
     pub fn meets(&self, requirement: Requirement) -> bool {
         self.missing_versions(requirement).is_empty()
     }
 
     /// Those that it does not, such as `OffsetFetch v7`.
-    #[must_use]
     pub fn missing_versions(&self, requirement: Requirement) -> Vec<String> {
         let mut missing = Vec::new();
         for &(api, oldest) in requirement.oldest_versions() {

@@ -25,7 +25,6 @@ const DELETE: i8 = 1;
 
 /// What to do with one config of a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Alteration<'a> {
     Set(&'a str),
     /// Returns to the brokers' default.
@@ -108,7 +107,6 @@ pub(super) async fn settings_of(
 
 /// One config, as a broker reports it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ReportedSetting {
     pub value: String,
     /// Whether it is known to come from the broker, and not from the topic.

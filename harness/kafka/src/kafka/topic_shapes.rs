@@ -22,7 +22,6 @@ const DELETE_BY_ID: i16 = 6;
 
 /// Where new partitions go. By default the controller decides.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Placement {
     /// The brokers of each new partition.
     pub replicas: Option<Vec<Vec<i32>>>,

@@ -33,7 +33,6 @@ type Producer = (i64, i16);
 
 /// The protocol of a producer's transactions. Brokers tell them apart by the requests' versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum TransactionVersion {
     /// The producer adds partitions to its transaction, and keeps its epoch.
     V1,
@@ -43,7 +42,6 @@ pub enum TransactionVersion {
 
 impl TransactionVersion {
     /// The level of the feature `transaction.version`.
-    #[must_use]
     pub fn level(self) -> u8 {
         match self {
             Self::V1 => 1,
@@ -52,7 +50,6 @@ impl TransactionVersion {
     }
 
     /// The newest version of Produce that selects this protocol.
-    #[must_use]
     pub fn produce_version(self) -> i16 {
         10 + i16::from(self.level())
     }
@@ -96,7 +93,6 @@ pub struct TransactionCoordinator {
 
 impl TransactionCoordinator {
     /// Connects on first use.
-    #[must_use]
     pub fn new(
         bootstrap: &str,
         (id, version): (&str, TransactionVersion),
@@ -110,7 +106,6 @@ impl TransactionCoordinator {
     }
 
     /// See [`Conn::in_run`].
-    #[must_use]
     pub fn in_run(self, limits: &Limits) -> Self {
         Self {
             inner: self.inner.in_run(limits),
@@ -119,7 +114,6 @@ impl TransactionCoordinator {
     }
 
     /// See [`Conn::of_client`].
-    #[must_use]
     pub fn of_client(self, client: Option<Client>) -> Self {
         Self {
             inner: self.inner.of_client(client),
@@ -128,7 +122,6 @@ impl TransactionCoordinator {
     }
 
     /// See [`Conn::with_versions`].
-    #[must_use]
     pub fn with_versions(self, versions: Option<RandomVersions>) -> Self {
         Self {
             inner: self.inner.with_versions(versions),
@@ -137,7 +130,6 @@ impl TransactionCoordinator {
     }
 
     /// See [`Coordinator::on_error`].
-    #[must_use]
     pub fn on_error(
         self,
         listener: impl Fn(&str, &str, Option<i32>) + Send + Sync + 'static,

@@ -28,14 +28,12 @@ impl VersionSet {
 }
 
 /// Kafka's name of an API.
-#[must_use]
 pub fn api_name(key: i16) -> String {
     ApiKey::try_from(key).map_or(format!("API {key}"), |it| format!("{it:?}"))
 }
 
 /// By API, the advertised versions that no [`Conn`](super::Conn) of this process has sent, and
 /// whether it has sent any other.
-#[must_use]
 pub fn unused_versions() -> BTreeMap<String, (Vec<i16>, bool)> {
     let apis = (0_i16..).zip(ADVERTISED.0.iter().zip(&USED.0));
     let unused = apis.filter_map(|(key, (advertised, used))| {
@@ -60,7 +58,6 @@ impl VersionLimits {
     }
 
     /// The newest version of an API that the limits in force allow, if they name it.
-    #[must_use]
     pub fn in_force(key: i16) -> Option<i16> {
         let limits = LIMITS.read().unwrap_or_else(PoisonError::into_inner);
         limits.0.get(&key).copied()
@@ -115,7 +112,6 @@ impl RandomVersions {
     }
 
     /// A random number, from which the versions of one connection follow.
-    #[must_use]
     pub fn draw(&self) -> u64 {
         mix(self.next.fetch_add(1, Relaxed))
     }

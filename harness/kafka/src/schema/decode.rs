@@ -12,7 +12,6 @@ const QUOTED_MAX: usize = 16;
 /// Where and why a message cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{} {why}, at byte {position} of the body ({bytes})", if field.is_empty() { "the body" } else { field })]
-#[non_exhaustive]
 pub struct Malformed {
     /// Its path, such as `topics[0].name`.
     pub field: String,

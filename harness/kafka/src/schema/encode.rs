@@ -12,13 +12,11 @@ impl Message {
     ///
     /// # Panics
     /// If `body` has a field that no version has.
-    #[must_use]
     pub fn encode(&self, version: i16, body: &Json) -> Vec<u8> {
         self.encode_with(version, body, false)
     }
 
     /// The same. With `adds_unknown_tags`, every struct gets an unknown tagged field (KIP-482).
-    #[must_use]
     pub fn encode_with(&self, version: i16, body: &Json, adds_unknown_tags: bool) -> Vec<u8> {
         let mut encoder = Encoder {
             bytes: Vec::new(),

@@ -5,7 +5,6 @@ use super::{Field, Kind, Message};
 impl Message {
     /// Such as `{topics?:[{name:string}],timeout_ms:int32}`. A `?` marks a nullable field. Tagged
     /// fields are left out, except those that this version must not have, such as `0!:name`.
-    #[must_use]
     pub fn layout(&self, version: i16) -> String {
         layout_of(&self.fields, version)
     }

@@ -120,7 +120,6 @@ fn parse_versions(text: &str) -> RangeInclusive<i16> {
 
 impl Message {
     /// The request and the response of an API, if the harness uses it.
-    #[must_use]
     pub fn of(key: i16) -> Option<&'static [Self; 2]> {
         let from = MESSAGES.partition_point(|it| it.key < key);
         MESSAGES[from..]
@@ -129,20 +128,17 @@ impl Message {
     }
 
     /// The API's name, such as `Produce`.
-    #[must_use]
     pub fn api(&self) -> &'static str {
         let of_request = self.name.strip_suffix("Request");
         of_request.unwrap_or(self.name.trim_end_matches("Response"))
     }
 
     /// Whether this version has compact lengths and tagged fields (KIP-482).
-    #[must_use]
     pub fn is_flexible(&self, version: i16) -> bool {
         version >= self.flexible_since
     }
 
     /// Whether any version has a field of this name, at any depth.
-    #[must_use]
     pub fn has_field(&self, name: &str) -> bool {
         fn among(fields: &[Field], name: &str) -> bool {
             fields

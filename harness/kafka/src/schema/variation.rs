@@ -65,7 +65,6 @@ fn collect_unvaried(fields: &[Field], prefix: &str, paths: &mut Vec<String>) {
 
 /// For each API that a [`Conn`](crate::kafka::Conn) of this process has used, the fields of its
 /// requests that never varied.
-#[must_use]
 pub fn unvaried_fields() -> Vec<(&'static str, Vec<String>)> {
     let sent = super::MESSAGES
         .iter()

@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use harness_security::{Connector, Properties, SettingError, secrets};
+use harness_base::secrets;
+use harness_security::{Connector, Properties, SettingError};
 use serde::{Deserialize, Serialize};
 
 use super::tuning::{self, Use};
@@ -90,7 +91,6 @@ impl TryFrom<Source> for Access {
 
 impl Access {
     /// The settings that librdkafka gets in addition to the harness's defaults.
-    #[must_use]
     pub fn for_librdkafka(&self) -> Vec<(String, String)> {
         // To librdkafka, TLS and the login are part of one request. Clients that time out and
         // reconnect slow a slow broker further, until none gets in.
@@ -125,14 +125,6 @@ impl Access {
             .as_deref()
             .map(Connector::take_refusals)
             .unwrap_or_default()
-    }
-}
-
-impl Access {
-    #[doc(hidden)]
-    #[deprecated = "renamed to `report`"]
-    pub fn tell(&self) {
-        self.report();
     }
 }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use harness_base::limits::Limits;
-use harness_security::secrets;
+use harness_base::secrets;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
@@ -55,7 +55,6 @@ pub struct Claim {
 }
 
 /// The prefix of a run's names, for display.
-#[must_use]
 pub fn pattern(prefix: &str) -> String {
     format!("{prefix}<{DIGITS} random digits>-")
 }
@@ -92,7 +91,6 @@ impl Claim {
     }
 
     /// The claims of dead harnesses.
-    #[must_use]
     pub fn abandoned(dir: &Path) -> Vec<Self> {
         // Its owner may have removed it just before it gave up the lock.
         let take = |claim: &Self| claim.file.try_lock().is_ok() && claim.path.exists();
@@ -132,12 +130,10 @@ impl Claim {
     }
 
     /// The prefix of all its names.
-    #[must_use]
     pub fn stem(&self) -> &str {
         &self.head.stem
     }
 
-    #[must_use]
     pub fn bootstrap(&self) -> &str {
         &self.head.bootstrap
     }

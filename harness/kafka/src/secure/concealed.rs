@@ -5,11 +5,11 @@ use std::fs::{self, OpenOptions};
 use std::io;
 use std::os::unix::fs::FileExt as _;
 
-use harness_security::secrets::{self, HIDDEN, commands};
-pub use harness_security::secrets::{VARIABLES, variable};
+use harness_base::secrets;
+use harness_base::secrets::{HIDDEN, commands};
+pub use harness_base::secrets::{VARIABLES, variable};
 
 /// Redacts a value if its key is secret, or if it is a confidential one of a user's file.
-#[must_use]
 pub fn value<'a>(key: &str, value: &'a str) -> &'a str {
     if secrets::remember_setting(key, value) || secrets::is_confidential(key, value) {
         HIDDEN
@@ -19,7 +19,6 @@ pub fn value<'a>(key: &str, value: &'a str) -> &'a str {
 }
 
 /// Redacts a secret in an argument of the form `KEY=VALUE` or `--flag=KEY=VALUE`.
-#[must_use]
 pub fn word(text: &str) -> String {
     match text.split_once('=') {
         Some((flag, rest)) if flag.starts_with("--") => format!("{flag}={}", word(rest)),
@@ -31,7 +30,6 @@ pub fn word(text: &str) -> String {
 }
 
 /// This process's command line, as it is stored and shown.
-#[must_use]
 pub fn arguments() -> Vec<String> {
     let words = std::env::args_os().map(|word| word.to_string_lossy().into_owned());
     commands::conceal(&Vec::from_iter(words))

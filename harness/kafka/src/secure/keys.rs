@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use harness_security::{Authority, Connector, Issued, Properties, secrets};
+use harness_base::secrets;
+use harness_security::{Authority, Connector, Issued, Properties};
 
 use super::private::PrivateDir;
 
@@ -30,7 +31,6 @@ impl Keys {
         })
     }
 
-    #[must_use]
     pub fn connector(&self) -> Connector {
         let mut properties = Properties::default();
         for (key, value) in [
@@ -79,24 +79,5 @@ impl Keys {
             ("password", self.password.clone()),
         ];
         Ok(all.map(|(name, value)| (name.to_owned(), value)).into())
-    }
-
-    #[doc(hidden)]
-    #[deprecated = "Apache Kafka is a target file now; use `for_target`"]
-    pub fn for_kafka(&self, dir: &PrivateDir) -> io::Result<Vec<String>> {
-        let Issued { key, certificate } = &self.broker;
-        let store = dir.write("key.pem", &format!("{key}{certificate}"))?;
-        let users = format!(
-            "--add-scram {MECHANISM}=[name={USER},password={}]\n",
-            self.password
-        );
-        Ok(vec![
-            "listener.security.protocol.map=CLIENT:SASL_SSL,REPLICATION:PLAINTEXT,CONTROLLER:PLAINTEXT".to_owned(),
-            "ssl.keystore.type=PEM".to_owned(),
-            format!("ssl.keystore.location={store}"),
-            format!("sasl.enabled.mechanisms={MECHANISM}"),
-            format!("listener.name.client.{}.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required;", MECHANISM.to_lowercase()),
-            format!("format@{}", dir.write("users", &users)?),
-        ])
     }
 }

@@ -6,7 +6,7 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
-use harness_security::secrets;
+use harness_base::secrets;
 
 const PREFIX: &str = "harness-private-";
 
@@ -28,7 +28,6 @@ impl PrivateDir {
         Ok(Self { path, _lock: lock })
     }
 
-    #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }

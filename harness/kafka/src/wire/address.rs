@@ -13,7 +13,7 @@ use kafka_protocol::messages::{
     FindCoordinatorResponse, MetadataResponse, ProduceResponse,
 };
 use kafka_protocol::protocol::{Message, StrBytes, VersionRange};
-use nemesis_core::wire::{WireOrder, WireStatus};
+use nemesis_core::wire::{WireCommand, WireStatus};
 use nemesis_core::{ClusterError, NodeId};
 use tokio::sync::Mutex;
 
@@ -75,7 +75,7 @@ impl KafkaProxy {
             connector: all.and_then(|all| all.connector.clone()),
             addresses: Some(addresses),
             odd,
-            gross: None,
+            rewriter: None,
         };
         Self::with(behind, context)
     }
@@ -157,7 +157,7 @@ impl Addresses {
     pub async fn obey(
         &self,
         node: NodeId,
-        order: &WireOrder,
+        order: &WireCommand,
     ) -> Result<Vec<WireStatus>, ClusterError> {
         let proxies = self.proxies.lock().await;
         let id = i32::try_from(node.0).unwrap_or(-1);

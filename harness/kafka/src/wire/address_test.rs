@@ -41,7 +41,7 @@ async fn each_broker_that_is_named_gets_one_proxy_and_keeps_it() {
         let ours: Vec<i32> = proxies.values().map(|f| f.address.port().into()).collect();
         assert_eq!(ports, ours);
     }
-    let begun = WireOrder::Begin {
+    let begun = WireCommand::Begin {
         tag: "f1".to_owned(),
         fault: nemesis_core::wire::WireFault::StaleMetadata,
     };
@@ -50,7 +50,10 @@ async fn each_broker_that_is_named_gets_one_proxy_and_keeps_it() {
         addresses.obey(NodeId(2), &begun).await.is_err(),
         "nobody named it"
     );
-    let status = addresses.obey(NodeId(1), &WireOrder::Status).await.unwrap();
+    let status = addresses
+        .obey(NodeId(1), &WireCommand::Status)
+        .await
+        .unwrap();
     assert!(status.is_empty(), "it is another broker's");
 }
 

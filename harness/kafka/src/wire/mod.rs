@@ -9,7 +9,7 @@
 //! * [`frame`], [`shapes`]: parsing untrusted input
 //! * [`response`], [`errors`]: synthetic responses; [`metadata_cache`]: stale metadata
 //! * [`upstream`]: TLS and SASL on behalf of clients; [`owner`]: which clients may use that
-//! * [`odd`]: unusual but safe broker behaviour; [`gross`]: brokers that fail grossly
+//! * [`odd`]: unusual but safe broker behaviour; [`Rewriter`]: brokers that fail grossly
 //! * [`address`]: keeps the clients of an external cluster from bypassing the proxy
 //!
 //! Traffic that no fault targets is forwarded byte for byte, except for broker addresses.
@@ -18,7 +18,6 @@ mod address;
 mod errors;
 mod fetch_positions;
 mod frame;
-pub mod gross;
 mod holds;
 mod metadata_cache;
 pub mod odd;
@@ -26,8 +25,9 @@ mod owner;
 pub mod peers;
 mod proxy;
 mod pump;
-mod response;
-mod shapes;
+pub mod response;
+mod rewriter;
+pub mod shapes;
 mod tap;
 mod upstream;
 
@@ -40,16 +40,17 @@ use bytes::Bytes;
 use checker_history::requests::Interference;
 use harness_base::threads::lock;
 use nemesis_core::Client;
-use nemesis_core::wire::{Request, WireFault, WireOrder, WireStatus};
+use nemesis_core::wire::{Request, WireCommand, WireFault, WireStatus};
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use tokio::sync::watch;
 
 pub use address::{Addresses, Gateway};
+pub use frame::RequestHead;
 pub use proxy::{KafkaProxies, KafkaProxy};
+pub use rewriter::Rewriter;
 
 use fetch_positions::FetchPositions;
-use frame::RequestHead;
 use holds::Holds;
 use metadata_cache::MetadataCache;
 
@@ -163,10 +164,10 @@ impl Wire {
     }
 
     /// Executes an order idempotently, and returns the faults in effect.
-    pub fn obey(&self, order: &WireOrder) -> Vec<WireStatus> {
+    pub fn obey(&self, order: &WireCommand) -> Vec<WireStatus> {
         let mut state = self.state();
         match order {
-            WireOrder::Begin { tag, fault } => {
+            WireCommand::Begin { tag, fault } => {
                 let known = state.active.iter().any(|active| active.tag == *tag);
                 if !known {
                     state.active.push(Active {
@@ -179,12 +180,12 @@ impl Wire {
                     self.changed.send_replace(());
                 }
             }
-            WireOrder::End { tag } => {
+            WireCommand::End { tag } => {
                 state.active.retain(|active| active.tag != *tag);
                 state.holds.end(tag);
                 self.changed.send_replace(());
             }
-            WireOrder::Status => {}
+            WireCommand::Status => {}
         }
         let status = |active: &Active| WireStatus {
             tag: active.tag.clone(),
@@ -292,12 +293,14 @@ impl Wire {
                     tag,
                     delay: ms(delay_ms),
                 },
-                WireFault::ErrorCode { partition, lie, .. } => match request.error_code(lie) {
+                WireFault::ErrorCode {
+                    partition, error, ..
+                } => match request.error_code(error) {
                     Some(code) => Action::InjectError(Injection {
                         tag,
                         partition,
                         code,
-                        forwards_request: lie.forwards_request(),
+                        forwards_request: error.forwards_request(),
                     }),
                     None => Action::Pass,
                 },
@@ -319,10 +322,6 @@ impl Wire {
         !state.active.iter().any(stale)
     }
 }
-
-#[doc(hidden)]
-#[deprecated = "renamed to the name that it stands for"]
-pub use {KafkaProxies as Fronts, KafkaProxy as Front};
 
 #[cfg(test)]
 #[path = "wire_test.rs"]

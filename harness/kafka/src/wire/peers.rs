@@ -6,9 +6,10 @@ use std::net::{SocketAddr, SocketAddrV4};
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::meta::image::Endpoint;
-use broker::net::{self, TcpListener, TcpStream};
-use broker::sim::process::{machine, on_machine};
+use broker_controller::image::Endpoint;
+use broker_net;
+use broker_net::{TcpListener, TcpStream};
+use broker_runtime::sim::process::{machine, on_machine};
 use nemesis_core::agent::RuleStatus;
 use nemesis_core::agent::fetches::FollowerFetches;
 use nemesis_core::agent::intercept::{HIT, Intercept, SEEN};
@@ -72,7 +73,6 @@ impl PeerProxy {
     }
 
     /// The address that it listens on.
-    #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -101,7 +101,6 @@ impl PeerProxy {
     }
 
     /// The senders of the connections that pass through it.
-    #[must_use]
     pub fn senders(&self) -> Vec<SocketAddrV4> {
         let of_version_4 = |sender: &SocketAddr| match sender {
             SocketAddr::V4(sender) => Some(*sender),
@@ -112,13 +111,11 @@ impl PeerProxy {
     }
 
     /// The followers' fetches that it has seen in the topics with one of these names or ids.
-    #[must_use]
     pub fn fetches(&self, topics: &[String]) -> Vec<FollowerFetches> {
         self.wire.state().fetch_positions.of_topics(topics)
     }
 
     /// The counters of the active faults, as an agent reports them.
-    #[must_use]
     pub fn counters(&self) -> Vec<RuleStatus> {
         as_rules(self.wire.obey(&WireCommand::Status))
     }
@@ -152,7 +149,7 @@ fn endpoint(address: SocketAddr) -> Endpoint {
 /// Checks that a listener speaks Kafka's protocol in plaintext, before any traffic is diverted.
 pub async fn check_protocol(listener: SocketAddr) -> Result<(), String> {
     let port = listener.port();
-    let stream = net::connect(&endpoint(listener), CHECK_WITHIN).await;
+    let stream = broker_net::connect(&endpoint(listener), CHECK_WITHIN).await;
     let stream = stream.map_err(|_| format!("port {port} accepts no connection"))?;
     let (mut from, mut to) = stream.into_split();
     let mut start = [0; 8];

@@ -6,20 +6,21 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use broker::meta::image::Endpoint;
-use broker::net::{self, TcpListener, TcpStream};
-use broker::sim::net::SimListener;
-use broker::sim::process::{machine, on_machine};
-use broker::sim::world;
+use broker_controller::image::Endpoint;
+use broker_net;
+use broker_net::{TcpListener, TcpStream};
+use broker_runtime::sim::net::SimListener;
+use broker_runtime::sim::process::{machine, on_machine};
+use broker_runtime::sim::world;
 use harness_base::threads::lock;
 use harness_security::Connector;
-use nemesis_core::wire::{WireOrder, WireStatus};
+use nemesis_core::wire::{WireCommand, WireStatus};
 use nemesis_core::{ClusterError, NodeId};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::sleep;
 
+use super::Rewriter;
 use super::frame::Frames;
-use super::gross::Gross;
 use super::holds::Route;
 use super::odd::Odd;
 use super::pump::{AddressRewriter, Pump, reset};
@@ -64,9 +65,9 @@ impl KafkaProxy {
     }
 
     /// Opens a proxy that gives the broker a gross defect. The broker has to advertise the proxy.
-    pub fn failing(behind: SocketAddr, gross: Gross) -> io::Result<Self> {
+    pub fn failing(behind: SocketAddr, rewriter: impl Rewriter + 'static) -> io::Result<Self> {
         let context = ProxyContext {
-            gross: Some(Arc::new(gross)),
+            rewriter: Some(Arc::new(rewriter)),
             ..ProxyContext::default()
         };
         Self::with((behind.ip().to_string(), behind.port()), context)
@@ -100,7 +101,7 @@ pub(super) struct ProxyContext {
     pub wire: Arc<Wire>,
     pub addresses: Option<Weak<dyn AddressRewriter>>,
     pub odd: Option<Arc<Odd>>,
-    pub gross: Option<Arc<Gross>>,
+    pub rewriter: Option<Arc<dyn Rewriter>>,
     pub connector: Option<Arc<Connector>>,
     /// Its requests do not go into the run's log of requests.
     pub is_unlogged: bool,
@@ -142,7 +143,7 @@ impl ProxyContext {
         behind: Endpoint,
     ) {
         // An error means that the client is already gone, which the next read shows.
-        let _ = net::tune(&client);
+        let _ = broker_net::tune(&client);
         let (from_client, to_client) = client.into_split();
         let mut requests = Frames::of(from_client);
         let connector = self.connector.as_deref();
@@ -175,7 +176,7 @@ impl ProxyContext {
             port: behind.port,
         };
         let pump = Pump::new(&self.wire, route, addresses.as_deref(), self.odd.as_deref());
-        let mut pump = pump.failing(self.gross.as_deref());
+        let mut pump = pump.failing(self.rewriter.as_deref());
         if !self.is_unlogged {
             pump = pump.logging_requests_to(format!("{}:{}", behind.host, behind.port));
         }
@@ -194,7 +195,6 @@ pub struct KafkaProxies {
 
 impl KafkaProxies {
     /// An empty set, whose proxies will apply `odd`.
-    #[must_use]
     pub fn of(odd: Option<Arc<Odd>>) -> Self {
         let proxies = BTreeMap::new();
         Self {
@@ -205,7 +205,6 @@ impl KafkaProxies {
     }
 
     /// For brokers that require TLS or SASL, which the proxies handle for the clients.
-    #[must_use]
     pub fn secured(self, connector: Option<Arc<Connector>>) -> Self {
         Self { connector, ..self }
     }
@@ -230,13 +229,12 @@ impl KafkaProxies {
     }
 
     /// The broker's own address, if the node has a proxy.
-    #[must_use]
     pub fn behind(&self, node: NodeId) -> Option<SocketAddr> {
         self.proxies.get(&node).map(|(_, behind)| *behind)
     }
 
     /// See [`nemesis_core::Cluster::wire`]. Fails if the cluster was started without proxies.
-    pub fn obey(&self, node: NodeId, order: &WireOrder) -> Result<Vec<WireStatus>, ClusterError> {
+    pub fn obey(&self, node: NodeId, order: &WireCommand) -> Result<Vec<WireStatus>, ClusterError> {
         match self.proxies.get(&node) {
             Some((proxy, _)) => Ok(proxy.wire.obey(order)),
             None => Err(ClusterError::Refused {

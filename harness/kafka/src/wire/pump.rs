@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use broker::net::{OwnedReadHalf, OwnedWriteHalf};
+use broker_net::{OwnedReadHalf, OwnedWriteHalf};
 use bytes::{Buf as _, Bytes};
 use checker_history::requests::Interference;
 use harness_security::Session;
@@ -15,8 +15,8 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use super::Rewriter;
 use super::frame::{FRAME_BYTES_MAX, Frames, RequestHead, push};
-use super::gross::Gross;
 use super::holds::{Passing, Route};
 use super::metadata_cache::{CacheKey, MetadataCache};
 use super::odd::{Delivery, Odd, RequestInfo};
@@ -106,7 +106,7 @@ pub struct Pump<'a> {
     route: Route,
     addresses: Option<&'a dyn AddressRewriter>,
     odd: Option<&'a Odd>,
-    gross: Option<&'a Gross>,
+    rewriter: Option<&'a dyn Rewriter>,
     /// The workload client on this connection, known after its first request.
     caller: OnceLock<Client>,
     tap: Tap,
@@ -124,14 +124,14 @@ impl<'a> Pump<'a> {
             route,
             addresses,
             odd,
-            gross: None,
+            rewriter: None,
             caller: OnceLock::new(),
             tap: Tap::default(),
         }
     }
 
-    pub(super) fn failing(self, gross: Option<&'a Gross>) -> Self {
-        Self { gross, ..self }
+    pub(super) fn failing(self, rewriter: Option<&'a dyn Rewriter>) -> Self {
+        Self { rewriter, ..self }
     }
 
     /// The requests between brokers are too many to be logged.
@@ -295,8 +295,8 @@ impl<'a> Pump<'a> {
         action: Action,
     ) -> (Option<Expected>, Option<Bytes>) {
         let expect = |then| Some(Expected::Response(head, then));
-        if let Some(gross) = self.gross {
-            return match gross.instead(head, &frame) {
+        if let Some(rewriter) = self.rewriter {
+            return match rewriter.instead(head, &frame) {
                 Some(response) => (Some(Expected::Instead(response)), None),
                 None => (expect(Then::Rewrite(frame.clone())), Some(frame)),
             };
@@ -435,7 +435,7 @@ impl<'a> Pump<'a> {
             };
             // Even a zero sleep lasts until the timer's next millisecond. In a simulation that
             // costs nothing, and the history of a seed depends on it.
-            if !delivery.late.is_zero() || broker::sim::world::current().is_some() {
+            if !delivery.late.is_zero() || broker_runtime::sim::world::current().is_some() {
                 sleep(delivery.late).await;
             }
             self.while_cut_off().await;
@@ -451,7 +451,7 @@ impl<'a> Pump<'a> {
             Then::Pass | Then::Lose(..) => response,
             Then::Rewrite(request) => {
                 let rewritten = self
-                    .gross
+                    .rewriter
                     .and_then(|it| it.rewritten(head, &request, &response));
                 rewritten.unwrap_or(response)
             }

@@ -7,8 +7,8 @@
 use std::io;
 use std::time::Duration;
 
-use broker::meta::image::Endpoint;
-use broker::net;
+use broker_controller::image::Endpoint;
+use broker_net;
 use harness_security::{Connector, Session};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 
@@ -39,7 +39,7 @@ pub struct Upstream {
 impl Upstream {
     /// `None` if connecting fails; the connector records a rejection.
     pub async fn open(broker: &Endpoint, connector: Option<&Connector>) -> Option<Self> {
-        let stream = net::connect(broker, CONNECT_WITHIN).await.ok()?;
+        let stream = broker_net::connect(broker, CONNECT_WITHIN).await.ok()?;
         let Some(connector) = connector else {
             return Some(Self::of(stream.into_split(), None));
         };

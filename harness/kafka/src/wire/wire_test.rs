@@ -107,13 +107,13 @@ fn metadata(correlation: i32) -> Vec<u8> {
 
 fn begin(proxy: &KafkaProxy, fault: WireFault) {
     let tag = "f1".to_owned();
-    proxy.wire.obey(&WireOrder::Begin { tag, fault });
+    proxy.wire.obey(&WireCommand::Begin { tag, fault });
 }
 
 /// Ends the fault, and returns whether none is left.
 fn end(proxy: &KafkaProxy) -> bool {
     let tag = "f1".to_owned();
-    proxy.wire.obey(&WireOrder::End { tag }).is_empty()
+    proxy.wire.obey(&WireCommand::End { tag }).is_empty()
 }
 
 async fn send(stream: &mut TcpStream, frames: &[u8]) {
@@ -128,7 +128,7 @@ async fn until(condition: impl Fn() -> bool) {
 }
 
 fn hits(proxy: &KafkaProxy) -> u64 {
-    proxy.wire.obey(&WireOrder::Status)[0].hit
+    proxy.wire.obey(&WireCommand::Status)[0].hit
 }
 
 /// The next response: its correlation id, and the rest.
@@ -232,7 +232,7 @@ async fn a_response_is_delayed_at_most_until_the_fault_ends() {
     assert!(end(&proxy));
     begin(&proxy, held(600_000));
     send(&mut client, &produce(2)).await;
-    until(|| proxy.wire.obey(&WireOrder::Status)[0].seen > 0).await;
+    until(|| proxy.wire.obey(&WireCommand::Status)[0].seen > 0).await;
     end(&proxy);
     assert_eq!(response(&mut client).await.unwrap().0, 2);
 }
@@ -257,13 +257,13 @@ async fn a_request_that_is_late_is_cut_off_first() {
 #[tokio::test]
 async fn an_injected_error_keeps_the_request_from_the_broker() {
     let (broker, proxy) = FakeBroker::start().await;
-    let lie = |partition| WireFault::ErrorCode {
+    let error = |partition| WireFault::ErrorCode {
         request: Request::Produce,
         percent: 100,
         partition,
-        lie: InjectedError::NotLeader,
+        error: InjectedError::NotLeader,
     };
-    begin(&proxy, lie(Some(5)));
+    begin(&proxy, error(Some(5)));
     let mut client = TcpStream::connect(proxy.address).await.unwrap();
     send(&mut client, &produce(1)).await;
     assert_eq!(
@@ -273,7 +273,7 @@ async fn an_injected_error_keeps_the_request_from_the_broker() {
     );
     assert_eq!(hits(&proxy), 0);
     end(&proxy);
-    begin(&proxy, lie(Some(0)));
+    begin(&proxy, error(Some(0)));
     send(&mut client, &produce(2)).await;
     let (id, rest) = response(&mut client).await.unwrap();
     assert_eq!(id, 2);
@@ -343,7 +343,7 @@ async fn one_client_is_cut_off_and_all_others_are_not() {
         assert_eq!(response(&mut clients[at]).await.unwrap().0, 7);
     }
     assert_eq!(broker.seen(5).await, [0, 1, 2, 7, 7]);
-    let status = &proxy.wire.obey(&WireOrder::Status)[0];
+    let status = &proxy.wire.obey(&WireCommand::Status)[0];
     assert_eq!(status.client, Some(Client::Producer { number: 1 }));
     assert!(status.seen > status.hit, "{status:?}");
     end(&proxy);
@@ -380,7 +380,7 @@ async fn a_late_end_txn_arrives_after_later_requests() {
 async fn an_end_txn_times_out_after_the_broker_handled_it_or_is_refused_before() {
     let (broker, proxy) = FakeBroker::start().await;
     let mut client = TcpStream::connect(proxy.address).await.unwrap();
-    for (id, lie, code) in [
+    for (id, error, code) in [
         (1, InjectedError::NotLeader, 16),
         (2, InjectedError::TimedOut, 15),
     ] {
@@ -391,7 +391,7 @@ async fn an_end_txn_times_out_after_the_broker_handled_it_or_is_refused_before()
                 request,
                 percent,
                 partition,
-                lie,
+                error,
             },
         );
         send(&mut client, &end_txn(id)).await;

@@ -4,9 +4,9 @@
 use std::fmt;
 use std::net::IpAddr;
 
+use harness_base::secrets::is_secret;
 use harness_cluster::target::Setting;
 use harness_security::harmless::{is_harmless, is_number_or_switch};
-use harness_security::secrets::is_secret;
 
 /// What a setting names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

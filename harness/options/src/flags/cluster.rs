@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use broker::chaos::seeded_bug::SeededBug;
+use broker_base::seeded_bug::SeededBug;
 use checker_base::duration::Limits;
 use harness_base::flag::{Flag, InHunts, Need, Optional, Repeated, Theme};
 use harness_cluster::kubernetes::{DEFAULT_IMAGE, Namespace};
@@ -154,8 +154,8 @@ harness_base::flags! {
     /// it is from the same build, otherwise this program itself].
     BROKER_BINARY: Optional<PathBuf> = Flag::path("broker-binary", "PATH").of_cluster();
 
-    /// Make the brokers respond in unusual but harmless ways, to test for false alarms: names from
-    /// `harness list oddities`, or all, which leaves out the oddities of diskless brokers.
+    /// Make the brokers imitate other products, such as a diskless broker, in ways that lose
+    /// nothing: names from `harness list oddities`.
     ODD: Optional<OddList> = Flag::text("odd", "LIST", ODDITIES.parse)
         .customized(|arg| ODDITIES.listed(arg))
         .of_cluster();

@@ -76,8 +76,7 @@ harness_base::flags! {
 harness_base::flags! {
     Simulation;
 
-    /// Repeat a scripted scenario, whose faults wait for events such as an election, to hit moments
-    /// that a timed schedule misses.
+    /// Add a scripted scenario that a timed schedule cannot express.
     AMBUSH: Optional<Ambush> = Flag::choice("ambush", "NAME")
         .drawn("full-disk, in some simulations", |draw, rng| {
             let percent = match draw.theme {

@@ -1,17 +1,38 @@
 //! Reads, checks and writes the `[[chain]]` tables of a schedule file.
 
-use harness_base::source::{SourceError, Text};
+use harness_base::source::{Parsed, SourceError, Text};
 use nemesis_core::{Chain, Target, Timing, Trigger};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::json;
 use toml::Spanned;
-use toml::de::{DeTable, DeValue};
+use toml::de::DeValue;
 
-use super::fault::{self, json_of, milliseconds};
+use super::fault::{self, Milliseconds};
 use super::{Entry, Limits, tables};
 
-const FIELDS: [&str; 4] = ["at-ms", "partition", "timeout-ms", "fault"];
 /// The default of `timeout-ms`.
-const TIMEOUT_MS: u64 = 10_000;
+const TIMEOUT_MS: u32 = 10_000;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+struct Header {
+    at_ms: Milliseconds,
+    #[serde(default)]
+    partition: u32,
+    timeout_ms: Option<Milliseconds>,
+    #[serde(default)]
+    fault: Vec<IgnoredAny>,
+}
+
+/// What a fault has only in a chain.
+#[derive(Deserialize)]
+#[serde(rename_all = "kebab-case")]
+struct Triggers {
+    when: Option<Spanned<Trigger>>,
+    wait_ms: Option<Milliseconds>,
+    until: Option<Spanned<Trigger>>,
+}
 
 /// Reads the chain with this index, and appends its faults to `entries`.
 pub(super) fn read(
@@ -19,58 +40,35 @@ pub(super) fn read(
     written: &Spanned<DeValue<'_>>,
     index: usize,
     entries: &mut Vec<Entry>,
-) -> Result<Chain, SourceError> {
-    let wrong = |what: &str| text.error_at(written.span(), what);
-    let table = written.get_ref().as_table();
-    let table = table.ok_or_else(|| wrong("a chain must be a table"))?;
-    if let Some(key) = table.keys().find(|it| !FIELDS.contains(&&**it.get_ref())) {
-        return Err(text.unknown(key.span(), "chain field", key.get_ref(), FIELDS));
+) -> Parsed<Chain> {
+    let header: Header = text.deserialize_part(written)?;
+    if header.fault.is_empty() {
+        let why = "this chain has no fault; write them as [[chain.fault]]";
+        return Err(text.error_at(written.span(), why));
     }
-    let at_ms = time(text, table, "at-ms")?.ok_or_else(|| wrong("this chain lacks `at-ms`"))?;
-    let partition = table.get("partition").map_or(Ok(0), |value| {
-        let number = json_of(value).as_u64().and_then(|it| it.try_into().ok());
-        number.ok_or_else(|| text.error_at(value.span(), "`partition` must be a number from 0 up"))
-    })?;
-    let faults = tables(text, table, "fault", "chain.fault")?;
-    if faults.is_empty() {
-        return Err(wrong(
-            "this chain has no fault; write them as [[chain.fault]]",
-        ));
-    }
-    for written in faults {
-        let mut entry = fault::read(text, written, Some(at_ms))?;
-        let table = written.get_ref().as_table();
-        entry.chain = table.map(|it| Ok((index, timing(text, it)?))).transpose()?;
+    for written in tables(written.get_ref().get("fault")) {
+        let mut entry = fault::read(text, written, Some(header.at_ms))?;
+        entry.chain = Some((index, timing(text, text.deserialize_part(written)?)?));
         entries.push(entry);
     }
-    let timeout_ms = time(text, table, "timeout-ms")?.unwrap_or(TIMEOUT_MS);
-    Ok(Chain::new(partition, timeout_ms))
+    let timeout_ms = header.timeout_ms.map_or(TIMEOUT_MS, |ms| ms.0);
+    Ok(Chain::new(header.partition, timeout_ms.into()))
 }
 
-fn time(text: Text<'_>, table: &DeTable<'_>, name: &str) -> Result<Option<u64>, SourceError> {
-    let value = table.get(name);
-    value.map(|it| milliseconds(text, name, it)).transpose()
-}
-
-fn timing(text: Text<'_>, table: &DeTable<'_>) -> Result<Timing, SourceError> {
-    let trigger = |name: &str, fits: fn(Trigger) -> bool| {
-        let read = table.get(name).map(|value| {
-            let read = serde_json::from_value::<Trigger>(json_of(value));
-            read.ok().filter(|it| fits(*it)).ok_or_else(|| {
-                let fitting = Trigger::ALL.iter().filter(|it| fits(**it));
-                let names = Vec::from_iter(fitting.map(|it| json!(it).to_string()));
-                text.error_at(
-                    value.span(),
-                    format!("`{name}` must be one of {}", names.join(", ")),
-                )
-            })
-        });
-        read.transpose()
+fn timing(text: Text<'_>, triggers: Triggers) -> Parsed<Timing> {
+    let checked = |name: &str, given: Option<Spanned<Trigger>>, fits: fn(Trigger) -> bool| {
+        if let Some(unfit) = given.as_ref().filter(|given| !fits(*given.get_ref())) {
+            let fitting = Trigger::ALL.iter().filter(|trigger| fits(**trigger));
+            let names: Vec<_> = fitting.map(|trigger| json!(trigger).to_string()).collect();
+            let why = format!("`{name}` must be one of {}", names.join(", "));
+            return Err(text.error_at(unfit.span(), why));
+        }
+        Ok(given.map(Spanned::into_inner))
     };
     let mut timing = Timing::default();
-    timing.when = trigger("when", Trigger::can_start)?.unwrap_or_default();
-    timing.wait_ms = time(text, table, "wait-ms")?.unwrap_or(0);
-    timing.until = trigger("until", Trigger::can_end)?;
+    timing.when = checked("when", triggers.when, Trigger::can_start)?.unwrap_or_default();
+    timing.wait_ms = triggers.wait_ms.map_or(0, |ms| ms.0.into());
+    timing.until = checked("until", triggers.until, Trigger::can_end)?;
     Ok(timing)
 }
 

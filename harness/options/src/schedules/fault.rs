@@ -14,7 +14,7 @@ use toml::de::{DeString, DeTable, DeValue};
 
 use super::Entry;
 use checker_base::suggest::nearest;
-use harness_base::source::{SourceError, Text, sort};
+use harness_base::source::{SourceError, Text, Within, type_name};
 
 const TIMES: [&str; 2] = ["at-ms", "for-ms"];
 /// The same in a chain.
@@ -26,30 +26,37 @@ const OPTIONAL_FOR_WIRE: [&str; 4] = ["only", "target", "partition", "request"];
 const OPTIONAL_FOR_HTTP: [&str; 3] = ["target", "method", "path"];
 /// The topic whose partition a fault names: in its target, or beside its `partition`.
 const TOPIC: &str = "topic";
-/// One day. A longer time is probably in the wrong unit.
-const LONGEST_MS: u64 = 86_400_000;
+
+/// Up to a day. A longer time is probably in the wrong unit.
+pub(super) type Milliseconds = Within<0, 86_400_000>;
 
 /// Reads a fault. `chain_ms` is the start of its chain, if it has one.
 pub(super) fn read(
     text: Text<'_>,
     written: &Spanned<DeValue<'_>>,
-    chain_ms: Option<u64>,
+    chain_ms: Option<Milliseconds>,
 ) -> Result<Entry, SourceError> {
     let DeValue::Table(table) = written.get_ref() else {
-        let what = format!("a fault must be a table, but this is {}", sort(written));
+        let what = format!(
+            "a fault must be a table, but this is {}",
+            type_name(written)
+        );
         return Err(text.error_at(written.span(), what));
     };
+    let times = chain_ms.map_or(&TIMES[..], |_| &CHAIN_TIMES);
+    let mut fields: Map<String, Json> = text.deserialize_part(written)?;
+    fields.retain(|name, _| !times.contains(&name.as_str()));
     let reader = Reader {
         text,
         table,
         whole: written.span(),
-        times: if chain_ms.is_some() {
-            &CHAIN_TIMES
-        } else {
-            &TIMES
-        },
+        times,
+        fields,
     };
-    let at_ms = chain_ms.map_or_else(|| reader.time("at-ms").map(|(ms, _)| ms), Ok)?;
+    let at_ms = chain_ms.map_or_else(
+        || reader.time("at-ms").map(|(ms, _)| ms),
+        |ms| Ok(ms.0.into()),
+    )?;
     let (for_ms, length) = reader.time("for-ms")?;
     if for_ms == 0 {
         return Err(text.error_at(length, "a fault must last at least a millisecond"));
@@ -66,27 +73,14 @@ pub(super) fn read(
     })
 }
 
-/// Reads the value of the field `name` as milliseconds.
-pub(super) fn milliseconds(
-    text: Text<'_>,
-    name: &str,
-    value: &Spanned<DeValue<'_>>,
-) -> Result<u64, SourceError> {
-    match json_of(value).as_u64() {
-        Some(number) if number <= LONGEST_MS => Ok(number),
-        _ => {
-            let what = format!("`{name}` must be a whole number of milliseconds, up to a day");
-            Err(text.error_at(value.span(), what))
-        }
-    }
-}
-
 struct Reader<'a, 'i> {
     text: Text<'a>,
     table: &'a DeTable<'i>,
     whole: Range<usize>,
     /// The fields that say when, rather than what.
     times: &'static [&'static str],
+    /// The other fields, which are the action's.
+    fields: Map<String, Json>,
 }
 
 impl Reader<'_, '_> {
@@ -94,26 +88,19 @@ impl Reader<'_, '_> {
         let Some(value) = self.table.get(name) else {
             return Err(self.missing(name));
         };
-        Ok((milliseconds(self.text, name, value)?, value.span()))
-    }
-
-    /// Returns the action's fields: all but the times.
-    fn fields(&self) -> Map<String, Json> {
-        let fields = self.table.iter();
-        let fields = fields.filter(|(key, _)| !self.times.contains(&key.get_ref().as_ref()));
-        let fields = fields.map(|(key, value)| (key.get_ref().to_string(), json_of(value)));
-        fields.collect()
+        let ms: Milliseconds = self.text.deserialize_part(value)?;
+        Ok((ms.0.into(), value.span()))
     }
 
     fn action(&self) -> Result<Action, SourceError> {
-        let fields = self.fields();
+        let fields = &self.fields;
         if !fields.contains_key("kind") {
             return Err(self.missing("kind"));
         }
         let read = |fields: &Map<String, Json>| {
             serde_json::from_value::<Action>(Json::Object(fields.clone()))
         };
-        let action = match read(&fields) {
+        let action = match read(fields) {
             Ok(action) => action,
             Err(error) => return Err(self.locate_error(&error.to_string())),
         };
@@ -257,7 +244,7 @@ impl Reader<'_, '_> {
         if key == "kind" || self.times.contains(&key) {
             return true;
         }
-        let renamed = renamed(Json::Object(self.fields()), key, missing);
+        let renamed = renamed(Json::Object(self.fields.clone()), key, missing);
         match serde_json::from_value::<Action>(renamed) {
             Ok(_) => false,
             Err(error) => error
@@ -308,22 +295,4 @@ fn renamed(json: Json, key: &str, name: &str) -> Json {
         (field, renamed(value, key, name))
     });
     Json::Object(fields.collect())
-}
-
-pub(super) fn json_of(value: &Spanned<DeValue<'_>>) -> Json {
-    match value.get_ref() {
-        DeValue::String(text) => json!(text),
-        DeValue::Integer(number) => {
-            json!(i64::from_str_radix(number.as_str(), number.radix()).ok())
-        }
-        DeValue::Float(number) => json!(number.as_str().parse::<f64>().ok()),
-        DeValue::Boolean(yes) => json!(yes),
-        DeValue::Datetime(time) => json!(time.to_string()),
-        DeValue::Array(list) => list.iter().map(json_of).collect(),
-        DeValue::Table(table) => {
-            let fields = table.iter();
-            let fields = fields.map(|(key, value)| (key.get_ref().to_string(), json_of(value)));
-            Json::Object(fields.collect())
-        }
-    }
 }

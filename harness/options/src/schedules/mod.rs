@@ -26,9 +26,11 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use nemesis_core::{Chain, Fault, Layout, Platform, Schedule, Timing};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::Value as Json;
 use toml::Spanned;
-use toml::de::{DeTable, DeValue};
+use toml::de::DeValue;
 
 use harness_base::source::{SourceError, Text};
 
@@ -99,12 +101,10 @@ impl ScheduleFile {
     }
 
     /// Which of the faults wait for triggers.
-    #[must_use]
     pub fn chains(&self) -> &[Chain] {
         &self.chains
     }
 
-    #[must_use]
     pub fn source(&self) -> Text<'_> {
         Text {
             name: &self.name,
@@ -113,7 +113,6 @@ impl ScheduleFile {
     }
 
     /// The faults, in order of time.
-    #[must_use]
     pub fn faults(&self) -> Vec<Fault> {
         let faults = self.entries.iter().map(|entry| entry.fault.clone());
         faults.collect()
@@ -132,39 +131,31 @@ impl ScheduleFile {
     }
 }
 
+/// The parts of a file. Each is read by itself, because its keys depend on its values.
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+struct Outline {
+    run: IgnoredAny,
+    fault: Vec<IgnoredAny>,
+    chain: Vec<IgnoredAny>,
+}
+
 fn entries(source: Text<'_>) -> Result<(Vec<Entry>, Vec<Chain>), SourceError> {
+    source.deserialize::<Outline>()?;
     let table = source.parse()?;
-    let known = ["run", "fault", "chain"];
-    for (key, _) in &table {
-        let name: &str = key.get_ref();
-        if !known.contains(&name) {
-            return Err(source.unknown(key.span(), "part of a schedule", name, known));
-        }
-    }
-    let faults = tables(source, &table, "fault", "fault")?.iter();
-    let faults = faults.map(|written| fault::read(source, written, None));
+    let faults = tables(table.get("fault")).map(|written| fault::read(source, written, None));
     let (mut entries, mut chains) = (faults.collect::<Result<Vec<_>, _>>()?, Vec::new());
-    for written in tables(source, &table, "chain", "chain")? {
+    for written in tables(table.get("chain")) {
         chains.push(chain::read(source, written, chains.len(), &mut entries)?);
     }
     Ok((entries, chains))
 }
 
-/// The tables that are written as `[[header]]`, and found under `key`.
 fn tables<'a, 'i>(
-    source: Text<'_>,
-    table: &'a DeTable<'i>,
-    key: &str,
-    header: &str,
-) -> Result<&'a [Spanned<DeValue<'i>>], SourceError> {
-    match table.get(key).map(|list| (list.get_ref(), list.span())) {
-        None => Ok(&[]),
-        Some((DeValue::Array(list), _)) => Ok(list),
-        Some((_, at)) => {
-            let what = format!("{key}s are written as a list: [[{header}]], each with its fields");
-            Err(source.error_at(at, what))
-        }
-    }
+    list: Option<&'a Spanned<DeValue<'i>>>,
+) -> impl Iterator<Item = &'a Spanned<DeValue<'i>>> {
+    let list = list.and_then(|list| list.get_ref().as_array());
+    list.into_iter().flatten()
 }
 
 /// Formats the schedule as TOML. `settings` are the run's (flag, value) pairs.

@@ -9,7 +9,7 @@ use toml::de::{DeTable, DeValue};
 use super::{
     COMMANDS, Layer, Origin, RUN, Setting, complaint, flag, flags, is_list, is_pairs, is_switch,
 };
-use harness_base::source::{SourceError, Text, sort, word};
+use harness_base::source::{SourceError, Text, type_name, word};
 
 /// Parses `harness.toml`.
 pub fn layer(clap: &Command, name: &str, text: &str) -> Result<Layer, SourceError> {
@@ -25,6 +25,8 @@ pub fn layer(clap: &Command, name: &str, text: &str) -> Result<Layer, SourceErro
                     add(&mut layer, clap, text, name, (key, value))?;
                 }
             }
+            // Stored files may have the tables of these commands of `cargo xtask`.
+            DeValue::Table(_) if ["matrix", "power-loss"].contains(&name) => {}
             _ if flag(clap, RUN, name).is_none() => {
                 let flags = flags(clap, RUN).filter_map(Arg::get_long);
                 let known = flags.chain(others.iter().copied());
@@ -112,7 +114,7 @@ fn values(
 ) -> Result<Vec<String>, SourceError> {
     let long = arg.get_long().unwrap_or_default();
     let refused = |value: &Spanned<DeValue<'_>>, wanted: &str| {
-        let what = format!("`{long}` takes {wanted}, but this is {}", sort(value));
+        let what = format!("`{long}` takes {wanted}, but this is {}", type_name(value));
         Err(text.error_at(value.span(), what))
     };
     if is_switch(arg) {

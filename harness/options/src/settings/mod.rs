@@ -7,8 +7,7 @@
 //! 1. flags
 //! 2. `[run]` of a `--schedule FILE`
 //! 3. the environment: `HARNESS_MESSAGES` is `--messages`, `HARNESS_BENCH_SIZES` is `bench --sizes`
-//! 4. `harness.toml` in the current directory; its tables `[bench]`, `[matrix]` and `[power-loss]`
-//!    hold flags of those commands
+//! 4. `harness.toml` in the current directory; its table `[bench]` holds flags of that command
 //! 5. `$XDG_CONFIG_HOME/harness/config.toml`, or `~/.config/harness/config.toml`
 
 mod environment;
@@ -23,7 +22,7 @@ use std::path::{Path, PathBuf};
 
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command};
-use harness_security::secrets;
+use harness_base::secrets;
 
 pub use origins::Origins;
 pub use show::{Listed, list};
@@ -34,7 +33,7 @@ use harness_base::source::SourceError;
 use harness_kafka::secure::concealed;
 
 /// The commands that have settings: those that take only flags.
-pub const COMMANDS: [&str; 4] = [RUN, "bench", "matrix", "power-loss"];
+pub const COMMANDS: [&str; 2] = [RUN, "bench"];
 /// The command that an unqualified setting belongs to.
 pub const RUN: &str = "run";
 /// Settings of `run` that also apply to every other command with that flag.
@@ -129,7 +128,6 @@ pub struct Surroundings {
 
 impl Surroundings {
     /// Returns the sources of this process, or none if [`NONE`] is set.
-    #[must_use]
     pub fn of_process() -> Self {
         if std::env::var_os(NONE).is_some() {
             return Self::default();
@@ -221,7 +219,6 @@ pub fn schedule_layer(clap: &Command, path: &str) -> Result<Layer, SettingError>
 }
 
 /// Returns a workload's own defaults, the layer with the lowest precedence.
-#[must_use]
 pub fn workload_layer(workload: Workload) -> Layer {
     defaults_layer(workload.defaults(), workload.name())
 }
@@ -240,7 +237,6 @@ pub fn defaults_layer(defaults: &[(&str, &str)], name: &'static str) -> Layer {
 }
 
 /// The layer of the workload that these settings name, if they name one.
-#[must_use]
 pub fn workload_of(settings: &BTreeMap<String, Setting>) -> Option<Layer> {
     let name = settings.get("workload")?.values.first()?;
     let workload = Workload::every().find(|workload| workload.name() == name)?;
@@ -249,7 +245,6 @@ pub fn workload_of(settings: &BTreeMap<String, Setting>) -> Option<Layer> {
 
 /// Returns every flag of `command` that is set, with its origin: the command line, or else the
 /// first layer that has it.
-#[must_use]
 pub fn resolve(
     clap: &Command,
     command: &str,
@@ -345,7 +340,6 @@ fn is_list(arg: &Arg) -> bool {
 
 /// Extracts `--switch=true` and `--switch=false`, which lets a user turn off a switch that a file
 /// turned on. Returns the remaining arguments and the switches that are off.
-#[must_use]
 pub fn without_switches(clap: &Command, arguments: Vec<OsString>) -> (Vec<OsString>, Vec<String>) {
     let everywhere = COMMANDS.iter().flat_map(|command| flags(clap, command));
     let switches: Vec<&str> = everywhere
@@ -373,7 +367,6 @@ pub fn without_switches(clap: &Command, arguments: Vec<OsString>) -> (Vec<OsStri
 }
 
 /// Returns a replacement for an error that quotes a secret, which may span several lines.
-#[must_use]
 pub fn refusal_of_secret(error: &clap::Error) -> Option<String> {
     let text = secrets::masked(&error.to_string());
     let (before, _) = text

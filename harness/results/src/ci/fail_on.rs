@@ -57,7 +57,6 @@ impl FailOn {
     }
 
     /// What one run counts as. No list lets a run pass that is missing or was cut short.
-    #[must_use]
     pub fn verdict_of(&self, run: &Digest) -> Conclusion {
         if self.rejects(&run.excused) || self.suspicions && !run.suspicions.is_empty() {
             Conclusion::Invalid
@@ -70,7 +69,6 @@ impl FailOn {
         }
     }
 
-    #[must_use]
     pub fn is_red(&self, run: &Digest) -> bool {
         self.verdict_of(run) != Conclusion::Valid
     }
@@ -88,7 +86,6 @@ impl FailOn {
     }
 
     /// Whether these excused findings of a run fail the job.
-    #[must_use]
     pub fn rejects(&self, excused: &BTreeMap<String, u64>) -> bool {
         self.excused && !excused.is_empty()
     }

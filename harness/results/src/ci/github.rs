@@ -6,7 +6,7 @@ use std::path::Path;
 use checker_base::text::{clip, visible};
 
 use harness_base::output;
-use harness_security::secrets;
+use harness_base::secrets;
 
 /// In bytes. GitHub drops a step's whole summary if it is larger.
 const SUMMARY: u64 = 1 << 20;
@@ -78,10 +78,6 @@ fn append(path: &Path, summary: &str) -> io::Result<()> {
     }
     file.write_all(text.as_bytes())
 }
-
-#[doc(hidden)]
-#[deprecated = "renamed"]
-pub use report as tell;
 
 #[cfg(test)]
 mod tests {

@@ -46,7 +46,6 @@ impl Shard {
     }
 
     /// Whether something with this name falls to this shard. It falls to exactly one.
-    #[must_use]
     pub fn owns(self, name: &str) -> bool {
         u64::from(crc32c::crc32c(name.as_bytes())) % self.of == self.number - 1
     }

@@ -8,14 +8,12 @@ pub const CONFIDENCE: f64 = 0.95;
 pub const RUNS_MIN: u64 = 10;
 
 /// Whether the bound is worth printing: there are enough clean runs, or as many that all failed.
-#[must_use]
 pub fn is_informative(failed: u64, runs: u64) -> bool {
     runs >= RUNS_MIN && (failed == runs || runs - failed >= RUNS_MIN)
 }
 
 /// The largest failure probability at which `failed` or fewer failures in `runs` still have a
 /// probability of 1 - [`CONFIDENCE`]. It is 1 if there are no runs.
-#[must_use]
 pub fn upper(failed: u64, runs: u64) -> f64 {
     if failed >= runs {
         return 1.0;
@@ -37,13 +35,11 @@ pub fn upper(failed: u64, runs: u64) -> f64 {
 }
 
 /// The corresponding lower bound, for `failed` or more failures in `runs`.
-#[must_use]
 pub fn lower(failed: u64, runs: u64) -> f64 {
     1.0 - upper(runs - failed, runs)
 }
 
 /// States how often `who` fails: the upper bound, or the lower bound if every run failed.
-#[must_use]
 pub fn sentence(who: &str, failed: u64, runs: u64) -> String {
     let bound = limit(failed, runs);
     let confidence = CONFIDENCE * 100.0;
@@ -51,7 +47,6 @@ pub fn sentence(who: &str, failed: u64, runs: u64) -> String {
 }
 
 /// The bound of [`sentence`] alone, in percent: `below 0.30` or `above 74`.
-#[must_use]
 pub fn limit(failed: u64, runs: u64) -> String {
     match failed == runs {
         true => format!("above {}", rounded(lower(failed, runs), f64::floor)),
@@ -73,7 +68,6 @@ fn at_most(failed: u64, runs: u64, p: f64) -> f64 {
 }
 
 /// Formats a bound in percent with two significant digits, rounded up so as not to understate it.
-#[must_use]
 pub fn percent(bound: f64) -> String {
     rounded(bound, f64::ceil)
 }

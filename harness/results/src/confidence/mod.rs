@@ -79,18 +79,15 @@ impl Tally {
     }
 
     /// The upper bound on the failure probability, at [`bound::CONFIDENCE`].
-    #[must_use]
     pub fn upper(&self) -> f64 {
         bound::upper(self.failed, self.clean + self.failed)
     }
 
     /// Whether enough runs count for the bound to be printed.
-    #[must_use]
     pub fn has_bound(&self) -> bool {
         bound::is_informative(self.failed, self.clean + self.failed)
     }
 
-    #[must_use]
     pub fn sentence(&self) -> String {
         let counted = self.clean + self.failed;
         let mut text = match (counted, self.failed) {
@@ -116,7 +113,6 @@ impl Tally {
     }
 
     /// The contents of `power.json`.
-    #[must_use]
     pub fn to_json(&self) -> Json {
         json!({
             "clean": self.clean,
@@ -178,7 +174,6 @@ pub fn store(run: &Path) -> std::io::Result<Option<Tally>> {
     Ok(Some(tally))
 }
 
-#[must_use]
 pub fn main(args: &ConfidenceArgs) -> Exit {
     let mut setups: Vec<(Json, Vec<Run>)> = Vec::new();
     for dir in &args.dirs {

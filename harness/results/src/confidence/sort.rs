@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 
 use serde_json::Value as Json;
 
-#[must_use]
 pub fn across_builds(sort: &Json) -> Json {
     let mut sort = sort.clone();
     if let Some(fields) = sort.as_object_mut() {
@@ -16,7 +15,6 @@ pub fn across_builds(sort: &Json) -> Json {
 }
 
 /// Names several setups. Those with equal names are distinguished by the fields that differ.
-#[must_use]
 pub fn names(setups: &[&Json]) -> Vec<String> {
     let names: Vec<String> = setups.iter().map(|sort| name(sort)).collect();
     let named = names.iter().zip(setups).map(|(name, sort)| {

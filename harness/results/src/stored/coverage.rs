@@ -14,7 +14,6 @@ pub const SCHEMA: u32 = 1;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
-#[non_exhaustive]
 pub struct Coverage {
     pub schema: u32,
     /// When the hunt ended, or last wrote this, in UTC.

@@ -34,7 +34,6 @@ pub const INTERRUPTED: &str = "interrupted-runs";
 pub const ACCEPTED_RUNS: &str = "accepted-runs";
 
 /// The runs of a folder, and of folders up to `depth` levels below it.
-#[must_use]
 pub fn find(dir: &Path, depth: usize) -> Found {
     let mut found = Found::default();
     found.search(dir, depth);
@@ -122,7 +121,3 @@ impl Found {
             .push(format!("{} cannot be read: {why:#}", path.display()));
     }
 }
-
-#[doc(hidden)]
-#[deprecated = "renamed"]
-pub use run::{Setup as Sort, Setups as Sorts};

@@ -24,7 +24,6 @@ use super::RunFile;
 pub const DRAWN: [&str; 5] = ["seed", "faults", "clock-rates", "links", "broker-program"];
 
 /// Whether a setting differs between runs of one setup: one of [`DRAWN`], or a topic's name.
-#[must_use]
 pub fn is_drawn(name: &str) -> bool {
     // The limits follow from other settings, and from response times that vary.
     let follows_from_others = [ASKED, INPUT_TOPIC, LIMITS].contains(&name);
@@ -59,12 +58,10 @@ impl Setup {
     /// The key that is `true` for a hunt that is divided among shards or pods.
     pub const DIVIDED: &str = "divided";
 
-    #[must_use]
     pub fn is_divided(&self) -> bool {
         self.json[Self::DIVIDED] == true
     }
 
-    #[must_use]
     pub fn new(mut json: Json) -> Arc<Self> {
         // A float's seventeenth digit can change when it is written and parsed again.
         if let Some(rate) = json.pointer_mut("/settings/rate") {
@@ -100,7 +97,6 @@ fn parsed<T: DeserializeOwned>(dir: &Path, name: &str) -> Option<T> {
 impl Run {
     /// Reads a run's folder, or returns `None` if it is not one. A run with unreadable files is
     /// never skipped: it is returned without a verdict.
-    #[must_use]
     pub fn read(dir: &Path, setups: &mut Setups) -> Option<Self> {
         let marks = [RunFile::NAME, "verdict.json", digest::FILE, "history.jsonl"];
         if !marks.iter().any(|file| dir.join(file).exists()) {
@@ -163,14 +159,12 @@ impl Run {
     }
 
     /// The UTC date on which the run started.
-    #[must_use]
     pub fn night(&self) -> &str {
         night(&self.digest.started)
     }
 }
 
 /// The date part of a digest's timestamp.
-#[must_use]
 pub fn night(started: &str) -> &str {
     started.get(..10).unwrap_or("(no date)")
 }

@@ -10,7 +10,6 @@ use serde_json::{Map, Value as Json};
 /// whose test bed failed lack some.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
-#[non_exhaustive]
 pub struct RunFile {
     /// When the run began, in RFC 3339.
     pub started: Option<String>,
@@ -54,7 +53,6 @@ pub struct RunFile {
 
 /// A sign of a bug that changes no verdict, such as an exception in a broker's log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Suspicion {
     /// What all its occurrences have in common.
     pub signature: String,
@@ -68,7 +66,6 @@ pub struct Suspicion {
 }
 
 impl Suspicion {
-    #[must_use]
     pub fn new(signature: String, place: String, text: String) -> Self {
         Self {
             signature,
@@ -83,11 +80,11 @@ impl RunFile {
     pub const NAME: &str = "run.json";
 
     pub fn read(dir: &Path) -> anyhow::Result<Self> {
+        const MIB_MAX: u64 = 256;
         let path = dir.join(Self::NAME);
         let shown = path.display();
-        let text = std::fs::read_to_string(&path);
+        let text = user_file::read_text(&path, MIB_MAX);
         let text = text.with_context(|| format!("{shown} cannot be read"))?;
-        serde_json::from_str(text.trim_start_matches('\u{feff}'))
-            .with_context(|| format!("{shown} is not a valid run.json"))
+        serde_json::from_str(&text).with_context(|| format!("{shown} is not a valid run.json"))
     }
 }

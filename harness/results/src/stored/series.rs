@@ -12,8 +12,8 @@ use std::path::Path;
 use anyhow::{Context as _, ensure};
 use checker_report::digest::Digest;
 use checker_verdict::Conclusion::{self, Unknown, Vacuous, Valid};
-use harness_base::invocation::called;
-use harness_security::secrets;
+use harness_base::invocation::program_name;
+use harness_base::secrets;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
@@ -73,14 +73,12 @@ pub enum Ending {
 impl Ending {
     const LINE_START: &str = r#"{"ending":"#;
 
-    #[must_use]
     pub fn cut_short(verdict: Conclusion, sentence: &str) -> Self {
         let sentence = sentence.to_owned();
         Self::CutShort { verdict, sentence }
     }
 
     /// The entry that stands for it among the runs. `command` makes up for what is missing.
-    #[must_use]
     pub fn gap(&self, command: Option<&str>) -> Option<Digest> {
         let (verdict, sentence) = match self {
             Self::Finished => return None,
@@ -88,7 +86,7 @@ impl Ending {
                 (*verdict, sentence.clone())
             }
         };
-        let command = command.map_or_else(|| format!("{} index", called()), str::to_owned);
+        let command = command.map_or_else(|| format!("{} index", program_name()), str::to_owned);
         Some(Digest {
             verdict,
             sentence,

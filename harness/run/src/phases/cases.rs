@@ -7,8 +7,8 @@ use checker_history::conformance::{CASE, CaseResult, PHASE, Status};
 use checker_history::limits::LIMITS;
 use harness_base::history::Proof;
 use harness_base::note::{self, Note};
+use harness_base::secrets;
 use harness_conform::{Creation, Listener, matches};
-use harness_security::secrets;
 use serde_json::json;
 
 use super::Run;

@@ -185,7 +185,6 @@ impl Run<'_> {
                     recorder.observe_with(BROKER_EXIT, &what, json!({"broker": node.0}));
                     self.summary.exits.push(what);
                 }
-                _ => {}
             }
         }
     }

@@ -9,7 +9,7 @@ use harness_base::history::{self, Kind, Process, Recorder, Stall, Value};
 use harness_base::limits::{Limits, Wait};
 use harness_base::note::{self, Note};
 use harness_base::threads::lock;
-use harness_cluster::runtime::NoCluster;
+use harness_cluster::runtime::Driverless;
 use harness_workload::clients::ClientSlots;
 use harness_workload::traffic::Clients;
 use nemesis_core::executor::ExecutedFault;
@@ -169,14 +169,15 @@ impl Run<'_> {
                 .is_none()
                 .then(|| Box::new(admin) as _),
         );
-        let mut slots = clients.places.clone();
+        let mut slots = clients.slots.clone();
         if let Some(application) = self.activities.iter().find_map(|it| it.application()) {
             slots
                 .get_or_insert_with(|| Arc::new(ClientSlots::new("/proc/self/exe")))
                 .add_application(application);
         }
         let mut executor = Executor::new(
-            (backend.cluster().or(testbed.proxied.clone())).unwrap_or_else(|| Arc::new(NoCluster)),
+            (backend.cluster().or(testbed.proxied.clone()))
+                .unwrap_or_else(|| Arc::new(Driverless::default())),
             Arc::new(roles.driven(testbed.driven.clone())),
             steps,
             // Faults of clients and simulations end with this process.

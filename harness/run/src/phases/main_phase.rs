@@ -7,7 +7,7 @@ use futures_util::future::{OptionFuture, join};
 use harness_base::limits::{Unmet, Wait};
 use harness_base::note::{self, Note};
 use harness_base::threads::on_thread;
-use harness_workload::clients::finished;
+use harness_workload::clients::expect_ready;
 use harness_workload::traffic::plan::{Plan, PlanSpec};
 use harness_workload::traffic::{Clients, large_batch};
 use harness_workload::workloads::{Context, Stage, Workers};
@@ -373,7 +373,7 @@ impl<'a> Run<'a> {
             let silence = self.limits().silence().time();
             let result = on_thread("large-batch", move || {
                 let plan = &mut Plan::new(&spec, 0);
-                finished(large_batch::run_once(&clients, plan, silence))
+                expect_ready(large_batch::run_once(&clients, plan, silence))
             });
             let result = result.await;
             self.emit(Event::LargeBatch(&result));

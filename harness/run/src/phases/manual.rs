@@ -36,7 +36,6 @@ const ORDER_WITHIN: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Order {
     /// A fault, and the topic whose partition it names.
     Inject(Action, Option<String>),

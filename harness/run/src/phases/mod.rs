@@ -382,7 +382,7 @@ impl<'a> Run<'a> {
             }
             let access = &self.testbed.client_access.access;
             let mut settings = config.client_settings(&self.testbed.bootstrap, access);
-            settings.manners.breaches = self.violations.clone();
+            settings.options.breaches = self.violations.clone();
             config.apply_limits(self.limits(), session.schedule, &mut settings);
             let (recorder, identity) = (session.recorder.clone(), self.backend.identity());
             let mut clients =

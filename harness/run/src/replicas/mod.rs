@@ -72,7 +72,6 @@ impl Method {
         }
     }
 
-    #[must_use]
     pub fn of(config: &Config) -> Self {
         let given = config.workload.flags.text(&COMPARE_REPLICAS);
         given.map_or(Self::Auto, |text| Self::named(text).unwrap_or(Self::Auto))

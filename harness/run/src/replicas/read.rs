@@ -47,7 +47,7 @@ impl Comparison<'_> {
             return;
         }
         let mut settings = self.clients.settings.clone();
-        (settings.manners.reset, settings.manners.seeks_by_time) = (OffsetReset::Error, false);
+        (settings.options.reset, settings.options.seeks_by_time) = (OffsetReset::Error, false);
         let is_wanted = |(name, _): &(String, String)| !UNWANTED.contains(&name.as_str());
         settings.tuning.retain(is_wanted);
         let (topic, run) = (self.clients.topic.clone(), self.clients.run);

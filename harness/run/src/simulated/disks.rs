@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use broker::log::dump::{Found, scan_log_on};
-use broker::storage::Storage;
-use broker::types::{Offset, TopicPartition};
+use broker_base::types::{Offset, TopicPartition};
+use broker_log::dump::{Found, scan_log_on};
+use broker_storage::Storage;
 use harness_cluster::runtime::sim::{LOG_DIR, SimCluster};
 use nemesis_core::NodeId;
 

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::types::TopicPartition;
+use broker_base::types::TopicPartition;
 use harness_base::history::{Event, Kind, Process, Recorder, Stall, Value};
 use harness_base::limits::{Limit, Unmet, Wait};
 use harness_cluster::runtime::sim::SimCluster;

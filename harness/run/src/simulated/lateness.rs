@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use broker::sim::Links;
+use broker_runtime::sim::Links;
 use harness_base::history::Proof;
 use harness_workload::workloads::{Activity, Context, Stage};
 use tokio::time::{Instant, sleep};
@@ -54,7 +54,7 @@ async fn watch(clients: Clients, within: Duration) {
                         "partition {partition}: offset {seen} was acknowledged, but no consumer \
                          received it for {within:?}, although no fault was active"
                     );
-                    clients.settings.manners.breaches.note_with(
+                    clients.settings.options.breaches.note_with(
                         "late-delivery",
                         what,
                         serde_json::json!({"partition": partition}),

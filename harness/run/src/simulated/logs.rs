@@ -20,7 +20,6 @@ use crate::{Config, Event, Outcome};
 
 /// The logs of all brokers of a simulation, in the order of time.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct Logs {
     pub lines: Vec<LogLine>,
     /// When the main phase began, if it did.
@@ -29,7 +28,6 @@ pub struct Logs {
     began: Option<Instant>,
 }
 
-#[non_exhaustive]
 pub struct LogLine {
     /// On the history's clock.
     pub time: Duration,
@@ -69,10 +67,10 @@ impl Logs {
 
 impl<S: tracing::Subscriber> Layer<S> for Collector {
     fn on_event(&self, event: &tracing::Event<'_>, _: Context<'_, S>) {
-        let machine = broker::sim::process::machine();
+        let machine = broker_runtime::sim::process::machine();
         // Destructors may still log when the simulated clock is gone.
         let has_clock = tokio::runtime::Handle::try_current().is_ok();
-        if machine == broker::sim::world::OUTSIDE || !has_clock {
+        if machine == broker_runtime::sim::world::OUTSIDE || !has_clock {
             return;
         }
         let mut fields = BTreeMap::new();

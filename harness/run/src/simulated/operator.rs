@@ -10,10 +10,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::meta::command::Command;
-use broker::meta::handle::MetadataHandle;
-use broker::meta::image::{MetadataImage, PartitionImage, TopicImage};
-use broker::types::{BrokerId, TopicPartition};
+use broker_base::types::{BrokerId, TopicPartition};
+use broker_controller::command::Command;
+use broker_controller::image::{MetadataImage, PartitionImage, TopicImage};
+use broker_meta::handle::MetadataHandle;
 use harness_base::history::{Event, Kind, Process, Recorder, Value};
 use harness_cluster::runtime::sim::SimCluster;
 use nemesis_core::NodeId;

@@ -16,7 +16,6 @@ use crate::config::ClientConfig;
 
 /// The default is plaintext without authentication.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct ClientAccess {
     pub access: Access,
     /// Handles TLS, SASL and request faults for an external cluster. A managed runtime has its own.

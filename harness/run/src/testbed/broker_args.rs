@@ -43,7 +43,6 @@ pub fn broker_args(config: &Config) -> Vec<String> {
 }
 
 /// The arguments that select a durability mode. Kafka leaves syncing to the kernel by default.
-#[must_use]
 pub fn durability_args(target: Target, durability: DurabilityName) -> Vec<String> {
     match (target, durability) {
         (Target::Broker, mode) => vec![format!("--durability={}", mode.name())],

@@ -24,7 +24,8 @@ use nemesis_core::{Cluster, Journal, Listener, NodeId, NodeState};
 use tokio::time::Instant;
 
 use harness_cluster::artifacts::{Artifacts, Choice};
-use harness_cluster::runtime::driver::{self, Driven, Driver, DriverRun, ProxiedCluster};
+use harness_cluster::runtime::Driverless;
+use harness_cluster::runtime::driver::{self, Driven, Driver, DriverRun};
 use harness_cluster::runtime::{self, ClusterSpec, Program, Runtime, RuntimeKind};
 use harness_cluster::target_file::{TargetCluster, TargetFile};
 use harness_kafka::kafka::{Brokers, RequestError};
@@ -46,7 +47,6 @@ const ADVERTISED_WITHIN: Duration = Duration::from_secs(5);
 const WITHIN: Duration = Duration::from_secs(2);
 const AGAIN: Duration = Duration::from_millis(100);
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum NotReady {
     #[error(transparent)]
     Denied(#[from] RequestError),
@@ -68,7 +68,6 @@ pub(crate) fn with_expired_limit(error: anyhow::Error, limits: &Limits) -> anyho
     }
 }
 
-#[non_exhaustive]
 pub struct Testbed {
     /// Kills brokers and cuts links. `None` for an external cluster without a driver.
     pub runtime: Option<Arc<dyn Runtime>>,
@@ -116,7 +115,6 @@ impl Testbed {
     }
 
     /// The limits of the current run.
-    #[must_use]
     pub fn limits(&self) -> &Limits {
         self.brokers.limits()
     }
@@ -368,7 +366,6 @@ impl Testbed {
 
     /// The polling interval for a cluster that is not ready. Only reference brokers, which have an
     /// admin port, start fast enough for a shorter interval to save time.
-    #[must_use]
     pub fn pause(&self) -> Duration {
         if self.admin.is_empty() {
             AGAIN
@@ -402,7 +399,7 @@ impl Testbed {
             .await?;
         if proxied {
             let proxies = testbed.proxy_clients(named).await?;
-            testbed.proxied = Some(Arc::new(ProxiedCluster::new(
+            testbed.proxied = Some(Arc::new(Driverless::proxied(
                 testbed.brokers.clone(),
                 proxies,
             )));

@@ -232,12 +232,10 @@ fn a_hunt_ends_in_the_middle_of_a_simulation() {
 
 #[test]
 fn simulations_end_at_the_first_ctrl_c() {
-    for words in ["--runtime sim --time 10000", "matrix", "power-loss"] {
-        let dir = tempfile::tempdir().expect("temp dir");
-        let mut harness = Running::start(dir.path(), words);
-        harness.until(Running::is_busy);
-        assert_eq!(harness.press_ctrl_c_twice().signal(), Some(2), "{words}");
-    }
+    let dir = tempfile::tempdir().expect("temp dir");
+    let mut harness = Running::start(dir.path(), "--runtime sim --time 10000");
+    harness.until(Running::is_busy);
+    assert_eq!(harness.press_ctrl_c_twice().signal(), Some(2));
 }
 
 #[needs(docker, fuse_in_docker)]

@@ -48,7 +48,7 @@ fn a_pipelining_producer_sends_that_many_requests_before_the_first_response() {
     run_all(cases.as_flattened(), |&(library, depth)| {
         let broker = Scripted::start(&[Script::Nothing]);
         let mut settings = settings(&broker.bootstrap, Duration::from_secs(3));
-        (settings.library, settings.manners.pipeline) = (library, depth);
+        (settings.library, settings.options.pipeline) = (library, depth);
         send(&settings, TOPIC, &batch(30, 1, 100));
         assert_eq!(broker.most_in_flight(), depth, "{library:?}");
     });

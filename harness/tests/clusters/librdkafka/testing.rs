@@ -29,8 +29,8 @@ pub fn settings(bootstrap: &str, delivery_timeout: Duration) -> ClientSettings {
         delivery_timeout,
         tuning: Vec::new(),
         library: Library::Librdkafka,
-        manners: ClientOptions::default(),
-        who: ClientIdentity::default(),
+        options: ClientOptions::default(),
+        identity: ClientIdentity::default(),
     }
 }
 

@@ -12,9 +12,9 @@ use super::{cargo, shell};
 
 static PROGRAMS: LazyLock<[clap::Command; 3]> = LazyLock::new(|| {
     [
-        harness::cli::Cli::command(),
-        checker::cli::Cli::command(),
-        broker::config::cli::command(),
+        harness::Cli::command(),
+        checker::command_line::Cli::command(),
+        broker::cli::command(),
     ]
 });
 
@@ -96,7 +96,7 @@ fn parse(program: &clap::Command, words: &[String], in_prose: bool) -> Result<()
     let Err(error) = program.clone().try_get_matches_from(arguments) else {
         // The broker reads its settings' values itself, after clap.
         if program.get_name() == "broker" && !in_prose {
-            broker::config::cli::parse(words, []).map_err(|error| error.to_string())?;
+            broker::cli::parse(words, []).map_err(|error| error.to_string())?;
         }
         return Ok(());
     };

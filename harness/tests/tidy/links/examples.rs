@@ -5,10 +5,10 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Result, bail, ensure};
-use checker::cli::{Cli, Command as Checker};
-use checker::explain;
+use checker::command_line::{Cli, Command as Checker};
+use checker_explain;
 use clap::Parser as _;
-use harness::runtime::driver::file::DriverFile;
+use harness_cluster::runtime::driver::file::DriverFile;
 use serde_json::Value;
 
 use super::page::{Block, PAGES, Page, enforce, is_tracked};
@@ -40,7 +40,7 @@ fn try_out(block: &Block, dir: &Path) -> Result<()> {
     match block.language.as_str() {
         "toml" if label == "driver.toml" => _ = DriverFile::read(&file)?,
         "toml" => _ = text.parse::<toml::Table>()?,
-        "json" if text.contains("\"invoke\"") => _ = checker::history::read::read_path(&file)?,
+        "json" if text.contains("\"invoke\"") => _ = checker_history::read::read_path(&file)?,
         "json" => _ = serde_json::from_str::<Value>(text)?,
         _ => {}
     }
@@ -78,7 +78,7 @@ fn run_checker(words: &[String], dir: &Path) -> Result<i32> {
     };
     match Cli::try_parse_from(words)?.command {
         Checker::Check(it) => {
-            let verdict = checker::check_path(&place(&it.path), &it.by.options())?;
+            let verdict = checker_verdict::check_path(&place(&it.path), &it.by.options())?;
             return Ok(verdict.verdict.exit_code());
         }
         Checker::Explain(it) if it.finding == "missing" => {
@@ -86,10 +86,14 @@ fn run_checker(words: &[String], dir: &Path) -> Result<i32> {
             ensure!(!verdict.missing.is_empty(), "no message is missing");
         }
         Checker::Explain(it) => {
-            explain::explain_path(&place(&it.path), &it.by.options(), &it.finding.parse()?)?;
+            checker_explain::explain_path(
+                &place(&it.path),
+                &it.by.options(),
+                &it.finding.parse()?,
+            )?;
         }
         Checker::Trace(it) => {
-            explain::trace_path(&place(&it.path), &it.by.options(), &it.key, &it.value)?;
+            checker_explain::trace_path(&place(&it.path), &it.by.options(), &it.key, &it.value)?;
         }
         other => bail!("this test cannot run {other:?}"),
     }

@@ -107,16 +107,16 @@ fn commands(name: &str, program: &clap::Command, known: &str) -> String {
 
 #[test]
 fn the_page_of_flags_is_current() {
-    let harness = harness::cli::Cli::command();
+    let harness = harness::Cli::command();
     let of_run = tables(harness.find_subcommand("run").unwrap(), "");
     let text = [
         "# Commands and flags\n\nEvery flag of a run can also be [kept in a \
          file](runs.md#keep-settings-in-a-file).\n",
         &commands("harness", &harness, &of_run),
-        &commands("checker", &checker::cli::Cli::command(), ""),
+        &commands("checker", &checker::command_line::Cli::command(), ""),
         "\n## broker\n\nRun the [reference broker](broker/running.md).\n",
-        &tables(&broker::config::cli::command(), ""),
-        &commands("broker", &broker::config::cli::command(), ""),
+        &tables(&broker::cli::command(), ""),
+        &commands("broker", &broker::cli::command(), ""),
     ];
     is_current("docs/flags.md", &text.concat());
 }

@@ -9,7 +9,6 @@ use clap::ValueEnum;
 
 /// `docs/client-libraries.md` says what each feature demands of an adapter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
-#[non_exhaustive]
 pub enum Feature {
     Produce,
     Assign,
@@ -41,12 +40,10 @@ impl fmt::Display for Feature {
 pub struct Features(BTreeSet<Feature>);
 
 impl Features {
-    #[must_use]
     pub fn all() -> Self {
         Self::from_iter(Feature::value_variants().iter().copied())
     }
 
-    #[must_use]
     pub fn has(&self, feature: Feature) -> bool {
         self.0.contains(&feature)
     }

@@ -40,7 +40,6 @@ pub struct NotCommitted {
 
 impl NotCommitted {
     /// An indeterminate commit.
-    #[must_use]
     pub fn open(code: Code) -> Self {
         Self {
             code: code as i32,
@@ -56,7 +55,6 @@ impl NotCommitted {
         }
     }
 
-    #[must_use]
     pub fn code(self) -> Code {
         code_of(self.code)
     }

@@ -359,6 +359,7 @@ mod tests {
     fn poll(health: &mut Health, partition: i32, offset: i64) {
         let mut received = Received::default();
         received.records.push(Polled {
+            is_foreign: false,
             partition,
             offset,
             value: Ok(0),

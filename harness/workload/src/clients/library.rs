@@ -16,7 +16,6 @@ use super::{
     AssignmentChange, BatchOutcome, BatchProducer, ClientSettings, GroupReader, Library, LogReader,
     NotCommitted, Outgoing, Received,
 };
-use harness_base::history::Kind;
 use harness_kafka::kafka::Membership;
 
 /// A producer of either library; see [`BatchProducer`].
@@ -28,12 +27,10 @@ pub enum Producer {
     Apart(Box<SubprocessClient>),
 }
 
-const NO_TRANSACTIONS: &str = "this producer has no transactional id";
-
 impl Producer {
     /// Fails if librdkafka rejects the configuration.
     pub fn new(settings: &ClientSettings) -> Result<Self, String> {
-        match (settings.library, &settings.who.place) {
+        match (settings.library, &settings.identity.slot) {
             (Library::Own, _) => Ok(Self::Own(Box::new(OwnProducer::new(settings)))),
             (Library::Librdkafka, Some(slot)) => {
                 let producer = SubprocessClient::producer(slot, settings, None)?;
@@ -46,20 +43,7 @@ impl Producer {
         }
     }
 
-    #[doc(hidden)]
-    #[deprecated = "use `TransactionalProducer`"]
-    pub fn transactional(settings: &ClientSettings, id: &str) -> Result<Self, String> {
-        if let Some(slot) = &settings.who.place {
-            let producer = SubprocessClient::producer(slot, settings, Some(id))?;
-            return Ok(Self::Apart(Box::new(producer)));
-        }
-        let producer = BatchProducer::transactional(settings, id);
-        let producer = producer.map_err(|error| error.to_string())?;
-        Ok(Self::Librdkafka(Box::new(producer)))
-    }
-
     /// Whether its process was killed during an operation.
-    #[must_use]
     pub fn is_gone(&self) -> bool {
         matches!(self, Self::Apart(producer) if producer.is_gone())
     }
@@ -68,36 +52,6 @@ impl Producer {
     /// an application, unless it reports the error as fatal.
     pub(crate) fn survives_failure(&self) -> bool {
         matches!(self, Self::Apart(producer) if producer.is_usable())
-    }
-
-    #[doc(hidden)]
-    #[deprecated = "use `TransactionalProducer`"]
-    pub fn begin(&mut self) -> Result<(), String> {
-        match self {
-            Self::Librdkafka(producer) => producer.begin().map_err(|error| error.to_string()),
-            Self::Apart(producer) => producer.begin_transaction(),
-            Self::Own(_) => Err(NO_TRANSACTIONS.to_owned()),
-        }
-    }
-
-    #[doc(hidden)]
-    #[deprecated = "use `TransactionalProducer`"]
-    pub fn commit(&mut self) -> (Kind, bool, Option<String>) {
-        match self {
-            Self::Librdkafka(producer) => producer.commit(),
-            Self::Apart(producer) => producer.commit(),
-            Self::Own(_) => (Kind::Fail, false, Some(NO_TRANSACTIONS.to_owned())),
-        }
-    }
-
-    #[doc(hidden)]
-    #[deprecated = "use `TransactionalProducer`"]
-    pub fn abort(&mut self) -> Result<(), String> {
-        match self {
-            Self::Librdkafka(producer) => producer.abort().map_err(|error| error.to_string()),
-            Self::Apart(producer) => producer.abort(),
-            Self::Own(_) => Err(NO_TRANSACTIONS.to_owned()),
-        }
     }
 
     /// Sends the messages in order, and returns when each has an outcome.
@@ -167,7 +121,7 @@ impl Reader {
         run: u64,
         from: &[(i32, i64)],
     ) -> Result<Self, String> {
-        match (settings.library, &settings.who.place) {
+        match (settings.library, &settings.identity.slot) {
             (Library::Own, _) => {
                 let reader = OwnReader::start(settings, topic, run, from);
                 Ok(Self::Own(Box::new(reader)))
@@ -227,7 +181,7 @@ impl Member {
                 settings, group, topic, partitions, run,
             ))));
         }
-        if let Some(slot) = &settings.who.place {
+        if let Some(slot) = &settings.identity.slot {
             let member = SubprocessClient::member(slot, settings, group, topic, run)?;
             return Ok(Self::Apart(Box::new(member)));
         }
@@ -273,7 +227,6 @@ impl Member {
     }
 
     /// The member id and generation. Unknown for librdkafka, which rejoins in the background.
-    #[must_use]
     pub fn membership(&self) -> Option<&Membership> {
         match self {
             Self::Own(member) => Some(member.membership()),

@@ -13,10 +13,6 @@ use super::Responders;
 use super::native::Message;
 use super::outcome::{code_name, code_text};
 
-/// The code that ends the error of a record without the run's identity. The released type of that
-/// error is a string.
-pub(crate) const FOREIGN: &str = "(FOREIGN_RECORD)";
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outgoing {
     pub partition: i32,
@@ -57,7 +53,6 @@ impl ReadProblem {
     }
 
     /// As the history's `error` field.
-    #[must_use]
     pub fn to_json(&self) -> Json {
         json!({"code": self.code, "message": self.message, "partition": self.partition})
     }
@@ -98,26 +93,27 @@ impl Received {
     ) {
         let payload = format.payload_of(record).unwrap_or_default();
         self.bytes += payload.len() as u64;
-        let explained = |why| match payload::is_of_run(payload, run) {
-            true => why,
-            false => format!("{why}, without this run's identity {FOREIGN}"),
+        let value = format.identify(record, run, partition);
+        let is_foreign = value.is_err() && !payload::is_of_run(payload, run);
+        let explained = |why| match is_foreign {
+            true => format!("{why}, without this run's identity"),
+            false => why,
         };
         self.records.push(Polled {
             partition,
             offset,
-            value: format.identify(record, run, partition).map_err(explained),
+            value: value.map_err(explained),
+            is_foreign,
         });
     }
 
     /// The error to record in the history: the fatal one, else the first.
-    #[must_use]
     pub fn problem(&self) -> Option<&ReadProblem> {
         let ending = self.problems.iter().find(|problem| problem.ends);
         ending.or(self.problems.first())
     }
 
     /// The empty, final result of a client that was killed.
-    #[must_use]
     pub fn crashed(why: &str) -> Self {
         let problem = ReadProblem {
             partition: None,

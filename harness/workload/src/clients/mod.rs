@@ -41,7 +41,6 @@ pub use blocking_calls::BlockingCalls;
 pub use features::{Feature, Features};
 pub use group::{GroupReader, NotCommitted};
 pub use library::{Member, Producer, Reader, expect_ready, run_concurrently};
-pub(crate) use messages::FOREIGN;
 pub use messages::{AssignmentChange, Outgoing, ReadProblem, Received};
 pub use options::{ClientOptions, OffsetReset, ProtocolViolation, ProtocolViolations};
 pub use outcome::{BatchOutcome, DeliveryOutcome, ErrorSummary, code_name, code_text, conclude};
@@ -56,12 +55,3 @@ pub(crate) use tasks::ClientTask;
 pub use tasks::TaskSlots;
 pub use transaction_outcome::{Ended, TransactionError};
 pub use transactional::TransactionalProducer;
-
-#[doc(hidden)]
-#[deprecated = "renamed to the name that it stands for"]
-pub use {
-    AssignmentChange as Moved, ClientIdentity as Who, ClientOptions as Manners,
-    ClientSlot as Place, ClientSlots as Places, DeliveryOutcome as Fate,
-    ProtocolViolation as Breach, ProtocolViolations as Breaches, WriteKind as Asked,
-    expect_ready as finished, run_concurrently as beside, subprocess as apart,
-};

@@ -121,7 +121,6 @@ impl ProtocolViolations {
     }
 
     /// Like [`Self::note`], with further fields for the observation.
-    #[doc(hidden)]
     pub fn note_with(&self, name: &'static str, what: String, fields: serde_json::Value) {
         self.observe(name, &what, fields);
         self.list().push(ProtocolViolation { name, what });
@@ -134,13 +133,11 @@ impl ProtocolViolations {
         }
     }
 
-    #[must_use]
     pub fn has_any(&self) -> bool {
         !self.list().is_empty()
     }
 
     /// Removes and returns the violations so far, in order.
-    #[must_use]
     pub fn take(&self) -> Vec<ProtocolViolation> {
         std::mem::take(&mut *self.list())
     }

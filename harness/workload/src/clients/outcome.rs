@@ -58,7 +58,6 @@ impl ErrorSummary {
     }
 
     /// The history's `error` field: the most frequent error, and the number of messages per error.
-    #[must_use]
     pub fn to_json(&self) -> Option<Json> {
         let (code, (_, message)) = self.counts.iter().max_by_key(|(_, (n, _))| *n)?;
         let counts: BTreeMap<&str, u64> = self
@@ -90,7 +89,6 @@ pub struct BatchOutcome {
 
 /// The outcome of an operation: `ok` only if every message was acknowledged, `fail` only if every
 /// message definitely was not persisted, else `info`.
-#[must_use]
 pub fn conclude(outcomes: Vec<DeliveryOutcome>) -> BatchOutcome {
     let mut errors = ErrorSummary::default();
     let (mut acknowledged, mut refused) = (0, 0);
@@ -124,7 +122,6 @@ pub fn conclude(outcomes: Vec<DeliveryOutcome>) -> BatchOutcome {
 
 /// The name of an error: Kafka's for a broker's error, librdkafka's (with a leading underscore) for
 /// a local one.
-#[must_use]
 pub fn code_name(code: RDKafkaErrorCode) -> &'static str {
     // SAFETY: the function returns a pointer to a static string for every code.
     let name = unsafe { CStr::from_ptr(rd_kafka_err2name(native(code))) };
@@ -135,7 +132,6 @@ pub fn code_name(code: RDKafkaErrorCode) -> &'static str {
     }
 }
 
-#[must_use]
 pub fn code_text(code: RDKafkaErrorCode) -> String {
     // SAFETY: as above.
     let text = unsafe { CStr::from_ptr(rd_kafka_err2str(native(code))) };
@@ -143,7 +139,6 @@ pub fn code_text(code: RDKafkaErrorCode) -> String {
 }
 
 /// Converts librdkafka's numeric error code.
-#[must_use]
 pub fn code_of(number: i32) -> RDKafkaErrorCode {
     let native = RDKafkaRespErr::try_from(number);
     native.map_or(RDKafkaErrorCode::Unknown, RDKafkaErrorCode::from)

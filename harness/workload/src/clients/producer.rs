@@ -90,7 +90,7 @@ impl BatchProducer {
             format: settings.record_format(),
             first_ticket: 0,
             logs_failed_requests,
-            calls: settings.manners.blocking_calls.clone(),
+            calls: settings.options.blocking_calls.clone(),
         })
     }
 
@@ -216,9 +216,11 @@ impl BatchProducer {
                 partition: message.partition,
                 value: message.value,
             };
-            let parts = self
-                .format
-                .record(identity, message.bytes, broker::clock::unix_millis());
+            let parts = self.format.record(
+                identity,
+                message.bytes,
+                broker_runtime::clock::unix_millis(),
+            );
             if let Err(delivery) = self.enqueue(topic, message.partition, &parts, i, give_up) {
                 outcomes[i] = Some((delivery, Instant::now()));
                 open -= 1;

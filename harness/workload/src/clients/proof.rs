@@ -78,7 +78,6 @@ const TRANSACTION: &[Code] = &[
 
 impl WriteKind {
     /// The codes that prove that the write had no effect.
-    #[must_use]
     pub const fn refusals(self) -> &'static [Code] {
         match self {
             Self::Message => MESSAGE,
@@ -88,7 +87,6 @@ impl WriteKind {
     }
 
     /// Whether an attempt that ended with this code definitely had no effect.
-    #[must_use]
     pub fn is_refused_by(self, code: Code) -> bool {
         self.refusals().contains(&code)
     }

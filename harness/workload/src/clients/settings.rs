@@ -71,7 +71,7 @@ pub struct ClientIdentity {
     pub client: Option<Client>,
     /// Its slot, if it runs in a subprocess.
     #[serde(skip)]
-    pub place: Option<Arc<ClientSlot>>,
+    pub slot: Option<Arc<ClientSlot>>,
 }
 
 /// The settings that a run's producers and consumers share, and the identity of one of them.
@@ -88,8 +88,8 @@ pub struct ClientSettings {
     #[serde(skip)]
     pub library: Library,
     #[serde(default)]
-    pub manners: ClientOptions,
-    pub who: ClientIdentity,
+    pub options: ClientOptions,
+    pub identity: ClientIdentity,
 }
 
 /// A leader that cannot commit holds a request for this long; then the client refreshes metadata.
@@ -147,7 +147,6 @@ impl ClientSettings {
     }
 
     /// Makes our own clients fit a real cluster, which refuses the short sessions of simulations.
-    #[must_use]
     pub fn for_real_cluster(mut self) -> Self {
         if self.library == Library::Own {
             self.tune(SESSION_TIMEOUT, SESSION_TIMEOUT_MS);
@@ -156,14 +155,12 @@ impl ClientSettings {
     }
 
     /// Makes producers send keys and tombstones, for a topic with this many writers.
-    #[must_use]
     pub fn with_record_keys(mut self, writers: u32) -> Self {
         self.tune(KEY_WRITERS, writers);
         self
     }
 
     /// The keys of the records, if they have any.
-    #[must_use]
     pub fn record_keys(&self) -> Option<Keys> {
         self.tuning_of(KEY_WRITERS)?.parse().ok().map(Keys::new)
     }
@@ -176,7 +173,7 @@ impl ClientSettings {
         Format {
             keys: self.record_keys(),
             is_random: self.tuning_of(RANDOM_RECORDS).is_some(),
-            described: self.manners.records.clone(),
+            described: self.options.records.clone(),
         }
     }
 
@@ -188,8 +185,8 @@ impl ClientSettings {
     /// The versions of a client that starts now, if they are drawn.
     pub(crate) fn versions(&self) -> Option<RandomVersions> {
         let seed: u64 = self.tuning_of(RANDOM_VERSIONS)?.parse().ok()?;
-        let violations = self.manners.breaches.clone();
-        let now = broker::clock::unix_millis();
+        let violations = self.options.breaches.clone();
+        let now = broker_runtime::clock::unix_millis();
         let report = move |what| violations.note(MALFORMED_RESPONSE, what);
         Some(RandomVersions::new(seed ^ now.unsigned_abs() << 20, report))
     }
@@ -204,10 +201,10 @@ impl ClientSettings {
         let Some(seed) = seed.and_then(|seed| seed.parse::<u64>().ok()) else {
             return Arguments::default();
         };
-        let violations = self.manners.breaches.clone();
-        let now = broker::clock::unix_millis();
+        let violations = self.options.breaches.clone();
+        let now = broker_runtime::clock::unix_millis();
         let report = move |what| violations.note(WRONG_OFFSET_METADATA, what);
-        let client = match self.who.client {
+        let client = match self.identity.client {
             Some(Client::Producer { number }) => number * 2 + 1,
             Some(Client::Consumer { number }) => number * 2 + 2,
             None => 0,
@@ -225,7 +222,7 @@ impl ClientSettings {
     /// The client's `group.instance.id`, if it has one. Its replacements have the same.
     pub(crate) fn instance(&self) -> Option<String> {
         self.tuning_of(STATIC_MEMBERS)?;
-        Some(self.who.client?.to_string())
+        Some(self.identity.client?.to_string())
     }
 
     /// The oldest versions of Produce and Fetch that can carry the run's records (KIP-110).
@@ -262,7 +259,7 @@ impl ClientSettings {
         let millis = millis.and_then(|it| it.parse().ok());
         let usual = millis.map_or(SESSION, Duration::from_millis);
         // A member sends no heartbeat while it awaits a response, and may await two in a row.
-        usual + self.manners.limits.slowest_overdue_response() * 2
+        usual + self.options.limits.slowest_overdue_response() * 2
     }
 
     pub(crate) fn set_transaction_timeout(&mut self, timeout: Duration) {
@@ -278,11 +275,11 @@ impl ClientSettings {
 
     /// Makes librdkafka wait at least this long for each response, unless the user says otherwise.
     pub fn wait_for_responses(&mut self, time: Duration) {
-        self.manners.least_timeout = self.least_timeout().max(time);
+        self.options.least_timeout = self.least_timeout().max(time);
     }
 
     pub(crate) fn least_timeout(&self) -> Duration {
-        self.manners.least_timeout.min(LONGEST_TIMEOUT)
+        self.options.least_timeout.min(LONGEST_TIMEOUT)
     }
 
     fn allow_for_slow_brokers(&self, config: &mut ClientConfig) {
@@ -293,13 +290,13 @@ impl ClientSettings {
         for name in RESPONSE_TIMEOUTS {
             raise(name, self.least_timeout());
         }
-        let interval = self.manners.least_refresh_interval;
+        let interval = self.options.least_refresh_interval;
         raise("topic.metadata.refresh.interval.ms", interval);
         raise("metadata.max.age.ms", interval * 3);
     }
 
     fn common(&self) -> ClientConfig {
-        let name = self.who.client.map(|client| client.to_string());
+        let name = self.identity.client.map(|client| client.to_string());
         let mut config = ClientConfig::new();
         config
             .set("bootstrap.servers", &self.bootstrap)
@@ -395,7 +392,6 @@ impl ClientSettings {
         Ok(())
     }
 
-    #[must_use]
     pub fn producer(&self) -> ClientConfig {
         let mut config = self.common();
         // librdkafka has one codec for each producer, and some have a process of their own.
@@ -419,10 +415,10 @@ impl ClientSettings {
             // As idempotence would guarantee, a retry must not be reordered with a later batch.
             config.set("max.in.flight.requests.per.connection", "1");
         }
-        if self.manners.pipeline > 1 {
+        if self.options.pipeline > 1 {
             // An idempotent librdkafka producer sends no further request for a partition while
             // five of its messages, not requests, are in flight.
-            let depth = self.manners.pipeline.to_string();
+            let depth = self.options.pipeline.to_string();
             config
                 .set("batch.num.messages", "1")
                 .set("max.in.flight.requests.per.connection", depth);
@@ -431,7 +427,6 @@ impl ClientSettings {
     }
 
     /// The configuration of a group member, which commits manually.
-    #[must_use]
     pub fn member(&self, group: &str) -> ClientConfig {
         let mut config = self.reader();
         config.set("group.id", group);
@@ -445,7 +440,6 @@ impl ClientSettings {
     }
 
     /// The configuration of a consumer. It has no `group.id`, so it never contacts a coordinator.
-    #[must_use]
     pub fn reader(&self) -> ClientConfig {
         let mut config = self.common();
         config
@@ -494,8 +488,8 @@ mod tests {
             delivery_timeout: Duration::from_secs(30),
             tuning: tuning.iter().map(owned).collect(),
             library: Library::Librdkafka,
-            manners: ClientOptions::default(),
-            who: ClientIdentity::default(),
+            options: ClientOptions::default(),
+            identity: ClientIdentity::default(),
         }
     }
 

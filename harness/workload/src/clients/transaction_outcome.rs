@@ -76,7 +76,6 @@ impl TransactionError {
 
 /// The result of a commit.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Ended {
     /// `ok`; `fail` if the transaction is definitely not committed; else `info`.
     pub kind: Kind,

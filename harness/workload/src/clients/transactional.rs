@@ -39,7 +39,7 @@ impl TransactionalProducer {
         (id, version): (&str, TransactionVersion),
         (topic, run): (&str, u64),
     ) -> Result<Self, TransactionError> {
-        let inner = match (settings.library, &settings.who.place) {
+        let inner = match (settings.library, &settings.identity.slot) {
             (Library::Own, _) => {
                 let start = OwnTransactions::start(settings, (id, version), topic);
                 let started = unless_killed(start).await;

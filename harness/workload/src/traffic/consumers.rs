@@ -27,7 +27,6 @@ const SLOW: Duration = Duration::from_millis(500);
 const BACKOFF: Duration = Duration::from_millis(500);
 
 /// The partitions of consumer `number` of `consumers`.
-#[must_use]
 pub fn share(partitions: i32, consumers: u32, number: u32) -> Vec<i32> {
     (0..partitions)
         .filter(|partition| *partition as u32 % consumers == number)
@@ -35,7 +34,6 @@ pub fn share(partitions: i32, consumers: u32, number: u32) -> Vec<i32> {
 }
 
 /// How long consumer `number` pauses after each poll, if the first `slow` consumers are slow.
-#[must_use]
 pub fn pause(number: u32, slow: u32) -> Duration {
     if number < slow { SLOW } else { Duration::ZERO }
 }
@@ -91,7 +89,7 @@ pub fn assign(clients: &Clients, process: Process, from: &[(i32, i64)]) -> Optio
     let offsets: BTreeMap<&String, i64> = (keys.iter().zip(from))
         .map(|(key, (_, offset))| (key, *offset))
         .collect();
-    let options = &clients.settings.manners;
+    let options = &clients.settings.options;
     // A search by time passes deleted records without an error.
     let may_reset = options.reset != OffsetReset::Error || options.seeks_by_time;
     let event = |kind| {

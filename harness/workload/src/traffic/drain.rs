@@ -80,7 +80,7 @@ pub async fn drain_sampled(
 ) -> Drained {
     let mut clients = clients.clone();
     // A drain must see out-of-range errors, whatever the other consumers' reset policy.
-    clients.settings.manners.reset = OffsetReset::Error;
+    clients.settings.options.reset = OffsetReset::Error;
     clients.settings.wait_for_responses(waits.named);
     let tuning = &mut clients.settings.tuning;
     tuning.retain(|(name, _)| !LINGERING.contains(&name.as_str()));

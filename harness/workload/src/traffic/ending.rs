@@ -35,7 +35,7 @@ impl Clients {
         tokio::select! {
             biased;
             result = await_or_abandon(ended, operation_time, || self.abandon()) => result,
-            stuck = settings.manners.blocking_calls.until_overdue() => {
+            stuck = settings.options.blocking_calls.until_overdue() => {
                 self.abandon();
                 Err(anyhow!(stuck))
             }

@@ -33,13 +33,11 @@ pub struct LargeBatch {
 
 impl LargeBatch {
     /// Both together.
-    #[must_use]
     pub fn seconds(&self) -> f64 {
         self.produce_seconds + self.consume_seconds
     }
 
     /// Messages produced and read a second.
-    #[must_use]
     pub fn rate(&self) -> f64 {
         self.consumed as f64 / self.seconds().max(1e-9)
     }

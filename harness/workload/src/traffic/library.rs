@@ -14,7 +14,7 @@ impl Clients {
     pub(crate) fn run_by(&self, client: Arc<LibraryClient>) -> Self {
         let mut clients = self.clone();
         let unexposed = || Arc::new(ClientSlots::new("/proc/self/exe"));
-        clients.places.get_or_insert_with(unexposed);
+        clients.slots.get_or_insert_with(unexposed);
         clients.library_client = Some(client);
         clients
     }

@@ -48,7 +48,6 @@ pub(super) enum Disruption {
 
 impl MemberChurn {
     /// The whole schedule is drawn from `rng`.
-    #[must_use]
     pub fn new(mut rng: ChaCha8Rng) -> Self {
         let next = Instant::now() + Duration::from_millis(rng.random_range(STEADY_MS));
         Self { rng, next }
@@ -288,7 +287,3 @@ async fn commit(
     clients.recorder.record(completion);
     kind
 }
-
-#[doc(hidden)]
-#[deprecated = "renamed to `MemberChurn`"]
-pub type Whims = MemberChurn;

@@ -20,7 +20,6 @@ pub struct Pace {
 impl Pace {
     /// The pace of producer `number` of `producers`, that together are to send `rate` messages a
     /// second in batches of `batch`. A rate of 0 means closed loop.
-    #[must_use]
     pub fn new(rate: f64, batch: usize, producers: u32, number: u32) -> Self {
         if rate <= 0.0 {
             return Self {
@@ -39,7 +38,6 @@ impl Pace {
     }
 
     /// A batch in every period.
-    #[must_use]
     pub fn every(period: Duration) -> Self {
         Self {
             period: Some(period),
@@ -49,7 +47,6 @@ impl Pace {
 
     /// When batch `n`, counted from 0, is due, relative to the start of the main phase. All first
     /// batches are due at once, and race on empty partitions.
-    #[must_use]
     pub fn due(&self, n: u32) -> Duration {
         match self.period {
             Some(period) if n > 0 => period * n + self.shift,

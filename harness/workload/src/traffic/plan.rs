@@ -32,7 +32,6 @@ pub struct PlanSpec {
 
 impl PlanSpec {
     /// The hot partition: the same for all writers of a run.
-    #[must_use]
     pub fn hot_partition(&self) -> i32 {
         let mut rng = seed::stream(self.seed, Use::Hot, 0);
         rng.random_range(0..self.partitions)
@@ -57,7 +56,6 @@ pub struct Plan {
 
 impl Plan {
     /// The plan of writer number `writer`, counted from 0.
-    #[must_use]
     pub fn new(spec: &PlanSpec, writer: u32) -> Self {
         assert!(writer < spec.writers, "values of writers must not meet");
         assert!(spec.partitions > 0 && spec.batch > 0, "something to send");
@@ -74,7 +72,6 @@ impl Plan {
     }
 
     /// The same plan, but all of its batches go to one partition.
-    #[must_use]
     pub fn bound_to(mut self, partition: i32) -> Self {
         assert!((0..self.spec.partitions).contains(&partition), "it exists");
         self.home = Some(partition);
@@ -82,7 +79,6 @@ impl Plan {
     }
 
     /// The same plan, but only its first batch goes to more than the first `count` partitions.
-    #[must_use]
     pub(crate) fn with_busy_partitions(mut self, count: i32) -> Self {
         self.busy_partitions = count;
         self.hot = self.hot.map(|hot| hot % count);

@@ -162,7 +162,6 @@ pub fn invoked(clients: &Clients, batch: &[Outgoing]) -> Vec<Sent> {
 }
 
 /// Adds a batch's record keys and tombstones, if it has any, to its invocation event.
-#[must_use]
 pub fn with_record_keys(clients: &Clients, batch: &[Outgoing], mut event: Event) -> Event {
     let Some(keys) = clients.settings.record_keys() else {
         return event;

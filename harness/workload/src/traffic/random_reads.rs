@@ -213,7 +213,7 @@ impl RandomReader {
     /// At, next to, between, before or after the timestamps of records.
     fn any_time(&mut self, partition: Partition) -> i64 {
         let known = self.seen[&partition].records.iter().choose(&mut self.rng.0);
-        let time = known.map_or_else(broker::clock::unix_millis, |it| it.1);
+        let time = known.map_or_else(broker_runtime::clock::unix_millis, |it| it.1);
         let distance = self.rng.log_uniform(2, 5_000).cast_signed();
         let near = time.saturating_add(self.rng.pick(&[0, 0, 0, 1, 1, -1, distance, -distance]));
         self.rng

@@ -15,7 +15,7 @@ const SILENCE: Duration = Duration::from_secs(2);
 /// Returns the number of records at these offsets, and whether the read got past them.
 pub async fn count(clients: &Clients, partition: i32, offsets: Range<i64>) -> (u32, bool) {
     let mut clients = clients.group();
-    clients.settings.manners.reset = OffsetReset::Error;
+    clients.settings.options.reset = OffsetReset::Error;
     let silence = clients.limits().current_timeout(SILENCE);
     clients.settings.wait_for_responses(silence);
     let consumer = clients.clone();

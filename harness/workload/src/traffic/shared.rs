@@ -11,24 +11,21 @@ use harness_base::history::Polled;
 
 use super::Clients;
 pub use super::shared_topic::SharedTopic;
-use crate::clients::{FOREIGN, Received};
+use crate::clients::Received;
 
 impl Clients {
     /// Clients of an existing topic, if `shared` is given.
-    #[must_use]
     pub fn sharing(mut self, shared: Option<SharedTopic>) -> Self {
         self.shared = shared.map(Arc::new);
         self
     }
 
     /// What the names of the group and the transactional ids begin with. It is unique to the run.
-    #[must_use]
     pub fn stem(&self) -> &Arc<str> {
         self.shared.as_ref().map_or(&self.topic, |it| &it.stem)
     }
 
     /// The offset at which consumers of a partition start.
-    #[must_use]
     pub fn start_of(&self, partition: i32) -> i64 {
         let at = usize::try_from(partition).ok().zip(self.shared.as_ref());
         let start = at.and_then(|(at, shared)| shared.starts.get(at));
@@ -47,8 +44,7 @@ impl Clients {
 
     /// Whether another application or run wrote this record. In the run's own topic none did.
     pub(crate) fn is_foreign(&self, record: &Polled) -> bool {
-        let why = record.value.as_ref().err();
-        self.shared.is_some() && why.is_some_and(|why| why.ends_with(FOREIGN))
+        self.shared.is_some() && record.is_foreign
     }
 
     pub(super) fn without_foreign(&self, mut received: Received) -> Received {

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 /// What clients must know about an existing topic.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct SharedTopic {
     /// What the names of the run's group and transactional ids begin with.
     pub stem: Arc<str>,
@@ -13,7 +12,6 @@ pub struct SharedTopic {
 }
 
 impl SharedTopic {
-    #[must_use]
     pub fn new(stem: &str, starts: Vec<i64>) -> Self {
         let stem = stem.into();
         Self { stem, starts }

@@ -77,7 +77,6 @@ impl Stats {
     }
 
     /// Acknowledged messages that no consumer of the main phase has read yet.
-    #[must_use]
     pub fn unseen(&self) -> u64 {
         let acknowledged = self.acknowledged.load(Ordering::Relaxed);
         acknowledged.saturating_sub(self.polled.load(Ordering::Relaxed))
@@ -96,7 +95,7 @@ pub struct Clients {
     pub run: u64,
     pub stats: Arc<Stats>,
     /// Set if each client runs in a subprocess, to be killed and paused.
-    pub places: Option<Arc<ClientSlots>>,
+    pub slots: Option<Arc<ClientSlots>>,
     /// The same for the harness's own clients, which are tasks.
     task_slots: Option<Arc<TaskSlots>>,
     /// Set if this is one client of the library under test.
@@ -167,7 +166,6 @@ fn advance(ends: &[AtomicI64], partition: i32, offset: i64) -> Option<i64> {
 }
 
 /// The name of a run's group, given [`Clients::stem`]. It is new in each run.
-#[must_use]
 pub fn group_of(topic: &str) -> String {
     format!("{topic}-group")
 }
@@ -178,7 +176,6 @@ fn from_zero(partitions: i32) -> Arc<Vec<AtomicI64>> {
 
 impl Clients {
     /// Clients of `topic`, with process numbers from 0.
-    #[must_use]
     pub fn new(
         recorder: Recorder,
         settings: ClientSettings,
@@ -194,7 +191,7 @@ impl Clients {
             partitions,
             run,
             stats: Arc::new(Stats::default()),
-            places: None,
+            slots: None,
             task_slots: None,
             library_client: None,
             trusts_acked_offsets: true,
@@ -219,7 +216,6 @@ impl Clients {
     }
 
     /// A copy for another topic of the same run; process numbers continue.
-    #[must_use]
     pub fn on_topic(&self, topic: Arc<str>) -> Self {
         Self {
             topic,
@@ -250,7 +246,6 @@ impl Clients {
     }
 
     /// A copy with its own stop signal.
-    #[must_use]
     pub fn group(&self) -> Self {
         Self {
             control: Arc::new(Control::default()),
@@ -282,13 +277,11 @@ impl Clients {
     }
 
     /// Runs each client in a subprocess, if there are slots.
-    #[must_use]
-    pub fn in_subprocesses(self, places: Option<Arc<ClientSlots>>) -> Self {
-        Self { places, ..self }
+    pub fn in_subprocesses(self, slots: Option<Arc<ClientSlots>>) -> Self {
+        Self { slots, ..self }
     }
 
     /// Lets faults kill and freeze each client of the main phase.
-    #[must_use]
     pub fn exposed_to_faults(self) -> Self {
         match self.settings.library {
             Library::Own => Self {
@@ -302,7 +295,6 @@ impl Clients {
     }
 
     /// The slots of the harness's own clients, if they are exposed to faults.
-    #[must_use]
     pub fn task_slots(&self) -> Option<Arc<TaskSlots>> {
         self.task_slots.clone()
     }
@@ -325,18 +317,16 @@ impl Clients {
     }
 
     /// A copy for one named client.
-    #[must_use]
     pub fn named(&self, client: Client) -> Self {
         let mut one = self.clone();
-        one.settings.who.client = Some(client);
+        one.settings.identity.client = Some(client);
         one
     }
 
     /// A copy for the current occupant of a slot.
-    #[must_use]
     pub fn of(&self, occupant: &SlotOccupant) -> Self {
         let mut one = self.clone();
-        one.settings.who.place = Some(occupant.slot());
+        one.settings.identity.slot = Some(occupant.slot());
         one.retired = occupant.retired();
         one
     }
@@ -351,20 +341,18 @@ impl Clients {
     /// A copy that is the same client as `other`, and is replaced with it.
     pub(crate) fn as_part_of(&self, other: &Self) -> Self {
         let mut one = self.clone();
-        one.settings.who = other.settings.who.clone();
+        one.settings.identity = other.settings.identity.clone();
         one.retired = other.retired.clone();
         one.library_client = other.library_client.clone();
         one
     }
 
     /// Whether this client has been replaced: it finishes its operation, and starts no other.
-    #[must_use]
     pub fn retired(&self) -> bool {
         self.retired.load(Ordering::Acquire)
     }
 
     /// A process number that was never used.
-    #[must_use]
     pub fn new_process(&self) -> Process {
         let number = self.next_process.fetch_add(1, Ordering::Relaxed);
         if let Some(client) = &self.library_client {
@@ -384,11 +372,10 @@ impl Clients {
     }
 
     pub(crate) fn limits(&self) -> &Limits {
-        &self.settings.manners.limits
+        &self.settings.options.limits
     }
 
     /// The key of a partition in the history.
-    #[must_use]
     pub fn key(&self, partition: i32) -> String {
         format!("{}-{partition}", self.topic)
     }
@@ -424,7 +411,6 @@ impl Clients {
     }
 
     /// Whether no further operations may begin.
-    #[must_use]
     pub fn stopping(&self) -> bool {
         let stopped = self.control.stop.load(Ordering::Acquire) || self.retired();
         let is_dismissed = self
@@ -435,7 +421,6 @@ impl Clients {
     }
 
     /// Whether operations in flight are to be abandoned.
-    #[must_use]
     pub fn abandoned(&self) -> bool {
         self.control.abandon.load(Ordering::Acquire)
     }
@@ -476,14 +461,12 @@ impl Clients {
     }
 
     /// By partition, the highest acknowledged offset plus one: no high watermark may be lower.
-    #[must_use]
     pub fn acknowledged_to(&self) -> Vec<i64> {
         let each = self.acknowledged_to.iter();
         each.map(|to| to.load(Ordering::Relaxed)).collect()
     }
 
     /// By partition, the first offset that no consumer of the main phase has read.
-    #[must_use]
     pub fn seen_to(&self) -> Vec<i64> {
         let each = self.seen_to.iter();
         each.map(|to| to.load(Ordering::Relaxed)).collect()
@@ -526,13 +509,5 @@ impl Clients {
         if advance(&self.seen_to, partition, offset).is_some_and(|seen_to| seen_to <= offset) {
             self.stats.polled.fetch_add(1, Ordering::Relaxed);
         }
-    }
-}
-
-impl Clients {
-    #[doc(hidden)]
-    #[deprecated = "renamed to `in_subprocesses`"]
-    pub fn apart(self, places: Option<Arc<ClientSlots>>) -> Self {
-        self.in_subprocesses(places)
     }
 }

@@ -18,7 +18,7 @@ pub fn spawn(
 ) -> io::Result<JoinHandle<()>> {
     let thread = Builder::new().name(client.to_string());
     let clients = clients.named(client);
-    let Some(slot) = clients.places.as_ref().map(|places| places.open(client)) else {
+    let Some(slot) = clients.slots.as_ref().map(|slots| slots.open(client)) else {
         return thread.spawn(move || work(&clients));
     };
     if let Some(client) = &clients.library_client {

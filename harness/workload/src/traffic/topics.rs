@@ -105,7 +105,7 @@ async fn roll(conn: &mut Conn, brokers: &Brokers, topic: &str) -> Option<()> {
     let leader = view.partitions.get(&0)?.leader?;
     let (_, address) = brokers.addresses().find(|(id, _)| *id == leader)?;
     let mut leader = brokers.open(address, WITHIN).await.ok()?;
-    for timestamp in [0, broker::clock::unix_millis()] {
+    for timestamp in [0, broker_runtime::clock::unix_millis()] {
         let records = [Record::default()];
         let batch = Batch::encode(&records, (Sequence::NONE, false), Codec::None, timestamp);
         kafka::produce(&mut leader, topic, 0, batch, WITHIN)

@@ -57,7 +57,6 @@ pub struct Writer {
 
 impl Writer {
     /// Producer `number` of a run; which transactions it aborts is drawn from the seed, too.
-    #[must_use]
     pub fn new(seed: u64, number: u32, plan: Plan, pace: Pace) -> Self {
         Self {
             number,
@@ -149,7 +148,6 @@ pub(crate) fn spawn_task(
 }
 
 /// The transactional id of a producer.
-#[must_use]
 pub fn id_of(topic: &str, number: u32) -> String {
     format!("{topic}-txn-{number}")
 }
@@ -176,7 +174,7 @@ fn new_session(clients: &Clients, writer: &Mutex<Writer>) -> Session {
 /// A slot holds one subprocess, so an occupant's further clients run in this process.
 fn outside_the_slot(clients: &Clients) -> Clients {
     let mut clients = clients.clone();
-    clients.settings.who.place = None;
+    clients.settings.identity.slot = None;
     clients.library_client = None;
     clients
 }
@@ -210,8 +208,8 @@ impl<'a> Occupant<'a> {
             if clients.wait_until_due(until_due).await {
                 break;
             }
-            let is_in_slot = self.session.clients.settings.who.place.is_some();
-            let must_return = clients.settings.who.place.is_some() && !is_in_slot;
+            let is_in_slot = self.session.clients.settings.identity.slot.is_some();
+            let must_return = clients.settings.identity.slot.is_some() && !is_in_slot;
             let is_due = clients.is_due_for_replacement(self.session.begun);
             if must_return || is_due && self.session.is_usable() {
                 self.session = new_session(clients, writer);

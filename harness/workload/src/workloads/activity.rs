@@ -14,7 +14,6 @@ use crate::traffic::Clients;
 /// A point in a run, in the order in which the run reaches them. A run that is interrupted or
 /// whose cluster is down may skip some.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Stage {
     /// The topic exists, and no client runs yet.
     Setup,

@@ -46,7 +46,6 @@ const AGAIN: Duration = Duration::from_millis(200);
 
 impl WorkloadSpec {
     /// Whether the run relies on `__consumer_offsets`.
-    #[must_use]
     pub fn commits_offsets(&self) -> bool {
         self.has_group()
             || self.processors() > 0

@@ -100,31 +100,26 @@ const POLL: Duration = Duration::from_millis(50);
 
 impl WorkloadSpec {
     /// The user's command, if the run has one.
-    #[must_use]
     pub fn command(&self) -> Option<&str> {
         self.flags.text(&EXEC).filter(|it| !it.is_empty())
     }
 
     /// Whether the cluster stays up for the user after the run.
-    #[must_use]
     pub fn stays_up(&self) -> bool {
         self.flags.text(&EXEC) == Some("")
     }
 
     /// Whether `harness fault` can reach a run with this schedule.
-    #[must_use]
     pub fn takes_orders(&self, schedule: &Schedule) -> bool {
         self.stays_up() || self.command().is_some() && schedule.faults.is_empty()
     }
 
     /// Whether clients must use the Kafka proxy, even without a scheduled request fault.
-    #[must_use]
     pub fn asks_for_proxy(&self) -> bool {
         self.flags.get(&PROXY)
     }
 
     /// The application's topics. `stem` is the main topic.
-    #[must_use]
     pub fn application_topics(&self, stem: &str) -> Topics {
         let (file, has_pipeline) = (&self.application, self.flags.text(&GUARANTEE).is_some());
         let mut topics = Topics {
@@ -141,7 +136,6 @@ impl WorkloadSpec {
     }
 
     /// The same as a schedule names them: generated names by their variables.
-    #[must_use]
     pub fn application_topics_in_schedules(&self) -> Topics {
         let mut topics = self.application_topics("$");
         for name in topics.input.iter_mut().chain(&mut topics.outputs) {
@@ -155,7 +149,6 @@ impl WorkloadSpec {
 
 /// The topics of an application.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Topics {
     /// A source has none.
     pub input: Option<String>,
@@ -166,7 +159,6 @@ pub struct Topics {
 
 impl Topics {
     /// Each of them once, the outputs first.
-    #[must_use]
     pub fn all(&self) -> Vec<String> {
         let mut all: Vec<String> = Vec::new();
         for name in self.outputs.iter().chain(&self.input).chain(&self.others) {

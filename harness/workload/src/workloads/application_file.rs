@@ -2,7 +2,7 @@
 //! contract of `--guarantee`. `docs/application-files.md` is the reference.
 
 mod container;
-mod entries;
+mod document;
 pub(super) mod ids;
 pub(super) mod inputs;
 mod json_spans;
@@ -13,35 +13,26 @@ mod samples;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use checker_history::application::{AT_LEAST_ONCE, Destination, EXACTLY_ONCE};
-use harness_base::containers::Description;
-use harness_base::source::{SourceError, Text};
-use harness_base::table::{self, Parsed, Table};
+use checker_history::application::{AT_LEAST_ONCE, Destination};
+use harness_base::containers::{Description, Source};
+use harness_base::source::{self, Parsed, Scalar, SourceError, Text};
 use harness_base::template::{self, OUTPUT_MIB_MAX, Template};
 use serde_json::json;
+use toml::Spanned;
 
-use entries::{
-    KEYS, OF_INPUT, OF_RUN, command, condition, excludes, one_of, place, section, templates, topic,
-    topics,
+use document::{
+    Document, Guarantee, InputTable, OF_INPUT, OF_RUN, OffsetReset, command, condition, excludes,
+    given, list_of, value_of,
 };
 use ids::IdPlace;
 use outputs::{Output, Outputs};
 
 const SAMPLES_MIB_MAX: u64 = 16;
-const INSTANCES_MAX: u32 = 16;
-
-const INPUT_KEYS: [&str; 11] = [
-    "topic",
-    "value",
-    "samples",
-    "key",
-    "headers",
-    "id",
-    "filtered",
-    "tombstone",
-    "auto-offset-reset",
-    "list",
-    "encode",
+/// As the name of a variable, one of these has slipped below the header of `[env]`.
+#[rustfmt::skip]
+const MISPLACED_KEYS: [&str; 11] = [
+    "guarantee", "in-order", "partitioned-by-key", "instances", "topics", "allow-existing",
+    "restart", "setup", "env", "input", "output",
 ];
 
 #[derive(Debug, Default)]
@@ -89,41 +80,51 @@ pub(super) struct Input {
 impl ApplicationFile {
     /// Reads a file, and tries its templates. An error has its line.
     pub fn read(path: &Path) -> Result<Self, SourceError> {
-        let (name, text) = (
-            path.display().to_string(),
-            table::normalised(&table::read(path)?),
-        );
-        let file = Text {
+        let name = path.display().to_string();
+        let text = source::read_with_scripts(path)?;
+        let file = &Text {
             name: &name,
             text: &text,
         };
-        let document = file.parse()?;
-        let top = Table::new(file, &document, 0..0, &KEYS, &[])?;
+        let mut top: Document = file.deserialize()?;
         let path = std::path::absolute(path).unwrap_or_default();
         let dir = path.parent().unwrap_or(Path::new("/"));
-        let of_input = top.get("input", |value| {
-            section(&top, value, "[input]", &INPUT_KEYS)
-        })?;
-        let input = of_input
-            .as_ref()
-            .map(|it| input(it, dir))
-            .transpose()?
-            .unwrap_or_default();
-        let is_described = of_input.is_some() || top.entries.contains_key("output");
-        let guarantee = one_of(&top, "guarantee", [AT_LEAST_ONCE, EXACTLY_ONCE])?;
-        let switch = |key| Ok(top.get(key, |it| top.switch(it))?.unwrap_or(false));
-        let outputs = Outputs::read(&top, &input)?;
+        let is_described = top.input.is_some() || top.output.is_some();
+        let input_at = top.input.as_ref().map_or(0..0, Spanned::span);
+        let output_at = top.output.as_ref().map_or(0..0, Spanned::span);
+        let input = top
+            .input
+            .take()
+            .map(|table| input(file, table.into_inner(), dir));
+        let input = input.transpose()?.unwrap_or_default();
+        let outputs = Outputs::read(file, &mut top, &input)?;
+
+        let listed_in = outputs.iter().filter_map(|output| output.list_in.clone());
+        let listed_in: Vec<String> = listed_in.collect();
+        let needs_project = !listed_in.is_empty();
+        let container = top
+            .container
+            .map(|table| container::read(file, table, dir, listed_in));
+        let container = container.transpose()?;
+        let source = container.as_ref().map(|container| &container.source);
+        if needs_project && !matches!(source, Some(Source::Service(_))) {
+            let why = "`list-in` names a service of a Compose project; add `compose` and `service` \
+                       to [container], or remove `list-in`";
+            return Err(file.error_at(output_at, why));
+        }
+
+        let guarantee = top.guarantee.map(Guarantee::name);
         let read = Self {
-            container: container::read(&top, dir, &outputs)?,
+            container,
             guarantee: guarantee.or(is_described.then_some(AT_LEAST_ONCE)),
-            in_order: switch("in-order")?,
-            allows_existing: switch("allow-existing")?,
-            restarts: switch("restart")?,
-            other_topics: topics(&top, "topics")?,
-            setup: command(&top, "setup")?,
-            env: templates(&top, "env", &OF_RUN)?,
+            in_order: top.in_order,
+            allows_existing: top.allow_existing,
+            restarts: top.restart,
+            other_topics: list_of(top.topics).map(|topic| topic.0).collect(),
+            setup: command(file, &top.setup)?,
+            env: environment(file, &top.env)?,
             outputs,
-            instances: instances(&top)?,
+            instances: top.instances.map(|count| count.0),
             input,
             dir: dir.to_owned(),
             name: name.clone(),
@@ -137,7 +138,7 @@ impl ApplicationFile {
             return Err(file.error_at(tombstone.at.clone(), why));
         }
         read.environment(&read.variables("host:9092", "group", Path::new("/dir"), 1))?;
-        inputs::try_out(&read, of_input.map_or(0..0, |it| it.at))?;
+        inputs::try_out(&read, input_at)?;
         Ok(read)
     }
 
@@ -149,19 +150,16 @@ impl ApplicationFile {
     }
 
     /// Whether the user has written it.
-    #[must_use]
     pub fn is_given(&self) -> bool {
         !self.name.is_empty()
     }
 
     /// How many copies of the command run at the same time.
-    #[must_use]
     pub fn instances(&self) -> u32 {
         self.instances.unwrap_or(1)
     }
 
     /// Whether one of its outputs is a count or a sum.
-    #[must_use]
     pub fn aggregates(&self) -> bool {
         self.outputs
             .iter()
@@ -176,7 +174,6 @@ impl ApplicationFile {
     }
 
     /// Whether an output promises exactly-once, whatever the run's guarantee is.
-    #[must_use]
     pub fn has_exactly_once_output(&self) -> bool {
         self.outputs
             .iter()
@@ -184,7 +181,6 @@ impl ApplicationFile {
     }
 
     /// What a history must say about the outputs, unless the run's flags say it all.
-    #[must_use]
     pub fn declared_destinations(&self) -> Option<Vec<Destination>> {
         let is_plain = self.outputs.len() == 1 && self.outputs.iter().all(Output::is_plain);
         let destinations = self.outputs.iter().map(|output| output.destination.clone());
@@ -228,54 +224,81 @@ impl ApplicationFile {
     }
 }
 
-fn instances(top: &Table<'_>) -> Parsed<Option<u32>> {
-    top.get("instances", |value| {
-        let number = harness_base::source::word(value).and_then(|word| word.parse().ok());
-        let why = format!("`instances` is a number from 1 to {INSTANCES_MAX}");
-        number
-            .filter(|number| (1..=INSTANCES_MAX).contains(number))
-            .ok_or_else(|| top.file.error_at(value.span(), why))
+fn environment(
+    file: &Text<'_>,
+    table: &BTreeMap<Spanned<String>, Scalar>,
+) -> Parsed<BTreeMap<String, Template>> {
+    let mut templates = BTreeMap::new();
+    for (key, value) in table {
+        let name = key.get_ref().as_str();
+        if MISPLACED_KEYS.contains(&name) {
+            let why = "this key is inside a table here; move it above the first [table]";
+            return Err(file.error_at(key.span(), why));
+        }
+        if name.is_empty() || name.contains(['=', '\0']) {
+            let why = "the name of a variable cannot be empty or contain `=`";
+            return Err(file.error_at(key.span(), why));
+        }
+        templates.insert(name.to_owned(), Template::of(file, value, &OF_RUN)?);
+    }
+    Ok(templates)
+}
+
+fn input(file: &Text<'_>, table: InputTable, dir: &Path) -> Parsed<Input> {
+    let of_topics = given!(
+        table: topic, value, samples, key, headers, filtered, tombstone, auto_offset_reset, encode
+    );
+    excludes(
+        file,
+        &given!(table: list),
+        &of_topics,
+        "a source makes its own inputs",
+    )?;
+    let values = given!(table: samples, value);
+    excludes(file, &values[..1], &values[1..], "both give the values")?;
+    let samples = table
+        .samples
+        .map(|name| samples(file, &name, dir, table.id.as_ref()));
+    let template = |value: Scalar, known| Template::of(file, &value, known);
+    let headers = table.headers.into_iter().flat_map(Spanned::into_inner);
+    let headers = headers.map(|(name, value)| Ok((name, template(value, &OF_INPUT[..4])?)));
+    Ok(Input {
+        topic: value_of(&table.topic).map(|topic| topic.0),
+        value: table
+            .value
+            .map(|value| template(value, &OF_INPUT[..3]))
+            .transpose()?,
+        samples: samples.transpose()?.unwrap_or_default(),
+        key: table
+            .key
+            .map(|key| template(key, &OF_INPUT[..4]))
+            .transpose()?,
+        headers: headers.collect::<Parsed<_>>()?,
+        starts_at_latest: value_of(&table.auto_offset_reset) == Some(OffsetReset::Latest),
+        list: command(file, &table.list)?,
+        encode: command(file, &table.encode)?,
+        filtered: condition(file, &table.filtered)?,
+        tombstone: condition(file, &table.tombstone)?,
+        id: table.id,
     })
 }
 
-fn input(table: &Table<'_>, dir: &Path) -> Parsed<Input> {
-    let of_topics = Vec::from_iter(
-        INPUT_KEYS
-            .into_iter()
-            .filter(|it| !["list", "id"].contains(it)),
-    );
-    excludes(table, "list", &of_topics, "a source makes its own inputs")?;
-    excludes(table, "samples", &["value"], "both give the values")?;
-    let id = place(table, "id")?;
-    let samples = table.get("samples", |value| {
-        let path = dir.join(table.string(value)?);
-        let text = harness_base::source::read_up_to(&path, SAMPLES_MIB_MAX).map_err(|error| {
-            table.file.error_at(
-                value.span(),
-                format!("{} cannot be read: {error}", path.display()),
-            )
-        })?;
-        match samples::parse(&path, &text, id.as_ref())? {
-            samples if samples.is_empty() => Err(table
-                .file
-                .error_at(value.span(), "this file is empty; put a value on each line")),
-            samples => Ok(samples),
-        }
+fn samples(
+    file: &Text<'_>,
+    name: &Spanned<String>,
+    dir: &Path,
+    id: Option<&IdPlace>,
+) -> Parsed<Vec<String>> {
+    let path = dir.join(name.get_ref());
+    let text = user_file::read_text(&path, SAMPLES_MIB_MAX).map_err(|error| {
+        let why = format!("{} cannot be read: {error}", path.display());
+        file.error_at(name.span(), why)
     })?;
-    Ok(Input {
-        topic: table.get("topic", |it| topic(table, it))?,
-        value: table.get("value", |it| table.template(it, &OF_INPUT[..3]))?,
-        samples: samples.unwrap_or_default(),
-        key: table.get("key", |it| table.template(it, &OF_INPUT[..4]))?,
-        headers: templates(table, "headers", &OF_INPUT[..4])?,
-        starts_at_latest: one_of(table, "auto-offset-reset", ["earliest", "latest"])?
-            == Some("latest"),
-        list: command(table, "list")?,
-        encode: command(table, "encode")?,
-        filtered: condition(table, "filtered")?,
-        tombstone: condition(table, "tombstone")?,
-        id,
-    })
+    let samples = samples::parse(&path, &text, id)?;
+    if samples.is_empty() {
+        return Err(file.error_at(name.span(), "this file is empty; put a value on each line"));
+    }
+    Ok(samples)
 }
 
 #[cfg(test)]

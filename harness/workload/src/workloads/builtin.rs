@@ -36,7 +36,6 @@ harness_base::flags! {
 }
 
 /// The activities of a workload.
-#[must_use]
 pub fn activities(spec: &WorkloadSpec) -> Vec<Box<dyn Activity>> {
     let mut all: Vec<Box<dyn Activity>> = Vec::new();
     if spec.zombies {

@@ -58,7 +58,6 @@ impl Context {
     }
 
     /// Whether a client of the library has failed, which decides the verdict.
-    #[must_use]
     pub fn has_library_failed(&self) -> bool {
         let clients = lock(&self.library_clients);
         clients.iter().any(|client| client.is_dismissed())
@@ -184,7 +183,6 @@ impl Context {
     }
 
     /// Whether the run has a library, and its cluster has begun to acknowledge messages.
-    #[must_use]
     pub fn is_ready_for_library(&self) -> bool {
         let begun = self.clients.stats.begun.load(Ordering::Relaxed);
         self.spec.has_client_library() && begun >= self.spec.trickles.max(1)

@@ -46,13 +46,11 @@ const PAUSE_PER_RECORD: Duration = Duration::from_micros(200);
 
 impl WorkloadSpec {
     /// Whether the run's topics are compacted.
-    #[must_use]
     pub fn compacts(&self) -> bool {
         self.flags.get(&COMPACTION)
     }
 
     /// The topic settings that `--compaction` stands for.
-    #[must_use]
     pub fn compaction_settings(&self) -> Vec<(&'static str, &'static str)> {
         // Kafka refuses DeleteRecords unless the policy includes `delete`.
         let policy = match self.flags.get(&DELETE_RECORDS) {
@@ -78,7 +76,7 @@ impl Activity for Rereads {
             context.clients.require_own_topic(COMPACTION.name)?;
         } else if stage == Stage::Start {
             let mut clients = context.consumers.clone();
-            clients.settings.manners.reset = OffsetReset::Error;
+            clients.settings.options.reset = OffsetReset::Error;
             let library = clients.settings.library;
             let work = async move { reread_until_stopped(&clients).await };
             self.task = Some(tokio::spawn(run_concurrently(library, "reread", work)));

@@ -97,7 +97,6 @@ harness_base::flags! {
 
 impl WorkloadSpec {
     /// The group at whose coordinator faults aim: that of the consumers, or else of the processors.
-    #[must_use]
     pub fn targeted_group(&self, stem: &str) -> String {
         match !self.has_group() && self.processors() > 0 {
             true => processors::group_of(stem),
@@ -106,7 +105,6 @@ impl WorkloadSpec {
     }
 
     /// Whether there are members, and they use the consumer protocol (KIP-848).
-    #[must_use]
     pub fn uses_consumer_protocol(&self) -> bool {
         self.flags.text(&GROUP_PROTOCOL) == Some("consumer")
             && (self.has_group() || self.processors() > 0)

@@ -32,7 +32,6 @@ use crate::traffic::{Clients, consumers, members, producers, stuck_ids, transact
 pub(super) type InterruptCheck = Arc<dyn Fn() -> bool + Send + Sync>;
 
 /// What the clients and activities of one topic share.
-#[non_exhaustive]
 pub struct Context {
     pub spec: WorkloadSpec,
     pub seed: u64,
@@ -62,7 +61,6 @@ pub struct Context {
 
 /// Running clients: threads for librdkafka, which blocks, and tasks for our own client.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct Workers {
     pub(super) threads: Vec<std::thread::JoinHandle<()>>,
     pub(super) tasks: Vec<tokio::task::JoinHandle<()>>,
@@ -111,13 +109,11 @@ impl Context {
     }
 
     /// Adds the clients of the topic to which `--processors` write.
-    #[must_use]
     pub fn with_output(self, output: Option<Clients>) -> Self {
         Self { output, ..self }
     }
 
     /// States how the topic was created, for activities that create others like it.
-    #[must_use]
     pub fn created_with(self, replicas: i16, settings: Vec<(String, String)>) -> Self {
         Self {
             created_with: (replicas, settings),
@@ -142,13 +138,11 @@ impl Context {
     }
 
     /// Adds the containers of the user's application.
-    #[must_use]
     pub fn with_deployment(self, deployment: Option<Arc<dyn Deployment>>) -> Self {
         Self { deployment, ..self }
     }
 
     /// Sets the run's folder, where a user's programs get their logs.
-    #[must_use]
     pub fn in_folder(self, folder: Option<&Path>) -> Self {
         let folder = folder.map(Path::to_owned);
         Self { folder, ..self }
@@ -204,7 +198,6 @@ impl Context {
     }
 
     /// Whether the run is shutting down early, so that long waits should end.
-    #[must_use]
     pub fn is_interrupted(&self) -> bool {
         (self.interrupted)()
     }
@@ -253,7 +246,7 @@ impl Context {
             let mut clients = self.producers.with_producer_lifetime(lifetime);
             if number >= self.spec.producers && self.spec.has_client_library() {
                 // Client faults are meant for the library.
-                clients.places = None;
+                clients.slots = None;
             } else if let Some(command) = self.spec.adapter_with(Feature::Produce) {
                 clients = self.of_library(&clients, Client::Producer { number }, command)?;
             }

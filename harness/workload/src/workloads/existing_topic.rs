@@ -40,13 +40,11 @@ fn parse_name(name: &str) -> Result<String, String> {
 
 impl WorkloadSpec {
     /// The topic that `--topic` names.
-    #[must_use]
     pub fn existing_topic(&self) -> Option<&str> {
         self.flags.text(&TOPIC)
     }
 
     /// The consumers' `isolation.level`.
-    #[must_use]
     pub fn isolation_level(&self) -> &'static str {
         match self.existing_topic().is_some() && !self.transactions {
             true => "read_uncommitted",

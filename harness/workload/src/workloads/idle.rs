@@ -60,7 +60,6 @@ const FILL_EVERY: Duration = Duration::from_millis(200);
 const WITHIN: Duration = Duration::from_secs(2);
 
 impl WorkloadSpec {
-    #[must_use]
     pub fn has_idle_clients(&self) -> bool {
         self.flags.get(&IDLE_CLIENTS)
     }

@@ -55,7 +55,6 @@ pub use spec::{
 pub use {consuming::*, formats::*, load::*, producing::*, transactional::*};
 
 /// Everything that the harness knows about a workload.
-#[non_exhaustive]
 pub struct Definition {
     name: &'static str,
     /// The text in `--help`.
@@ -102,19 +101,16 @@ workloads! {
 
 impl Workload {
     /// The name on the command line.
-    #[must_use]
     pub fn name(self) -> &'static str {
         self.definition().name
     }
 
     /// A one-line description.
-    #[must_use]
     pub fn about(self) -> &'static str {
         self.definition().about
     }
 
     /// Flags and values that apply unless the user sets them.
-    #[must_use]
     pub fn defaults(self) -> &'static [(&'static str, &'static str)] {
         self.definition().defaults
     }

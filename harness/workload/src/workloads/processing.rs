@@ -135,7 +135,7 @@ impl Processing {
             && !self.is_overtaken.load(Ordering::Relaxed)
         {
             // The cluster is not to blame for the input that such a processor leaves.
-            if let Some(stuck) = input.settings.manners.blocking_calls.overdue() {
+            if let Some(stuck) = input.settings.options.blocking_calls.overdue() {
                 input.recorder.observe(TESTBED_FAILURE, stuck);
                 return None;
             }

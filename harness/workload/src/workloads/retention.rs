@@ -15,7 +15,6 @@ const EVERY: Duration = Duration::from_millis(250);
 const WITHIN: Duration = Duration::from_secs(1);
 
 /// Whether these settings of a topic limit its retention.
-#[must_use]
 pub fn has_retention(settings: &[(String, String)]) -> bool {
     settings
         .iter()

@@ -58,7 +58,6 @@ fn parse_kinds(list: &str) -> Result<String, String> {
 
 impl WorkloadSpec {
     /// Whether the run changes settings of this kind.
-    #[must_use]
     pub fn changes_settings(&self, kind: SettingKind) -> bool {
         let list = self.flags.text(&CHANGE_SETTINGS).unwrap_or_default();
         let mut names = list.split(',').map(str::trim);
@@ -219,7 +218,7 @@ impl Changer {
                 is_given,
                 replicas: *replicas,
                 compacts: context.spec.compacts(),
-                is_simulated: broker::sim::world::current().is_some(),
+                is_simulated: broker_runtime::sim::world::current().is_some(),
             });
             if values.is_empty() {
                 continue;

@@ -48,7 +48,6 @@ const fn client_program(name: &'static str) -> Optional<String> {
 
 /// The features of the client library under test, if there is one. Verifiable clients announce
 /// none, so only the usual ones are assumed.
-#[must_use]
 pub fn library_features(settings: &Settings) -> Option<Features> {
     if settings.text(&CLIENT_COMMAND).is_some() {
         return Some(settings.get(&CLIENT_FEATURES).unwrap_or_else(Features::all));
@@ -88,7 +87,6 @@ pub enum SubVia {
 
 impl SubVia {
     /// The name on the command line and in histories.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Assign => "assign",
@@ -101,7 +99,6 @@ impl SubVia {
 /// the flags of the same names. A new flag gets no field.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub struct WorkloadSpec {
     pub workload: Workload,
     pub messages: u64,
@@ -163,7 +160,6 @@ impl WorkloadSpec {
     }
 
     /// Whether an adapter or verifiable clients take the place of some of the clients.
-    #[must_use]
     pub fn has_client_library(&self) -> bool {
         self.library_features().is_some()
     }
@@ -175,14 +171,12 @@ impl WorkloadSpec {
     }
 
     /// Whether any consumer is a member of a group.
-    #[must_use]
     pub fn has_group(&self) -> bool {
         self.sub_via == SubVia::Subscribe || self.members > 0
     }
 
     /// What the writers of one topic have in common. The last writer sends the recovery probes, and
     /// the one before it is the zombie producer, if there is one. The idle producer precedes it.
-    #[must_use]
     pub fn plan_spec(&self, seed: u64, partitions: i32) -> PlanSpec {
         let of_main_phase = self.producers + self.trickles + self.processors();
         PlanSpec {
@@ -199,7 +193,6 @@ impl WorkloadSpec {
     }
 
     /// The messages and the pace of each producer of the main phase.
-    #[must_use]
     pub fn producer_plans(&self, seed: u64, partitions: i32) -> Vec<(Plan, Pace)> {
         let large = self.plan_spec(seed, partitions);
         let small = PlanSpec {

@@ -138,14 +138,12 @@ fn parse_kinds(list: &str) -> Result<String, String> {
 
 impl WorkloadSpec {
     /// The version that `--transaction-version` names, if the run has transactions.
-    #[must_use]
     pub fn transaction_version(&self) -> Option<TransactionVersion> {
         let given = self.flags.get(&TRANSACTION_VERSION);
         given.filter(|_| self.transactions)
     }
 
     /// Whether the flags select the harness's own client, even on a real cluster.
-    #[must_use]
     pub fn asks_for_own_client(&self) -> bool {
         self.flags.text(&CLIENT_LIBRARY) == Some("own")
             || self.flags.get(&RANDOM_VERSIONS)
@@ -154,7 +152,6 @@ impl WorkloadSpec {
     }
 
     /// The producers' `transaction.timeout.ms`.
-    #[must_use]
     pub fn transaction_timeout(&self) -> Duration {
         match self.flags.get(&TRANSACTION_TIMEOUT) {
             Some(timeout) => timeout,
@@ -164,7 +161,6 @@ impl WorkloadSpec {
     }
 
     /// The number of clients that consume, transform and produce.
-    #[must_use]
     pub fn processors(&self) -> u32 {
         self.flags.get(&PROCESSORS) * u32::from(self.transactions)
     }

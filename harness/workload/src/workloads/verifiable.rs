@@ -25,7 +25,6 @@ const BACKOFF: Duration = Duration::from_millis(500);
 
 impl WorkloadSpec {
     /// Whether other programs produce or consume, so that payloads must be in their format.
-    #[must_use]
     pub fn has_verifiable_clients(&self) -> bool {
         let mut flags = [&VERIFIABLE_PRODUCER, &VERIFIABLE_CONSUMER].into_iter();
         flags.any(|flag| self.flags.text(flag).is_some())

@@ -12,11 +12,9 @@ mod content;
 mod corruption;
 mod lock;
 mod mount;
-#[doc(hidden)]
 pub mod objects;
 mod point;
 mod protocol;
-#[doc(hidden)]
 pub mod simulated;
 mod syncs;
 mod threads;
@@ -40,7 +38,6 @@ use self::mount::{Caching, Mounted};
 pub use self::point::{Operation, PointReport, PointRequest, covers_point};
 pub use self::protocol::{DiskOrder, DiskReport, DiskUsage, Harshness, NO_RECORDS, UsageRequest};
 pub(crate) use self::syncs::filter::WithDiskArgs;
-#[doc(hidden)]
 pub use self::syncs::filter::{PRELOAD, intercept as intercept_syncs};
 use self::volume::{Volume, WRITE_BACK_EVERY};
 
@@ -48,7 +45,6 @@ use self::volume::{Volume, WRITE_BACK_EVERY};
 pub const SOURCE: &str = "nemesis-disk";
 /// With this variable, the disk works as it does on kernels before Linux 6.6, so that tests can
 /// try that anywhere.
-#[doc(hidden)]
 pub const WRITE_THROUGH: &str = "NEMESIS_DISK_WRITE_THROUGH";
 /// The number of requests served concurrently.
 const THREADS: usize = 4;
@@ -97,8 +93,6 @@ pub struct DiskSpec {
 
 impl DiskSpec {
     /// Where the disk accepts the calls of `sync` and `syncfs`.
-    #[doc(hidden)]
-    #[must_use]
     pub fn sync_socket(&self) -> PathBuf {
         self.backing.join("syncs")
     }

@@ -10,9 +10,8 @@ use serde::{Deserialize, Serialize};
 use super::breakpoints::Breakpoints;
 use super::point::{Access, Operation, PointReport, PointRequest};
 use super::threads::Wait;
-use crate::AgentReply;
 
-/// See [`crate::AgentRequest::HttpPoints`].
+/// See [`crate::AgentCommand::HttpPoints`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, clap::Args)]
 #[non_exhaustive]
 pub struct HttpPoints {
@@ -26,22 +25,8 @@ pub struct HttpPoints {
 
 impl HttpPoints {
     /// Describes the request.
-    #[must_use]
     pub fn new(sender: Ipv4Addr, request: PointRequest) -> Self {
         Self { sender, request }
-    }
-}
-
-impl PointReport {
-    /// [`AgentReply`] can get no further field, so its one rule carries the report in JSON.
-    pub(crate) fn into_reply(self) -> serde_json::Result<AgentReply> {
-        Ok(AgentReply::carrying(serde_json::to_string(&self)?))
-    }
-
-    /// The report in an agent's reply to [`HttpPoints`], if it has one.
-    #[must_use]
-    pub fn of_reply(reply: &AgentReply) -> Option<Self> {
-        serde_json::from_str(&reply.rules.first()?.what).ok()
     }
 }
 
@@ -86,13 +71,11 @@ impl ObjectPoints {
 
 impl Waiting {
     /// Whether the request may go on, or must fail.
-    #[must_use]
     pub fn is_over(&self) -> bool {
         self.0.is_over()
     }
 
     /// Whether the request must not reach the service.
-    #[must_use]
     pub fn has_failed(&self) -> bool {
         self.0.has_failed()
     }

@@ -88,7 +88,6 @@ impl Operation {
     }
 
     /// The operation with which a point begins.
-    #[must_use]
     pub fn of_point(point: &str) -> Option<Self> {
         let (name, _) = point.split_once(' ')?;
         Self::named(name)
@@ -100,14 +99,12 @@ impl Operation {
     }
 
     /// Whether it is a request to a service.
-    #[must_use]
     pub fn is_of_http(self) -> bool {
         use Operation::{Delete, Get, Head, Post, Put};
         matches!(self, Get | Head | Put | Post | Delete)
     }
 
     /// Whether a crash just before it leaves another disk than a crash just after it.
-    #[must_use]
     pub fn changes_disk(self) -> bool {
         !matches!(self, Self::Open | Self::Read | Self::Get | Self::Head)
     }
@@ -158,7 +155,6 @@ fn general(path: &Path) -> String {
 }
 
 /// Whether a pattern covers a point. One that names no thread covers every thread.
-#[must_use]
 pub fn covers_point(pattern: &str, point: &str) -> bool {
     let without_thread = point.rsplit_once(" [").map_or(point, |(rest, _)| rest);
     matches(pattern, point) || matches(pattern, without_thread)

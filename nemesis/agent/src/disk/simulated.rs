@@ -40,7 +40,6 @@ impl SimulatedPoints {
     }
 
     /// Whether a fault keeps the disk stopped.
-    #[must_use]
     pub fn is_stopped(&self, disk: u32) -> bool {
         let breakpoints = self.by_disk.get(&disk);
         breakpoints.is_some_and(|breakpoints| !breakpoints.stopped_by().is_empty())

@@ -21,7 +21,7 @@ use nix::sys::signalfd::{SfdFlags, SignalFd};
 use crate::serve::{self, ServeArgs};
 
 pub use inspection::{Inspection, Process, ProcessKey, User};
-pub use session::{ProcessRequest, report_of};
+pub use session::ProcessRequest;
 
 /// The subcommand.
 pub const COMMAND: &str = "pod";

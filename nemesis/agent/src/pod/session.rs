@@ -7,7 +7,6 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -49,16 +48,9 @@ pub enum ProcessRequest {
 
 impl ProcessRequest {
     /// Its form in a [`Request`].
-    #[must_use]
     pub fn arguments(&self) -> Vec<String> {
         vec![json!(self).to_string()]
     }
-}
-
-/// What the reply to a [`ProcessRequest`] reports. A rule carries it, because [`AgentReply`] is a
-/// released type that cannot get a field.
-pub fn report_of<T: DeserializeOwned>(reply: &AgentReply) -> Result<T, String> {
-    reply.report()
 }
 
 pub(super) fn run() -> io::Result<()> {
@@ -84,7 +76,7 @@ pub(super) fn run() -> io::Result<()> {
 fn respond(arguments: Vec<String>, hold: &mut Option<Hold>) -> io::Result<AgentReply> {
     let Ok(request) = serde_json::from_str(&arguments.concat()) else {
         let request = serve::parse(arguments, &[]).map_err(io::Error::other)?;
-        return Ok(work::respond(&request));
+        return Ok(work::execute(&request));
     };
     let mut report = Value::Null;
     match request {
@@ -106,7 +98,7 @@ fn respond(arguments: Vec<String>, hold: &mut Option<Hold>) -> io::Result<AgentR
         ProcessRequest::Release => *hold = None,
         ProcessRequest::Continue(process) => host::resume_listeners(process.port),
     }
-    Ok(AgentReply::carrying(report.to_string()))
+    Ok(AgentReply::reporting(report))
 }
 
 fn find(process: ProcessKey) -> io::Result<i32> {

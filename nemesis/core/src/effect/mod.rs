@@ -13,7 +13,7 @@ use serde_json::{Map, Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::agent::disk::{DiskUsage, UsageRequest};
-use crate::agent::{AgentCommand, AgentReply, AgentRequest, Probe, ProbeResult};
+use crate::agent::{AgentCommand, AgentReply, Probe, ProbeResult};
 use crate::clients::ClientControl;
 use crate::cluster::{Cluster, ClusterError, NodeState};
 use crate::fault_effect::FaultEffect;
@@ -302,13 +302,8 @@ impl Context {
     }
 
     /// Sends a command to a node's agent.
-    pub async fn agent(
-        &self,
-        node: NodeId,
-        request: impl Into<AgentRequest>,
-    ) -> Result<AgentReply, Failure> {
-        let request = request.into();
-        let sent = self.cluster.agent_request(node, &request);
+    pub async fn agent(&self, node: NodeId, request: AgentCommand) -> Result<AgentReply, Failure> {
+        let sent = self.cluster.agent(node, &request);
         let response = self.command(node, request.name(), sent).await?;
         if response.ok {
             return Ok(response);

@@ -28,7 +28,6 @@ pub struct ManualFaults {
 
 impl ManualFaults {
     /// `start` and `foreign` are as in [`Executor::run_chains`].
-    #[must_use]
     pub fn new(executor: Executor, start: Instant, foreign: bool) -> Self {
         Self {
             executor,
@@ -175,7 +174,6 @@ impl ManualFaults {
     }
 
     /// The faults that have been healed.
-    #[must_use]
     pub fn executed(&self) -> Vec<ExecutedFault> {
         let mut all = self.healed.clone();
         all.sort_by_key(|it| it.fault.id);

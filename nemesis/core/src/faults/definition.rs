@@ -112,8 +112,7 @@ pub(crate) enum InAll {
     Yes,
     OnlySimulated,
     NotSimulated,
-    /// For kinds that destroy acknowledged data, and for every new kind: including it would change
-    /// the schedules of existing seeds.
+    /// For kinds that destroy acknowledged data, or that a user must ask for by name.
     No,
 }
 

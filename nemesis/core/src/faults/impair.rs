@@ -143,7 +143,6 @@ pub const TRICKLE_KIB: u32 = 8;
 
 impl Impairment {
     /// Returns the fault kind.
-    #[must_use]
     pub fn kind(self) -> FaultKind {
         match self {
             Self::Latency { .. } => FaultKind::Latency,

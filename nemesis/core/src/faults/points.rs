@@ -45,7 +45,6 @@ pub(super) fn draw_points(draw: &mut Draw) -> Vec<String> {
 
 impl ExecutedFault {
     /// Whether it is a fault at points that has waited for all of them until its time was up.
-    #[must_use]
     pub fn has_waited_for_points(&self) -> bool {
         let has_parked = self.measured["verified"]["parked"].is_object();
         has_parked || self.measured["about"][WAITED_IN_VAIN] == true

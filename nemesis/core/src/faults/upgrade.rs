@@ -95,20 +95,17 @@ const RELEASE_UNKNOWN: &str = "release-unknown";
 
 impl ExecutedFault {
     /// Returns the reason why the last step of an upgrade did not try to finish it, if it did not.
-    #[must_use]
     pub fn why_upgrade_is_unfinished(&self) -> Option<&str> {
         self.measured["verified"][NOT_FINISHED_BECAUSE].as_str()
     }
 
     /// Whether a step of an upgrade has observed only a restart, because the cluster does not
     /// report releases.
-    #[must_use]
     pub fn is_release_unknown(&self) -> bool {
         self.measured["verified"][RELEASE_UNKNOWN] == true
     }
 
     /// Whether a step of an upgrade has left its broker with the release that it had before.
-    #[must_use]
     pub fn has_left_release_unchanged(&self) -> bool {
         self.measured["verified"][RELEASE_UNCHANGED] == true
     }

@@ -112,7 +112,6 @@ fn draw_action(draw: &mut Draw, kind: FaultKind) -> Action {
 
 impl WireFault {
     /// Returns the fault kind.
-    #[must_use]
     pub fn fault_kind(self) -> FaultKind {
         match self {
             Self::DropResponse { .. } => FaultKind::DropResponse,
@@ -155,7 +154,7 @@ impl WireFault {
             },
             FaultKind::ErrorCode => {
                 let request = Request::draw(rng);
-                let lie = match (request, rng.random_range(0..3)) {
+                let error = match (request, rng.random_range(0..3)) {
                     // A fetch has no side effects, so it does not matter whether the broker handled
                     // it.
                     (Request::Fetch, _) | (Request::Produce, 0) => InjectedError::NotLeader,
@@ -167,7 +166,7 @@ impl WireFault {
                     request,
                     percent: rng.random_range(20..=60),
                     partition: partition.filter(|_| one),
-                    lie,
+                    error,
                 }
             }
             FaultKind::OneClient => Self::OneClient {
@@ -178,7 +177,6 @@ impl WireFault {
     }
 
     /// Describes it, without its kind.
-    #[must_use]
     pub fn describe(self) -> String {
         match self {
             Self::DropResponse {
@@ -221,14 +219,14 @@ impl WireFault {
                 request,
                 percent,
                 partition,
-                lie,
+                error,
             } => {
-                let (name, lie) = (request.name(), lie.name());
+                let (name, error) = (request.name(), error.name());
                 let whose = match partition {
                     Some(partition) => format!(" of partition {partition}"),
                     None => String::new(),
                 };
-                format!("{percent} % of {name} requests{whose} fail with {lie}")
+                format!("{percent} % of {name} requests{whose} fail with {error}")
             }
             Self::StaleMetadata => "stale Metadata responses".to_owned(),
             Self::OneClient { client } => format!("only {client} is cut off"),
@@ -238,7 +236,6 @@ impl WireFault {
 
 impl Action {
     /// Whether it affects requests that brokers send each other.
-    #[must_use]
     pub fn is_between_brokers(&self) -> bool {
         let Self::Wire { wire, .. } = self else {
             return self.kind().is_hold();
@@ -273,7 +270,7 @@ impl Behavior for Wire {
         let WireFault::ErrorCode {
             request,
             partition,
-            lie,
+            error,
             ..
         } = self.wire
         else {
@@ -284,7 +281,7 @@ impl Behavior for Wire {
             let why = "error-code has no retriable error for this request; use drop-response, or \
                        a request that docs/reference/faults.md lists for error-code";
             Some(("request", why))
-        } else if request.error_code(lie).is_none() {
+        } else if request.error_code(error).is_none() {
             Some(("lie", "this request has no such error; use `not-leader`"))
         } else if partition.is_some() && !by_partition.contains(&request) {
             let why = "only produce and fetch requests can fail for one partition; remove \

@@ -23,13 +23,11 @@ impl Request {
     /// The retriable code that the proxy returns for this error in this API; `None` if the proxy
     /// cannot inject it. No code here proves that the request had no effect. Kafka itself does not
     /// send all of them: see [`Self::can_fail_with`].
-    #[must_use]
     pub fn error_code(self, error: InjectedError) -> Option<i16> {
         self.code(error).map(|code| code as i16)
     }
 
     /// Whether the proxy can inject this error, with a code that Kafka returns for this request.
-    #[must_use]
     pub fn can_fail_with(self, error: InjectedError) -> bool {
         self.code_of_kafka(error).is_some()
     }
@@ -158,14 +156,14 @@ pub(crate) struct InjectedCode {
 impl WireFault {
     /// The code that it injects, if it is an `error-code` fault.
     pub(crate) fn injected_code(self) -> Option<InjectedCode> {
-        let Self::ErrorCode { request, lie, .. } = self else {
+        let Self::ErrorCode { request, error, .. } = self else {
             return None;
         };
-        let code = request.code(lie)?;
+        let code = request.code(error)?;
         Some(InjectedCode {
             number: code as i16,
             name: code,
-            sent_by_kafka: request.can_fail_with(lie),
+            sent_by_kafka: request.can_fail_with(error),
         })
     }
 }

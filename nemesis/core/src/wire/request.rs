@@ -22,7 +22,6 @@ macro_rules! requests {
             pub const ALL: &[Self] = &[$(Self::$variant),+];
 
             /// Its name in schedules and histories.
-            #[must_use]
             pub fn name(self) -> &'static str {
                 match self {
                     $(Self::$variant => $name,)+
@@ -30,7 +29,6 @@ macro_rules! requests {
             }
 
             /// The API key in its header.
-            #[must_use]
             pub fn api_key(self) -> i16 {
                 match self {
                     $(Self::$variant => $key,)+
@@ -38,7 +36,6 @@ macro_rules! requests {
             }
 
             /// The listener that receives it.
-            #[must_use]
             pub fn listener(self) -> Listener {
                 match self {
                     $(Self::$variant => Listener::$listener,)+
@@ -155,7 +152,6 @@ impl Request {
     }
 
     /// Whether brokers and controllers send it to each other.
-    #[must_use]
     pub fn is_between_brokers(self) -> bool {
         self.listener() != Listener::Client
     }

@@ -54,9 +54,9 @@ fn names_are_distinct_and_kafkas_spellings_are_read() {
 
 #[test]
 fn an_error_that_does_not_fit_its_request_is_refused() {
-    let invalid = |request, lie, partition: Option<u32>| {
+    let invalid = |request, error, partition: Option<u32>| {
         let fault = json!({
-            "wire": "error-code", "request": request, "percent": 5, "lie": lie,
+            "wire": "error-code", "request": request, "percent": 5, "lie": error,
             "partition": partition,
         });
         let (target, wire) = (None, read(&fault));
@@ -112,9 +112,9 @@ fn exactly_the_errors_of_kafka_are_drawn() {
         for fault in unaimed.faults.iter().chain(&aimed.faults) {
             assert_eq!(fault.action.invalid_field(), None);
             if let Action::Wire { wire, .. } = fault.action
-                && let WireFault::ErrorCode { request, lie, .. } = wire
+                && let WireFault::ErrorCode { request, error, .. } = wire
             {
-                drawn.insert((request.name(), lie.name()));
+                drawn.insert((request.name(), error.name()));
             }
         }
     }

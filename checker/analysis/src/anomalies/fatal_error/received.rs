@@ -2,7 +2,6 @@
 
 use checker_history::client_library::LibraryProcesses;
 use checker_history::fatal_errors::{Api, ERROR_RESPONSE, kafka_name};
-use checker_history::random_reads::{FETCH_AT, OFFSET_FOR_EPOCH, OFFSET_FOR_TIME};
 use checker_history::transactions::FENCED;
 use checker_history::{Detail, Function, History, Op, OpId, RunKind};
 use serde_json::Value as Json;
@@ -145,12 +144,10 @@ fn apis_of(history: &History, id: OpId, detail: &Detail) -> Vec<Api> {
         Function::CommitOffsets => &[Api::OffsetCommit],
         Function::FetchOffsets => &[Api::OffsetFetch],
         Function::ListOffsets => &[Api::ListOffsets],
-        _ => match detail.function_name.as_deref() {
-            Some(FETCH_AT) => &[Api::Fetch],
-            Some(OFFSET_FOR_TIME) => &[Api::ListOffsets],
-            Some(OFFSET_FOR_EPOCH) => &[Api::OffsetForLeaderEpoch],
-            _ => &[],
-        },
+        Function::FetchAt => &[Api::Fetch],
+        Function::OffsetForTime => &[Api::ListOffsets],
+        Function::OffsetForEpoch => &[Api::OffsetForLeaderEpoch],
+        _ => &[],
     };
     apis.to_vec()
 }

@@ -1,8 +1,6 @@
 //! Shared code for the anomalies that are each based on one observation by the test bed
 //! ([`checker_history::observation`]).
 
-mod released_messages;
-
 use checker_history::observation::{ADDED_AND_REMOVED, Observation, RECOVERED, SEQUENCE_REFUSED};
 use checker_history::{History, KeyId, Outcome};
 use serde_json::Value as Json;
@@ -23,7 +21,6 @@ pub fn finding(history: &History, observation: &Observation) -> Finding {
     let mut details = Details::new(history)
         .op("op", Some(observation.id))
         .json("message", observation.message());
-    let implied = released_messages::fields(observation.message());
     for field in [
         "broker",
         "assertion",
@@ -35,7 +32,7 @@ pub fn finding(history: &History, observation: &Observation) -> Finding {
         "isr",
         ADDED_AND_REMOVED,
     ] {
-        if let Some(value) = observation.value.get(field).or(implied.get(field)) {
+        if let Some(value) = observation.value.get(field) {
             details = details.json(field, value.clone());
         }
     }
@@ -77,25 +74,7 @@ pub fn failed_recoveries(history: &History) -> impl Iterator<Item = Observation<
 /// The partitions that the cluster reported as unknown throughout a failed recovery.
 pub fn unknown_partitions(history: &History, recovery: &Observation) -> Vec<KeyId> {
     let keys = history.keys();
-    if let Some(names) = recovery.value.get("unknown-partitions") {
-        let names = names.as_array().into_iter().flatten();
-        return names.filter_map(|name| keys.find(name.as_str()?)).collect();
-    }
-    let known = released_messages::known_partitions(recovery.message());
-    let limit = history.config.get("recovery-limit-seconds");
-    let waited = recovery.value["seconds"].as_f64() >= limit.and_then(Json::as_f64);
-    let Some((known, topic)) = known
-        .filter(|_| waited)
-        .zip(recovery.value["topic"].as_str())
-    else {
-        return Vec::new();
-    };
-    let is_unknown = |key: &KeyId| {
-        keys.name(*key)
-            .rsplit_once('-')
-            .is_some_and(|(of, number)| {
-                of == topic && known.split(", ").all(|known| known != number)
-            })
-    };
-    keys.iter().filter(is_unknown).collect()
+    let names = recovery.value["unknown-partitions"].as_array();
+    let names = names.into_iter().flatten().filter_map(Json::as_str);
+    names.filter_map(|name| keys.find(name)).collect()
 }

@@ -71,13 +71,11 @@ impl ExceptionReader {
     }
 
     /// The exception so far.
-    #[must_use]
     pub fn exception(&self) -> Option<&Exception> {
         self.found.as_ref()
     }
 
     /// Whether it is one of Kafka's error codes, an I/O error or a timeout.
-    #[must_use]
     pub fn is_effect_of_fault(&self) -> bool {
         self.is_effect_of_fault
     }

@@ -3,7 +3,7 @@
 use bollard::Docker;
 use bollard::exec::{CreateExecOptions, StartExecResults};
 use futures_util::StreamExt as _;
-use nemesis_core::agent::{AgentReply, AgentRequest};
+use nemesis_core::agent::{AgentCommand, AgentReply};
 
 use super::engine;
 
@@ -12,7 +12,7 @@ pub async fn execute(
     docker: &Docker,
     container: &str,
     program: &[String],
-    request: &AgentRequest,
+    request: &AgentCommand,
 ) -> Result<AgentReply, String> {
     let options = CreateExecOptions {
         attach_stdout: Some(true),

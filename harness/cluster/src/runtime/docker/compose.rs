@@ -32,7 +32,7 @@ use harness_base::limits::Limits;
 use harness_security::Connector;
 use nemesis_core::agent::counters::ProcessCounters;
 use nemesis_core::agent::disk::{DiskUsage, PointReport, PointRequest, UsageRequest};
-use nemesis_core::agent::{AgentReply, AgentRequest};
+use nemesis_core::agent::{AgentCommand, AgentReply};
 use nemesis_core::cluster::ProcessCommand;
 use nemesis_core::journal::Lease;
 use nemesis_core::{
@@ -238,7 +238,6 @@ impl ComposeDriver {
     }
 
     /// The project that `COMPOSE_PROJECT_NAME` names, in the environment or in `.env`.
-    #[must_use]
     pub fn project_of_environment(file: &Path) -> Option<String> {
         selection::project_name(file, None).ok()?
     }
@@ -635,7 +634,7 @@ impl Driver for ComposeDriver {
         false
     }
 
-    async fn agent(&self, node: NodeId, request: &AgentRequest) -> Result<AgentReply, String> {
+    async fn agent(&self, node: NodeId, request: &AgentCommand) -> Result<AgentReply, String> {
         let session = self.session().ok_or(NO_AGENT)?;
         session.agents.execute(node, request).await
     }

@@ -60,8 +60,8 @@ fn host_of(config: &Path, context: &str) -> Option<String> {
 }
 
 fn read(path: &Path) -> Option<Json> {
-    let text = fs::read_to_string(path).ok()?;
-    serde_json::from_str(text.trim_start_matches('\u{feff}')).ok()
+    let text = user_file::read_text(path, user_file::SETTINGS_MIB_MAX).ok()?;
+    serde_json::from_str(&text).ok()
 }
 
 fn first_open(hosts: &[String]) -> Result<String, String> {

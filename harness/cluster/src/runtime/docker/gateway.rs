@@ -182,7 +182,6 @@ async fn carry(routes: Arc<Routes>, outgoing: Outgoing, container: AttachContain
 }
 
 /// The container's end, which runs until the harness closes its standard input.
-#[must_use]
 pub fn main() -> ExitCode {
     match block_on(serve_standard_streams()) {
         Ok(Ok(())) => ExitCode::SUCCESS,

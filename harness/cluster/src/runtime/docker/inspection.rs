@@ -2,7 +2,7 @@
 
 use bollard::Docker;
 use bollard::models::ContainerInspectResponse;
-use harness_security::secrets;
+use harness_base::secrets;
 
 use super::engine;
 

@@ -17,7 +17,7 @@ use bollard::query_parameters::{AttachContainerOptionsBuilder, CreateContainerOp
 use futures_util::StreamExt as _;
 use nemesis_core::agent::counters::{Listeners, ProcessCounters};
 use nemesis_core::agent::sidecar::{READY, Survey, WrittenFile};
-use nemesis_core::agent::{AgentReply, AgentRequest};
+use nemesis_core::agent::{AgentCommand, AgentReply};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
@@ -111,12 +111,13 @@ impl Launcher {
     /// Reads the counters of the processes that listen on a port in a running container. No agent
     /// that stays can see them, because it would end with that container.
     pub async fn counters(&self, container: &str, port: u16) -> Result<ProcessCounters, String> {
-        let request = AgentRequest::ProcessCounters(Listeners::new(port));
+        let request = AgentCommand::ProcessCounters(Listeners::new(port));
         let network = Network::WithProcessesOf(container);
         let (sidecar, line) = self.run(request.arguments(), network).await?;
         self.remove(sidecar).await?;
         let reply = serde_json::from_str::<AgentReply>(&line);
-        ProcessCounters::of_reply(&reply.map_err(|_| format!("the agent printed {line:?}"))?)
+        let reply: AgentReply = reply.map_err(|_| format!("the agent printed {line:?}"))?;
+        reply.report()
     }
 
     /// Starts an agent that accepts commands. It removes any rules that an earlier one left.
@@ -231,7 +232,7 @@ impl Launcher {
     }
 
     /// Runs a command in the agent's container of this name.
-    pub async fn execute(&self, name: &str, request: &AgentRequest) -> Result<AgentReply, String> {
+    pub async fn execute(&self, name: &str, request: &AgentCommand) -> Result<AgentReply, String> {
         agent::execute(&self.docker, name, &self.image.words, request).await
     }
 }

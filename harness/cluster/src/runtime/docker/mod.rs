@@ -47,10 +47,10 @@ use futures_util::future::join_all;
 use harness_base::starvation::Watched;
 use nemesis_core::agent::counters::ProcessCounters;
 use nemesis_core::agent::disk::{DiskUsage, PointReport, PointRequest, UsageRequest};
-use nemesis_core::agent::{AgentCommand, AgentReply, AgentRequest};
+use nemesis_core::agent::{AgentCommand, AgentReply};
 use nemesis_core::{
     ClockReading, Cluster, ClusterChange, ClusterError, DiskOrder, DiskReport, Listener, NodeId,
-    NodeState, Platform, Ports, Service, Skew, TimeLimits, WireOrder, WireStatus,
+    NodeState, Platform, Ports, Service, Skew, TimeLimits, WireCommand, WireStatus,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep, timeout};
@@ -312,15 +312,7 @@ impl Cluster for Containers {
     async fn agent(
         &self,
         node: NodeId,
-        command: &AgentCommand,
-    ) -> Result<AgentReply, ClusterError> {
-        self.agent_request(node, &command.clone().into()).await
-    }
-
-    async fn agent_request(
-        &self,
-        node: NodeId,
-        request: &AgentRequest,
+        request: &AgentCommand,
     ) -> Result<AgentReply, ClusterError> {
         self.known(node)?;
         let program = self.agent.words(PROGRAM);
@@ -417,7 +409,11 @@ impl Cluster for Containers {
         Ok(())
     }
 
-    async fn wire(&self, node: NodeId, order: &WireOrder) -> Result<Vec<WireStatus>, ClusterError> {
+    async fn wire(
+        &self,
+        node: NodeId,
+        order: &WireCommand,
+    ) -> Result<Vec<WireStatus>, ClusterError> {
         self.kafka_proxies.obey(node, order).await
     }
 
@@ -515,7 +511,3 @@ impl Cluster for Containers {
         })
     }
 }
-
-#[doc(hidden)]
-#[deprecated = "renamed to `probe_engine`"]
-pub use probe_engine as answers;

@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use harness_base::starvation::{self, Subject};
 use harness_kafka::secure::admission;
-use nemesis_core::agent::{AgentCommand, AgentReply, AgentRequest, Probe, ProbeResult, work};
+use nemesis_core::agent::{AgentCommand, AgentReply, Probe, ProbeResult, work};
 use nemesis_core::{Cluster as _, ClusterError, Listener, NodeId, NodeState};
 use tokio::time::{sleep, timeout};
 
@@ -49,10 +49,9 @@ impl Driven {
     pub(super) async fn ask_agent(
         &self,
         node: NodeId,
-        request: &AgentRequest,
+        request: &AgentCommand,
     ) -> Result<AgentReply, ClusterError> {
-        let command = request.command();
-        if let (Some(AgentCommand::Probe(probe)), Ok(broker)) = (command, self.broker(node))
+        if let (AgentCommand::Probe(probe), Ok(broker)) = (request, self.broker(node))
             && probe.to == [self.endpoint(node, Listener::Client)?]
         {
             return Ok(AgentReply {
@@ -61,18 +60,18 @@ impl Driven {
                 ..AgentReply::default()
             });
         }
-        if let Some(tag) = command.and_then(tag_of_rules) {
+        if let Some(tag) = tag_of_rules(request) {
             lock(&self.rules).insert((node, tag.to_owned()));
         }
         let response = self.send(node, request).await?;
-        if let (Some(AgentCommand::Heal { tag }), true) = (command, response.ok) {
+        if let (AgentCommand::Heal { tag }, true) = (request, response.ok) {
             let is_healed = |own: &String| tag.as_ref().is_none_or(|tag| tag == own);
             lock(&self.rules).retain(|(at, own)| *at != node || !is_healed(own));
         }
         Ok(response)
     }
 
-    async fn send(&self, node: NodeId, request: &AgentRequest) -> Result<AgentReply, ClusterError> {
+    async fn send(&self, node: NodeId, request: &AgentCommand) -> Result<AgentReply, ClusterError> {
         let response = self.driver.agent(node, request).await;
         response.map_err(|why| refused(format!("the agent's `{}`", request.name()), node, why))
     }
@@ -138,7 +137,7 @@ impl Driven {
     /// Describes each agent that has rules and does not respond. No traffic depends on the others.
     pub(super) async fn failed_agents(&self) -> Vec<String> {
         let nodes = BTreeSet::from_iter(lock(&self.rules).iter().map(|(node, _)| *node));
-        let request: AgentRequest = AgentCommand::Status.into();
+        let request = AgentCommand::Status;
         let mut failures = Vec::new();
         for node in nodes {
             match timeout(STATUS_TIMEOUT, self.send(node, &request)).await {

@@ -10,9 +10,9 @@ use futures_util::future::join_all;
 use harness_base::limits::Limits;
 use nemesis_core::agent::counters::ProcessCounters;
 use nemesis_core::agent::disk::{DiskUsage, PointReport, PointRequest, UsageRequest};
-use nemesis_core::agent::{AgentCommand, AgentReply, AgentRequest};
+use nemesis_core::agent::{AgentCommand, AgentReply};
 use nemesis_core::cluster::ProcessCommand;
-use nemesis_core::wire::{WireOrder, WireStatus};
+use nemesis_core::wire::{WireCommand, WireStatus};
 use nemesis_core::{
     Cluster, ClusterChange, ClusterError, DiskOrder, DiskReport, FaultKind, Firewall, Listener,
     NodeId, NodeState, Ports, Service, TimeLimits,
@@ -108,15 +108,7 @@ impl Cluster for Driven {
     async fn agent(
         &self,
         node: NodeId,
-        command: &AgentCommand,
-    ) -> Result<AgentReply, ClusterError> {
-        self.agent_request(node, &command.clone().into()).await
-    }
-
-    async fn agent_request(
-        &self,
-        node: NodeId,
-        request: &AgentRequest,
+        request: &AgentCommand,
     ) -> Result<AgentReply, ClusterError> {
         self.ask_agent(node, request).await
     }
@@ -140,7 +132,11 @@ impl Cluster for Driven {
         Ok(probe.answer_us.map(|_| begin.elapsed()))
     }
 
-    async fn wire(&self, node: NodeId, order: &WireOrder) -> Result<Vec<WireStatus>, ClusterError> {
+    async fn wire(
+        &self,
+        node: NodeId,
+        order: &WireCommand,
+    ) -> Result<Vec<WireStatus>, ClusterError> {
         match self.proxies.get() {
             Some(proxies) => proxies.obey(node, order).await,
             None => Err(refused("a request fault", node, "its clients use no proxy")),

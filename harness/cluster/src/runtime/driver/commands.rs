@@ -4,16 +4,16 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 use async_trait::async_trait;
-use harness_security::secrets;
+use harness_base::secrets;
 use nemesis_core::agent::counters::{Listeners, ProcessCounters};
-use nemesis_core::agent::{AgentReply, AgentRequest};
+use nemesis_core::agent::{AgentCommand, AgentReply};
 use nemesis_core::cluster::ProcessCommand;
 use nemesis_core::journal::Lease;
 use nemesis_core::{ClusterChange, FaultKind, Firewall, NodeId};
 use serde_json::{Value as Json, json};
 
 use super::exec::{Agents, Exec};
-use super::file::{DriverFile, FileError, NodeEntry, is_address};
+use super::file::{DriverFile, NodeEntry, is_address};
 use super::firewall::CommandFirewall;
 use super::shell::{Shell, variables};
 use super::{Driver, DriverRun, Holder, NodeNetwork, STARTED_KIND, Survival};
@@ -26,7 +26,7 @@ pub struct FileDriver {
 }
 
 impl FileDriver {
-    pub fn read(path: &Path) -> Result<Self, FileError> {
+    pub fn read(path: &Path) -> harness_base::source::Parsed<Self> {
         DriverFile::read(path).map(Self::of)
     }
 
@@ -253,7 +253,7 @@ impl Driver for FileDriver {
         Ok(removed)
     }
 
-    async fn agent(&self, node: NodeId, request: &AgentRequest) -> Result<AgentReply, String> {
+    async fn agent(&self, node: NodeId, request: &AgentCommand) -> Result<AgentReply, String> {
         self.agents.send(node, request).await
     }
 
@@ -262,9 +262,9 @@ impl Driver for FileDriver {
         node: NodeId,
         port: u16,
     ) -> Result<Option<ProcessCounters>, String> {
-        let request = AgentRequest::ProcessCounters(Listeners::new(port));
+        let request = AgentCommand::ProcessCounters(Listeners::new(port));
         let reply = self.agents.send(node, &request).await?;
-        ProcessCounters::of_reply(&reply).map(Some)
+        reply.report().map(Some)
     }
 
     fn network(&self, node: NodeId) -> Option<NodeNetwork> {

@@ -9,17 +9,13 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use harness_base::source::{self, Parsed, Text};
 use nemesis_core::cluster::ProcessCommand;
 use nemesis_core::{Capability, ClusterChange, FaultKind};
 use serde::Deserialize;
 use toml::Spanned;
 
 use super::network::{ExecSettings, RolePorts};
-use checker_base::suggest::nearest;
-
-#[doc(hidden)]
-#[deprecated = "use `nemesis_core::cluster::ProcessCommand`"]
-pub use nemesis_core::cluster::ProcessCommand as Verb;
 
 /// The timeout of a command, unless the file sets one.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -72,19 +68,6 @@ struct Document {
     node: Vec<Entry>,
 }
 
-/// An error in the file, with its position.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{}:{line}:{column}: {why}", path.display())]
-pub struct FileError {
-    pub path: PathBuf,
-    /// Counted from 1.
-    pub line: usize,
-    /// Counted from 1, in characters.
-    pub column: usize,
-    /// What is wrong, and how to fix it.
-    pub why: String,
-}
-
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeEntry {
     /// Its broker id.
@@ -97,7 +80,7 @@ pub struct NodeEntry {
 #[derive(Debug)]
 pub struct DriverFile {
     pub path: PathBuf,
-    /// The verbatim contents.
+    /// The contents.
     pub text: String,
     /// How long a command may take.
     pub limit: Duration,
@@ -122,34 +105,24 @@ pub(super) struct LinkCommands {
 
 impl DriverFile {
     /// Reads and parses a file. An unreadable file is reported at line 1.
-    pub fn read(path: &Path) -> Result<Self, FileError> {
-        let text = harness_base::source::read(path).map_err(|error| FileError {
-            path: path.to_owned(),
-            line: 1,
-            column: 1,
-            why: format!("cannot be read: {error}"),
-        })?;
-        Self::parse(path, text)
+    pub fn read(path: &Path) -> Parsed<Self> {
+        Self::parse(path, source::read_with_scripts(path)?)
     }
 
     /// Parses `text`; `path` is used in errors.
-    pub fn parse(path: &Path, text: String) -> Result<Self, FileError> {
-        // A shell treats a carriage return as part of a word.
-        let plain = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
-        let locator = Locator { path, text: &plain };
-        let document: Document = toml::from_str(&plain).map_err(|error| {
-            let why = with_suggestion(error.message());
-            locator.error(error.span().unwrap_or(0..0), why)
-        })?;
-        check_commands(&locator, &document.commands)?;
-        let exec = exec(&locator, &document)?;
-        let limit = seconds(&locator, document.timeout_seconds)?;
-        let nodes = nodes(&locator, document.node)?;
+    pub fn parse(path: &Path, text: String) -> Parsed<Self> {
+        let name = &path.display().to_string();
+        let file = Text { name, text: &text };
+        let document: Document = file.deserialize()?;
+        check_commands(&file, &document.commands)?;
+        let exec = exec(&file, &document)?;
+        let limit = seconds(&file, document.timeout_seconds)?;
+        let nodes = nodes(&file, document.node)?;
         let commands = document.commands.into_inner();
         if nodes.is_empty() && commands.addresses.is_none() {
             let why = "no brokers: add a [[node]] with id and address for each, or a command \
                        `addresses` that prints `ID HOST:PORT` lines";
-            return Err(locator.error(0..0, why.to_owned()));
+            return Err(file.error_at(0..0, why));
         }
         Ok(Self {
             path: path.to_owned(),
@@ -157,14 +130,13 @@ impl DriverFile {
             nodes,
             keeps_data: document.keeps_data.unwrap_or(true),
             says_keeps_data: document.keeps_data.is_some(),
-            variables: variables(&locator, document.variables)?,
+            variables: variables(&file, document.variables)?,
             exec,
             commands,
             text,
         })
     }
 
-    #[must_use]
     pub fn command(&self, action: ProcessCommand) -> Option<&str> {
         let command = match action {
             ProcessCommand::Start => &self.commands.start,
@@ -177,19 +149,16 @@ impl DriverFile {
     }
 
     /// The command that prints a broker's log.
-    #[must_use]
     pub fn logs(&self) -> Option<&str> {
         text_of(&self.commands.logs)
     }
 
     /// The command that prints which broker has a role.
-    #[must_use]
     pub fn role_of(&self) -> Option<&str> {
         text_of(&self.commands.role_of)
     }
 
     /// The command that lists the brokers' ids and addresses.
-    #[must_use]
     pub fn addresses(&self) -> Option<&str> {
         text_of(&self.commands.addresses)
     }
@@ -266,27 +235,8 @@ fn text_of(command: &Option<Spanned<String>>) -> Option<&str> {
     command.as_ref().map(|command| command.as_ref().as_str())
 }
 
-/// Turns byte ranges into errors with a line and a column.
-struct Locator<'a> {
-    path: &'a Path,
-    text: &'a str,
-}
-
-impl Locator<'_> {
-    fn error(&self, span: Range<usize>, why: String) -> FileError {
-        let before = self.text.get(..span.start).unwrap_or(self.text);
-        let line_start = before.rfind('\n').map_or(0, |at| at + 1);
-        FileError {
-            path: self.path.to_owned(),
-            line: before.matches('\n').count() + 1,
-            column: before[line_start..].chars().count() + 1,
-            why,
-        }
-    }
-}
-
 /// Checks that no command is empty, and that every fault can be undone.
-fn check_commands(locator: &Locator<'_>, commands: &Spanned<Commands>) -> Result<(), FileError> {
+fn check_commands(file: &Text<'_>, commands: &Spanned<Commands>) -> Parsed<()> {
     let of = commands.as_ref();
     let all = [
         ("start", &of.start),
@@ -313,7 +263,7 @@ fn check_commands(locator: &Locator<'_>, commands: &Spanned<Commands>) -> Result
             && command.as_ref().trim().is_empty()
         {
             let why = format!("`{name}` is empty; leave it out if there is no such command");
-            return Err(locator.error(command.span(), why));
+            return Err(file.error_at(command.span(), why));
         }
     }
     for (name, command, undo, undone) in [
@@ -333,18 +283,18 @@ fn check_commands(locator: &Locator<'_>, commands: &Spanned<Commands>) -> Result
             && !undone
         {
             let why = format!("`{name}` needs `{undo}`, so that the fault can be healed");
-            return Err(locator.error(command.span(), why));
+            return Err(file.error_at(command.span(), why));
         }
     }
     if let (Some(cut), None) = (&of.cut, &of.reaches) {
         let why = "`cut` needs `reaches`, to verify that the fault took effect";
-        return Err(locator.error(cut.span(), why.to_owned()));
+        return Err(file.error_at(cut.span(), why));
     }
     Ok(())
 }
 
 /// Collects `exec` and the keys that need it.
-fn exec(locator: &Locator<'_>, of: &Document) -> Result<Option<ExecSettings>, FileError> {
+fn exec(file: &Text<'_>, of: &Document) -> Parsed<Option<ExecSettings>> {
     fn value<T: Clone + Default>(given: &Option<Spanned<T>>) -> T {
         let given = given.as_ref();
         given.map(|it| it.get_ref().clone()).unwrap_or_default()
@@ -364,20 +314,20 @@ fn exec(locator: &Locator<'_>, of: &Document) -> Result<Option<ExecSettings>, Fi
             keys.push(("ports", span(&node.ports)));
         }
         return match keys.into_iter().find_map(|(key, at)| Some((key, at?))) {
-            Some((key, at)) => Err(locator.error(at, format!("`{key}` needs a command `exec`"))),
+            Some((key, at)) => Err(file.error_at(at, format!("`{key}` needs a command `exec`"))),
             None => Ok(None),
         };
     };
     if let Some(agent) = of.agent.as_ref().filter(|it| it.get_ref().is_empty()) {
         let why = "`agent` is empty; without it, the harness copies itself to the nodes";
-        return Err(locator.error(agent.span(), why.to_owned()));
+        return Err(file.error_at(agent.span(), why));
     }
     let mut nodes = BTreeMap::new();
     for node in &of.node {
         let is_host = |it: &str| !it.is_empty() && !it.contains([':', '/', ' ']);
         if let Some(wrong) = (node.peer_address.as_ref()).filter(|it| !is_host(it.get_ref())) {
             let why = "`peer-address` is an IPv4 address or a host name; ports go in `ports`";
-            return Err(locator.error(wrong.span(), why.to_owned()));
+            return Err(file.error_at(wrong.span(), why));
         }
         let address = text_of(&node.peer_address).map(str::to_owned);
         nodes.insert(*node.id.get_ref(), (address, value(&node.ports)));
@@ -393,21 +343,21 @@ fn exec(locator: &Locator<'_>, of: &Document) -> Result<Option<ExecSettings>, Fi
 }
 
 fn variables(
-    locator: &Locator<'_>,
+    file: &Text<'_>,
     table: BTreeMap<String, Spanned<String>>,
-) -> Result<Vec<(String, String)>, FileError> {
+) -> Parsed<Vec<(String, String)>> {
     let checked = table.into_iter().map(|(name, value)| {
         let begins = name.starts_with(|c: char| !c.is_ascii_digit());
         if begins && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') {
             return Ok((name, value.into_inner()));
         }
         let why = format!("`{name}` is not a valid shell variable name; use letters, digits and _");
-        Err(locator.error(value.span(), why))
+        Err(file.error_at(value.span(), why))
     });
     checked.collect()
 }
 
-fn seconds(locator: &Locator<'_>, given: Option<Spanned<f64>>) -> Result<Duration, FileError> {
+fn seconds(file: &Text<'_>, given: Option<Spanned<f64>>) -> Parsed<Duration> {
     let Some(given) = given else {
         return Ok(DEFAULT_TIMEOUT);
     };
@@ -416,28 +366,28 @@ fn seconds(locator: &Locator<'_>, given: Option<Spanned<f64>>) -> Result<Duratio
         return Ok(Duration::from_secs_f64(seconds));
     }
     let why = format!("`timeout-seconds` must be from 0.1 to 600, not {seconds}");
-    Err(locator.error(span, why))
+    Err(file.error_at(span, why))
 }
 
-fn nodes(locator: &Locator<'_>, entries: Vec<Entry>) -> Result<Vec<NodeEntry>, FileError> {
+fn nodes(file: &Text<'_>, entries: Vec<Entry>) -> Parsed<Vec<NodeEntry>> {
     let mut nodes: Vec<NodeEntry> = Vec::new();
     for Entry { id, address, .. } in entries {
         let (id_span, address_span) = (id.span(), address.span());
         let (id, address) = (id.into_inner(), address.into_inner());
         if i32::try_from(id).is_err() {
-            return Err(locator.error(id_span, format!("{id} is not a valid broker id")));
+            return Err(file.error_at(id_span, format!("{id} is not a valid broker id")));
         }
         if nodes.iter().any(|node| node.id == id) {
             let why = format!("a second node with id {id}; each broker needs its own id");
-            return Err(locator.error(id_span, why));
+            return Err(file.error_at(id_span, why));
         }
         if !is_address(&address) {
             let why = format!("`{address}` is not HOST:PORT");
-            return Err(locator.error(address_span, why));
+            return Err(file.error_at(address_span, why));
         }
         if nodes.iter().any(|node| node.address == address) {
             let why = format!("a second node at {address}; each broker needs its own address");
-            return Err(locator.error(address_span, why));
+            return Err(file.error_at(address_span, why));
         }
         nodes.push(NodeEntry { id, address });
     }
@@ -450,25 +400,6 @@ pub(super) fn is_address(text: &str) -> bool {
     parts.is_some_and(|(host, port)| {
         !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port != 0)
     })
-}
-
-/// Rewrites the parser's message for an unknown key to suggest the nearest known one.
-fn with_suggestion(message: &str) -> String {
-    let mut words = message.split('`').skip(1).step_by(2);
-    if !message.starts_with("unknown field") {
-        return message.to_owned();
-    }
-    let Some(unknown) = words.next() else {
-        return message.to_owned();
-    };
-    let known: Vec<&str> = words.collect();
-    match nearest(unknown, known.iter().copied()) {
-        Some(near) => format!("unknown key `{unknown}`; did you mean `{near}`?"),
-        None => format!(
-            "unknown key `{unknown}`; expected one of {}",
-            known.join(", ")
-        ),
-    }
 }
 
 #[cfg(test)]

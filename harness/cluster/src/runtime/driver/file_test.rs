@@ -21,7 +21,7 @@ id = 0
 address = "broker-0.example:9092"
 "#;
 
-fn parse(text: &str) -> Result<DriverFile, FileError> {
+fn parse(text: &str) -> Parsed<DriverFile> {
     DriverFile::parse(Path::new("driver.toml"), text.to_owned())
 }
 
@@ -102,9 +102,9 @@ fn every_mistake_is_reported_with_its_position_and_its_fix() {
         assert!(said.starts_with(expected), "{said}\nnot {expected}");
     }
     let without = parse("[commands]\nstart = \"x\"\n").expect_err("there is nobody");
-    assert!(without.why.contains("[[node]]"), "{without}");
+    assert!(without.what.contains("[[node]]"), "{without}");
     let absent = DriverFile::read(Path::new("no-such-driver.toml")).expect_err("it is not there");
-    assert!(absent.why.contains("cannot be read"), "{absent}");
+    assert!(absent.what.contains("cannot be read"), "{absent}");
 }
 
 #[test]

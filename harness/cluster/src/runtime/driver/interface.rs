@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use harness_base::limits::Limits;
 use nemesis_core::agent::counters::ProcessCounters;
 use nemesis_core::agent::disk::{DiskUsage, PointReport, PointRequest, UsageRequest};
-use nemesis_core::agent::{AgentReply, AgentRequest};
+use nemesis_core::agent::{AgentCommand, AgentReply};
 use nemesis_core::cluster::ProcessCommand;
 use nemesis_core::journal::Lease;
 use nemesis_core::{
@@ -27,7 +27,6 @@ const NO_DISKS: &str = "the harness does not own this cluster's disks";
 
 /// The run for which a driver is set up.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct DriverRun {
     /// Names the run in labels and in the journal: letters, digits, `-`.
     pub id: String,
@@ -65,7 +64,6 @@ impl DriverRun {
 
 /// A node as the other nodes see it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct NodeNetwork {
     pub address: Ipv4Addr,
     /// The ports that it listens on. Roles may share a port, and 0 stands for none.
@@ -80,7 +78,6 @@ impl NodeNetwork {
 
 /// Something that has happened to a node, and that only its driver has seen.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum NodeEvent {
     /// A sentence for the verdict.
     Note(String),
@@ -113,8 +110,8 @@ pub trait Driver: Send + Sync {
         false
     }
 
-    /// Whether `--nemesis all` and `random` include an available kind. Without agents they keep
-    /// the kinds, and so the schedules, that they had before there were request faults.
+    /// Whether `--nemesis all` and `random` include an available kind. Request faults need
+    /// agents, or else a proxy that the user has not asked for.
     fn is_in_all(&self, kind: FaultKind) -> bool {
         !kind.is_of_disks() && (self.has_agents() || !kind.is_of_the_wire())
     }
@@ -250,7 +247,7 @@ pub trait Driver: Send + Sync {
 
     /// Runs a command of the agent in the network namespace of a broker or a service. A broker's
     /// health is probed from the harness, unless a fault has rules on its node.
-    async fn agent(&self, _node: NodeId, _request: &AgentRequest) -> Result<AgentReply, String> {
+    async fn agent(&self, _node: NodeId, _request: &AgentCommand) -> Result<AgentReply, String> {
         Err("there is no agent on the nodes of this cluster".to_owned())
     }
 

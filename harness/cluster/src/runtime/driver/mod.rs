@@ -31,7 +31,8 @@ use std::time::Duration;
 use futures_util::future::{join_all, try_join_all};
 use harness_base::interrupt;
 use harness_base::limits::Limits;
-use harness_security::{Connector, secrets};
+use harness_base::secrets;
+use harness_security::Connector;
 use nemesis_core::agent::ProbeResult;
 use nemesis_core::cluster::ProcessCommand;
 use nemesis_core::journal::Lease;
@@ -43,7 +44,6 @@ use super::{Definition, Runtime, RuntimeError, data, lock, patience, refused};
 use harness_kafka::secure::Access;
 use harness_kafka::wire::Addresses;
 
-pub use super::driverless::ProxiedCluster;
 pub use commands::FileDriver;
 pub use heal::heal;
 pub use interface::{Driver, DriverRun, NodeEvent, NodeNetwork};

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use harness_base::capture;
 use harness_base::interrupt::{self, ChildKind};
-use harness_security::secrets;
+use harness_base::secrets;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use tokio::process::{Child, Command};

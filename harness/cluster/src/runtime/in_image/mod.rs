@@ -27,7 +27,6 @@ pub const VARIABLE: &str = "HARNESS_INTERNAL_IMAGE";
 
 /// What an image says about how it is started.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ImageDefaults {
     pub entrypoint: Vec<String>,
     pub command: Vec<String>,
@@ -35,7 +34,6 @@ pub struct ImageDefaults {
 }
 
 /// Whether this process runs inside the image of the broker under test.
-#[must_use]
 pub fn is_inside() -> bool {
     env::var_os(VARIABLE).is_some()
 }

@@ -79,6 +79,12 @@ impl Loopback {
             }
             AgentCommand::Intercept(it) => return self.intercept(node, it).await.map(|()| reply),
             AgentCommand::Status => return Ok(reply),
+            AgentCommand::Fetches(it) => {
+                return Ok(AgentReply::reporting(self.peers.fetches(node, &it.topics)));
+            }
+            AgentCommand::HttpPoints(_) | AgentCommand::ProcessCounters(_) => {
+                return Err(format!("`{}` needs a real agent", command.name()));
+            }
             AgentCommand::Probe(order) => {
                 reply.probes = self.probe_all(node, order).await?;
                 return Ok(reply);

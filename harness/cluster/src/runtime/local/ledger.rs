@@ -99,10 +99,6 @@ pub fn end_all(ledger: &Path) -> io::Result<Vec<String>> {
     Ok(ended)
 }
 
-#[doc(hidden)]
-#[deprecated = "renamed to `ProcessId`"]
-pub type Noted = ProcessId;
-
 #[cfg(test)]
 mod tests {
     use std::process::Command;

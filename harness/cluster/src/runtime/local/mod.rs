@@ -27,8 +27,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use nemesis_core::agent::fetches::FollowerFetches;
-use nemesis_core::agent::{AgentReply, AgentRequest};
+use nemesis_core::agent::{AgentCommand, AgentReply};
 use nemesis_core::{ClusterError, Listener, NodeId, Platform, Ports};
 use tokio::net::TcpListener;
 use tokio::task::AbortHandle;
@@ -77,7 +76,6 @@ const NETWORKS: std::ops::RangeInclusive<u8> = 16..=250;
 pub type Local = ProcessCluster<Loopback>;
 
 /// The loopback network 127.N.0.0, with the proxies that make its links.
-#[doc(hidden)]
 pub struct Loopback {
     number: u8,
     nodes: Vec<Node>,
@@ -260,15 +258,8 @@ impl Network for Loopback {
         noted.map_err(|error| refused("recording the broker's process id", node, error))
     }
 
-    async fn agent(&self, id: NodeId, request: &AgentRequest) -> Result<AgentReply, ClusterError> {
-        if let AgentRequest::Fetches(request) = request {
-            let seen = self.peers.fetches(id, &request.topics);
-            return Ok(FollowerFetches::into_reply(&seen));
-        }
-        let what = || format!("the agent's `{}`", request.name());
-        let command = request.command();
-        let command = command.ok_or_else(|| super::refused(what(), id, "it needs a real agent"))?;
-        Ok(self.execute(id, command).await)
+    async fn agent(&self, id: NodeId, request: &AgentCommand) -> Result<AgentReply, ClusterError> {
+        Ok(self.execute(id, request).await)
     }
 
     async fn reach(&self, node: &Node, to: Listener, limit: Duration) -> Option<Duration> {

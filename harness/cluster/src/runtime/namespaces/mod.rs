@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use nemesis_core::agent::{AgentReply, AgentRequest, link::Links};
+use nemesis_core::agent::{AgentCommand, AgentReply, link::Links};
 use nemesis_core::{ClusterError, Listener, NodeId, NodeState, Platform, Ports};
 use nix::sys::signal::Signal;
 use tokio::time::{Instant, timeout};
@@ -33,7 +33,7 @@ use super::plan::Node;
 use super::processes::{Network, ProcessCluster};
 use super::{ClusterSpec, Definition, Runtime, RuntimeError, RuntimeKind, refused};
 use crate::artifacts::{Artifacts, Executable};
-use harness_base::invocation::{PROGRAM_NAME_VARIABLE, called};
+use harness_base::invocation::{PROGRAM_NAME_VARIABLE, program_name};
 use harness_base::process::{Process, Spawner};
 use harness_base::signals::state_of;
 use harness_base::starvation::{self, Subject, Watched};
@@ -87,7 +87,7 @@ pub fn enter(agent: &Executable, why: &str) -> Result<Infallible, RuntimeError> 
     let mut again = reentry(agent, &program, std::env::args_os().skip(1));
     let error = again
         .env(WHY, why)
-        .env(PROGRAM_NAME_VARIABLE, called())
+        .env(PROGRAM_NAME_VARIABLE, program_name())
         .exec();
     Err(failed("entering namespaces")(error))
 }
@@ -108,7 +108,6 @@ pub fn reentry<A: AsRef<std::ffi::OsStr>>(
 pub type Namespaces = ProcessCluster<Bridge>;
 
 /// A bridge, with a network namespace for each node.
-#[doc(hidden)]
 pub struct Bridge {
     pods: BTreeMap<NodeId, Pod>,
     ports: Ports,
@@ -260,7 +259,7 @@ impl Network for Bridge {
         Some(self.pods[&node.id].namespace.clone())
     }
 
-    async fn agent(&self, id: NodeId, request: &AgentRequest) -> Result<AgentReply, ClusterError> {
+    async fn agent(&self, id: NodeId, request: &AgentCommand) -> Result<AgentReply, ClusterError> {
         let (pod, arguments) = (&self.pods[&id], request.arguments());
         self.in_pod(id, pod, &arguments, request.name()).await
     }

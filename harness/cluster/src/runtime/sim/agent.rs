@@ -3,9 +3,9 @@
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::time::Duration;
 
-use broker::meta::image::Endpoint;
-use broker::net;
-use broker::sim::{Cut, Delay, World, process};
+use broker_controller::image::Endpoint;
+use broker_net;
+use broker_runtime::sim::{Cut, Delay, World, process};
 use futures_util::future::join_all;
 use nemesis_core::agent::{AgentCommand, AgentReply, Probe, ProbeResult, RuleStatus};
 
@@ -54,7 +54,6 @@ pub async fn execute(world: &World, here: Ipv4Addr, command: &AgentCommand) -> A
     reply
 }
 
-#[must_use]
 pub fn endpoint(host: Ipv4Addr, port: u16) -> Endpoint {
     Endpoint {
         host: host.to_string(),
@@ -73,7 +72,7 @@ async fn probes(here: Ipv4Addr, probe: &Probe) -> Vec<ProbeResult> {
 
 async fn one(to: SocketAddrV4, within: Duration, say: Option<&str>) -> ProbeResult {
     let connect = async {
-        let stream = net::connect(&endpoint(*to.ip(), to.port()), within).await;
+        let stream = broker_net::connect(&endpoint(*to.ip(), to.port()), within).await;
         stream.map_err(|error| ProbeResult::error_name(&error))
     };
     probing::measure(to, connect, say, within).await

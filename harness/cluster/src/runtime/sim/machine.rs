@@ -6,15 +6,16 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use broker::config::{BrokerConfig, Voter};
-use broker::meta::handle::MetadataHandle;
-use broker::meta::image::Endpoint;
 use broker::node::{Environment, Node};
-use broker::sim::{Fate, Process, World};
-use broker::storage::Storage;
-use broker::storage::memory::{self, MemoryStorage};
-use broker::types::BrokerId;
-use broker::types::Durability;
+use broker_base::types::BrokerId;
+use broker_base::types::Durability;
+use broker_config::{BrokerConfig, Voter};
+use broker_controller::image::Endpoint;
+use broker_meta::handle::MetadataHandle;
+use broker_runtime::sim::{Process, ProcessStatus, World};
+use broker_storage::Storage;
+use broker_storage::memory;
+use broker_storage::memory::MemoryStorage;
 use nemesis_core::{DiskOrder, NodeId, NodeState, Ports};
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
@@ -168,7 +169,7 @@ impl Machine {
             storage,
             incarnation: uuid::Uuid::from_u128(self.rng.random()),
             on_fatal: Box::new(move |why| {
-                let fate = Fate::Ended(format!("the log cannot be written: {why}"));
+                let fate = ProcessStatus::Ended(format!("the log cannot be written: {why}"));
                 points::exit(points.as_deref(), node, fate);
             }),
             sync_time: Box::new(move || {
@@ -293,7 +294,7 @@ impl Machine {
 
     /// SIGTERM. The future completes when the broker has exited.
     pub fn stop(&mut self) -> impl Future<Output = ()> + Send + use<> {
-        let ended: Option<watch::Receiver<Fate>> = self.broker.as_mut().map(|running| {
+        let ended: Option<watch::Receiver<ProcessStatus>> = self.broker.as_mut().map(|running| {
             if let Some(stop) = running.stop.take() {
                 // An error means that the broker has already exited.
                 let _ = stop.send(());
@@ -303,7 +304,7 @@ impl Machine {
         async move {
             if let Some(mut ended) = ended {
                 // An error means that the process is gone.
-                let _ = ended.wait_for(|fate| *fate != Fate::Lives).await;
+                let _ = ended.wait_for(|fate| *fate != ProcessStatus::Lives).await;
             }
         }
     }
@@ -327,12 +328,12 @@ impl Machine {
             return NodeState::Stopped { code: None };
         };
         match running.process.status() {
-            Fate::Lives if running.process.is_paused() => NodeState::Paused,
-            Fate::Lives => NodeState::Running,
-            Fate::Killed => NodeState::Stopped { code: Some(137) },
-            Fate::Ended(_) if self.has_shut_down() => NodeState::Stopped { code: Some(0) },
-            Fate::Ended(_) => NodeState::Stopped { code: Some(1) },
-            Fate::Panicked(_) => NodeState::Stopped { code: Some(101) },
+            ProcessStatus::Lives if running.process.is_paused() => NodeState::Paused,
+            ProcessStatus::Lives => NodeState::Running,
+            ProcessStatus::Killed => NodeState::Stopped { code: Some(137) },
+            ProcessStatus::Ended(_) if self.has_shut_down() => NodeState::Stopped { code: Some(0) },
+            ProcessStatus::Ended(_) => NodeState::Stopped { code: Some(1) },
+            ProcessStatus::Panicked(_) => NodeState::Stopped { code: Some(101) },
         }
     }
 
@@ -351,8 +352,8 @@ impl Machine {
         let fate = self.broker.as_ref().map(|running| running.process.status());
         let may_end = self.may_end.load(Ordering::Relaxed);
         let (why, panicked) = match fate {
-            Some(Fate::Ended(why)) if !self.has_shut_down() && !may_end => (why, false),
-            Some(Fate::Panicked(why)) => (why, true),
+            Some(ProcessStatus::Ended(why)) if !self.has_shut_down() && !may_end => (why, false),
+            Some(ProcessStatus::Panicked(why)) => (why, true),
             _ => return ended,
         };
         let new = Ended {

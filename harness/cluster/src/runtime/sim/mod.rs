@@ -1,4 +1,4 @@
-//! A cluster inside this process: complete brokers on simulated machines (`broker::sim`), each with
+//! A cluster inside this process: complete brokers on simulated machines (`broker_runtime::sim`), each with
 //! an in-memory disk that can lose, tear and refuse writes.
 //!
 //! It implements [`Cluster`] like the other runtimes, so schedules, executor, measurements and
@@ -16,11 +16,11 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use broker::config::BrokerConfig;
-use broker::meta::handle::MetadataHandle;
-use broker::net;
-use broker::sim::{World, process};
-use broker::storage::Storage as _;
+use broker_config::BrokerConfig;
+use broker_meta::handle::MetadataHandle;
+use broker_net;
+use broker_runtime::sim::{World, process};
+use broker_storage::Storage as _;
 use futures_util::future::BoxFuture;
 use harness_kafka::wire::KafkaProxies;
 use harness_kafka::wire::peers::PeerProxy;
@@ -59,7 +59,6 @@ pub struct SimCluster {
     points: Arc<Mutex<Points>>,
 }
 
-#[must_use]
 pub fn address_of(node: NodeId) -> Ipv4Addr {
     Ipv4Addr::new(10, 0, 0, u8::try_from(node.0).unwrap_or(u8::MAX))
 }
@@ -67,7 +66,6 @@ pub fn address_of(node: NodeId) -> Ipv4Addr {
 impl SimCluster {
     /// Creates a stopped machine with an empty disk for each of `clock_rates`, the speeds of their
     /// clocks. `config` is common to all brokers.
-    #[must_use]
     pub fn new(world: &World, seed: u64, clock_rates: &[f64], config: &BrokerConfig) -> Arc<Self> {
         let nodes = u32::try_from(clock_rates.len()).expect("few nodes");
         let ids = (1..=nodes).map(NodeId);
@@ -132,12 +130,10 @@ impl SimCluster {
         self.each().for_each(|mut machine| machine.crash(how));
     }
 
-    #[must_use]
     pub fn world(&self) -> &World {
         &self.world
     }
 
-    #[must_use]
     pub fn all(&self) -> Vec<NodeId> {
         self.machines.keys().copied().collect()
     }
@@ -171,20 +167,17 @@ impl SimCluster {
     }
 
     /// All unexpected broker exits so far.
-    #[must_use]
     pub fn ended(&self) -> Vec<Ended> {
         self.each().flat_map(|machine| machine.ended()).collect()
     }
 
     /// The access to the metadata of the running broker whose image is the newest.
-    #[must_use]
     pub fn newest_metadata(&self) -> Option<MetadataHandle> {
         let handles = self.each().filter_map(|machine| machine.metadata());
         handles.max_by_key(|handle| handle.image().index)
     }
 
     /// The size of one broker's log.
-    #[must_use]
     pub fn log_bytes(&self, node: NodeId) -> usize {
         self.machine(node).map_or(0, |machine| machine.log_bytes())
     }
@@ -200,7 +193,7 @@ impl SimCluster {
     pub fn disk_of(
         &self,
         node: NodeId,
-    ) -> Result<broker::storage::memory::MemoryStorage, ClusterError> {
+    ) -> Result<broker_storage::memory::MemoryStorage, ClusterError> {
         Ok(self.machine(node)?.disk())
     }
 }
@@ -226,7 +219,7 @@ impl Cluster for SimCluster {
     }
 
     fn client_addresses(&self) -> Vec<Ipv4Addr> {
-        vec![broker::sim::world::OUTSIDE]
+        vec![broker_runtime::sim::world::OUTSIDE]
     }
 
     async fn agent(
@@ -260,8 +253,10 @@ impl Cluster for SimCluster {
     ) -> Result<Option<Duration>, ClusterError> {
         let began = tokio::time::Instant::now();
         let endpoint = agent::endpoint(self.address(node)?, Ports::REFERENCE.of(listener));
-        let reached =
-            process::on_machine(broker::sim::world::OUTSIDE, net::connect(&endpoint, limit));
+        let reached = process::on_machine(
+            broker_runtime::sim::world::OUTSIDE,
+            broker_net::connect(&endpoint, limit),
+        );
         let reached = reached.await.is_ok();
         Ok(reached.then(|| began.elapsed()))
     }
@@ -339,16 +334,16 @@ impl Cluster for SimCluster {
     async fn set_clock(&self, node: NodeId, skew: Skew) -> Result<(), ClusterError> {
         let ahead = move |after| skew.ahead_ms(after);
         let wrong = skew != Skew::NONE;
-        let ahead = wrong.then(|| Box::new(ahead) as broker::sim::world::Ahead);
+        let ahead = wrong.then(|| Box::new(ahead) as broker_runtime::sim::world::Ahead);
         self.world.set_clock(self.address(node)?, ahead);
         Ok(())
     }
 
     async fn read_clock(&self, node: NodeId) -> Result<ClockReading, ClusterError> {
-        let reported = async { broker::clock::unix_millis() };
+        let reported = async { broker_runtime::clock::unix_millis() };
         let reported = process::on_machine(self.address(node)?, reported).await;
         Ok(ClockReading {
-            ahead_ms: reported - broker::clock::unix_millis(),
+            ahead_ms: reported - broker_runtime::clock::unix_millis(),
             within_ms: 0,
         })
     }

@@ -4,8 +4,8 @@
 use std::io;
 use std::net::SocketAddr;
 
-use broker::net;
-use broker::sim::process::on_machine;
+use broker_net;
+use broker_runtime::sim::process::on_machine;
 use harness_kafka::wire::peers::PeerProxy;
 use nemesis_core::agent::{AgentCommand, AgentReply};
 use nemesis_core::{NodeId, Ports};
@@ -22,7 +22,7 @@ impl SimCluster {
         for (node, machine) in &self.machines {
             let at = |port| SocketAddr::from((address_of(*node), port));
             let open = async {
-                let listener = net::bind(at(Ports::REFERENCE.replication)).await?;
+                let listener = broker_net::bind(at(Ports::REFERENCE.replication)).await?;
                 PeerProxy::on(listener, Some(at(BEHIND)))
             };
             let proxy = on_machine(address_of(*node), open).await?;

@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
-use broker::sim::{Fate, Process, process};
-use broker::storage::memory::MemoryStorage;
-use broker::storage::{File, Storage};
+use broker_runtime::sim::{Process, ProcessStatus, process};
+use broker_storage::memory::MemoryStorage;
+use broker_storage::{File, Storage};
 use nemesis_core::NodeId;
 use nemesis_core::agent::disk::simulated::SimulatedPoints;
 use nemesis_core::agent::disk::{Operation, PointReport, PointRequest};
@@ -26,7 +26,7 @@ pub(super) struct Points {
     /// The brokers that are paused because their disks have stopped.
     paused: BTreeMap<NodeId, Arc<Process>>,
     /// Those of them that are to exit when they go on.
-    exits: BTreeMap<NodeId, Fate>,
+    exits: BTreeMap<NodeId, ProcessStatus>,
 }
 
 /// Executes a request, and lets the broker go on if its disk does.
@@ -50,7 +50,7 @@ pub(super) fn execute(points: &Mutex<Points>, node: NodeId, request: PointReques
 
 /// Ends the current broker. One that waits at a point ends only when it goes on, since a fault
 /// skips a broker that is down.
-pub(super) fn exit(points: Option<&Mutex<Points>>, node: NodeId, fate: Fate) {
+pub(super) fn exit(points: Option<&Mutex<Points>>, node: NodeId, fate: ProcessStatus) {
     if let Some(mut points) = points.map(lock)
         && points.paused.contains_key(&node)
     {

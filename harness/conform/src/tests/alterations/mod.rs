@@ -10,12 +10,12 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::config::{BrokerConfig, Voter};
-use broker::meta::image::Endpoint;
 use broker::node::{Environment, Node};
-use broker::sim::{Links, Process, World};
-use broker::storage::memory::MemoryStorage;
-use broker::types::BrokerId;
+use broker_base::types::BrokerId;
+use broker_config::{BrokerConfig, Voter};
+use broker_controller::image::Endpoint;
+use broker_runtime::sim::{Links, Process, World};
+use broker_storage::memory::MemoryStorage;
 use checker_history::conformance::{Harm, Status};
 use futures_util::{StreamExt as _, stream};
 use harness_kafka::kafka::{Brokers, ClusterView};

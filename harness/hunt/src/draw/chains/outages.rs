@@ -69,7 +69,7 @@ pub fn refusal_of(request: Request) -> Action {
         request,
         percent: 100,
         partition: None,
-        lie: InjectedError::NotLeader,
+        error: InjectedError::NotLeader,
     };
     Action::Wire { target: None, wire }
 }

@@ -73,8 +73,11 @@ fn on_every_broker(action: Action) -> Vec<Action> {
         return Vec::new();
     };
     let mut refusal = wire;
-    if let WireFault::ErrorCode { lie, partition, .. } = &mut refusal {
-        *lie = InjectedError::NotLeader;
+    if let WireFault::ErrorCode {
+        error, partition, ..
+    } = &mut refusal
+    {
+        *error = InjectedError::NotLeader;
         *partition = None;
     }
     let mut faults = vec![wire, refusal];

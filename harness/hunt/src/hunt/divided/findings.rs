@@ -30,13 +30,11 @@ pub struct Candidate {
 }
 
 impl Candidate {
-    #[must_use]
     pub fn awaits_shrinking(&self) -> bool {
         let shrunk = self.shrunk.as_ref();
         self.can_be_shrunk && shrunk.is_none_or(|shrunk| shrunk.was_interrupted)
     }
 
-    #[must_use]
     pub fn worst_anomaly(&self) -> &str {
         self.symptoms.worst()
     }
@@ -99,7 +97,6 @@ pub(super) fn of(candidates: &[Candidate]) -> Vec<Finding<'_>> {
 
 impl<'a> Finding<'a> {
     /// The failure that is shrunk.
-    #[must_use]
     pub fn first(&self) -> &'a Candidate {
         self.0[0].first
     }

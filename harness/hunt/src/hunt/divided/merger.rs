@@ -35,7 +35,6 @@ pub struct Merger {
 
 impl Merger {
     /// `ledger` is the one with which the hunt began.
-    #[must_use]
     pub fn new(out: &Path, record: Writer, ledger: Ledger, began_unix_ms: u64) -> Self {
         Self {
             out: out.to_owned(),
@@ -51,30 +50,25 @@ impl Merger {
     }
 
     /// The counts and the suspicions so far.
-    #[must_use]
     pub fn summary(&self) -> &Summary {
         &self.summary
     }
 
-    #[must_use]
     pub fn ledger(&self) -> &Ledger {
         &self.ledger
     }
 
-    #[must_use]
     pub fn findings(&self) -> Vec<Finding<'_>> {
         findings::of(&self.candidates)
     }
 
     /// The seed after the last of `seeds` that has been reported.
-    #[must_use]
     pub fn next_seed(&self, seeds: Range<u64>) -> u64 {
         let last = self.seeds.range(seeds.clone()).next_back();
         last.map_or(seeds.start, |last| last + 1)
     }
 
     /// The folders that must be in the results before this report is taken in.
-    #[must_use]
     pub fn wanted_folders(&self, report: &Report) -> Vec<String> {
         let Report::Plan(plan) = report else {
             return report.folders();

@@ -93,7 +93,6 @@ pub struct EndReport {
 
 impl Report {
     /// The names of the folders that the worker has written for it.
-    #[must_use]
     pub fn folders(&self) -> Vec<String> {
         match self {
             Self::Plan(plan) => {

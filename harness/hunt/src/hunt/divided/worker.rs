@@ -31,7 +31,6 @@ pub struct Worker {
 }
 
 impl Worker {
-    #[must_use]
     pub fn new(launcher: Box<dyn Launcher>) -> Self {
         Self {
             launcher,

@@ -39,7 +39,7 @@ impl Inspector {
         is_of_run: &dyn Fn(&str) -> bool,
         elapsed: Duration,
     ) -> Vec<Json> {
-        let began_ms = broker::clock::unix_millis() - elapsed.as_millis() as i64;
+        let began_ms = broker_runtime::clock::unix_millis() - elapsed.as_millis() as i64;
         let decode = match topic {
             TRANSACTIONS_TOPIC => transaction,
             _ => commit,

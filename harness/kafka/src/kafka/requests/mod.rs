@@ -93,7 +93,6 @@ impl Default for State {
 
 impl RequestLog {
     /// The log of all real connections of this process. It is begun unless another run has one.
-    #[must_use]
     pub fn of_process() -> Arc<Self> {
         let mut current = lock(&OF_PROCESS);
         let log = current.upgrade().unwrap_or_default();
@@ -102,16 +101,14 @@ impl RequestLog {
     }
 
     /// Begins a log for the next simulation on this thread.
-    #[must_use]
     pub fn of_simulation() -> Arc<Self> {
         let log = Arc::default();
         OF_SIMULATION.set(Arc::downgrade(&log));
         log
     }
 
-    #[must_use]
     pub fn current() -> Option<Arc<Self>> {
-        match broker::sim::world::current() {
+        match broker_runtime::sim::world::current() {
             Some(_) => OF_SIMULATION.with_borrow(Weak::upgrade),
             None => lock(&OF_PROCESS).upgrade(),
         }

@@ -13,7 +13,6 @@ use crate::wire::shapes::{decode, encode};
 
 const FILLER: &[u8] = b"an offset that nobody reads";
 
-#[must_use]
 pub fn is_filler(value: &[u8]) -> bool {
     value == FILLER
 }

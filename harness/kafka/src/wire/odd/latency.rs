@@ -23,7 +23,6 @@ struct State {
 
 impl Latency {
     /// No response is delayed until [`Latency::set`] is called.
-    #[must_use]
     pub fn of(api: ApiKey) -> Self {
         let state = Arc::default();
         Self { api, state }
@@ -33,7 +32,6 @@ impl Latency {
         lock(&self.state).delay = delay;
     }
 
-    #[must_use]
     pub fn delayed_responses(&self) -> u64 {
         lock(&self.state).delayed_responses
     }

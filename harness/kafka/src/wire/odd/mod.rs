@@ -24,7 +24,7 @@ mod stored;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use broker::meta::image::Endpoint;
+use broker_controller::image::Endpoint;
 use bytes::Bytes;
 use harness_security::Connector;
 use kafka_protocol::messages::ApiKey;
@@ -95,7 +95,6 @@ pub struct Delivery {
 
 impl Delivery {
     /// Immediate, complete, and once.
-    #[must_use]
     pub fn plain(response: Bytes) -> Self {
         Self {
             answer: response,
@@ -114,13 +113,11 @@ impl std::fmt::Debug for Odd {
 
 impl Odd {
     /// Returns `None` if `ways` is empty.
-    #[must_use]
     pub fn new(ways: &[Oddity], seed: u64) -> Option<Arc<Self>> {
         Self::with_latency(ways, seed, None)
     }
 
     /// The same, for brokers that may also be slow.
-    #[must_use]
     pub fn with_latency(ways: &[Oddity], seed: u64, latency: Option<Latency>) -> Option<Arc<Self>> {
         let mut rng = seed::stream(seed, Use::Odd, 0);
         let state = State {
@@ -282,22 +279,6 @@ impl Odd {
             return codes::rewrite(head, latest, rng).or(changed);
         }
         changed
-    }
-}
-
-#[doc(hidden)]
-#[deprecated = "renamed to the name that it stands for"]
-pub use {Delivery as Telling, RequestInfo as Asked};
-impl Odd {
-    #[doc(hidden)]
-    #[deprecated = "renamed to `on_request`"]
-    pub fn hears(&self, head: RequestHead, frame: &Bytes) -> Option<RequestInfo> {
-        self.on_request(head, frame)
-    }
-    #[doc(hidden)]
-    #[deprecated = "renamed to `on_response`"]
-    pub fn tells(&self, head: RequestHead, info: Option<RequestInfo>, response: Bytes) -> Delivery {
-        self.on_response(head, info, response)
     }
 }
 

@@ -46,7 +46,8 @@ pub enum Oddity {
 }
 
 impl Oddity {
-    /// Those that `--odd all` stands for. Any run can have them, without a declaration.
+    /// Those that `--odd all` stands for. Any run can have them, without a declaration. They test
+    /// the checker, so only `cargo xtask scenarios` lists them; a stored run needs them to replay.
     pub const ALL: [Self; 9] = [
         Self::LaggingEnds,
         Self::MovingStart,
@@ -60,7 +61,7 @@ impl Oddity {
     ];
 
     /// The shapes of diskless brokers, and of other products that differ from Apache Kafka.
-    pub(super) const DISKLESS: [Self; 8] = [
+    pub const DISKLESS: [Self; 8] = [
         Self::Leaderless,
         Self::OneZone,
         Self::VirtualBrokers,
@@ -77,7 +78,6 @@ impl Oddity {
     }
 
     /// Whether every broker serves every partition with it.
-    #[must_use]
     pub fn is_leaderless(self) -> bool {
         matches!(
             self,
@@ -86,7 +86,6 @@ impl Oddity {
     }
 
     /// The flags with which a run meets it, and declares it.
-    #[must_use]
     pub fn flags(self) -> &'static [&'static str] {
         match self {
             Self::Leaderless | Self::OneZone | Self::VirtualBrokers => &["--leaderless"],
@@ -97,7 +96,6 @@ impl Oddity {
     }
 
     /// Its name on the command line.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::LaggingEnds => "lagging-ends",
@@ -121,7 +119,6 @@ impl Oddity {
     }
 
     /// Its description in `--help`.
-    #[must_use]
     pub fn about(self) -> String {
         let value = self.to_possible_value().expect("none is hidden");
         value
@@ -131,7 +128,6 @@ impl Oddity {
     }
 
     /// The findings that correctly describe this oddity. Any other is a false positive.
-    #[must_use]
     pub fn truths(self) -> &'static [&'static str] {
         match self {
             // A consumer may have a record before its producer has the acknowledgement. The last

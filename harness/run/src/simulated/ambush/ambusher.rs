@@ -4,8 +4,8 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::moments::Moment;
-use broker::sim::{Cut, Delay, World};
+use broker_runtime::moments::Moment;
+use broker_runtime::sim::{Cut, Delay, World};
 use nemesis_core::{Cluster as _, DiskOrder, Listener, NodeId, Ports};
 use rand::Rng as _;
 use rand_chacha::ChaCha8Rng;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use broker::sim::{Links, World};
+use broker_runtime::sim::{Links, World};
 use rand::Rng as _;
 use tokio::time::{Instant, sleep};
 

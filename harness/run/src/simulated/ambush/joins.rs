@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::moments::Moment;
+use broker_runtime::moments::Moment;
 use nemesis_core::NodeId;
 use rand::Rng as _;
 use tokio::time::sleep;

@@ -1,7 +1,7 @@
 //! Ambushes: faults that are triggered when a broker reaches a specific point in its code.
 //!
 //! A chain of faults sees only what a client can see, so it rarely hits the few milliseconds
-//! between two steps of a broker. An ambush observes `broker::moments` and partition
+//! between two steps of a broker. An ambush observes `broker_runtime::moments` and partition
 //! leaders. Each is a scenario from a paper, a KIP or a bug catalogue, randomised by the seed. It
 //! repeats until the main phase ends, with time to recover in between.
 //!

@@ -26,7 +26,6 @@ pub struct Meaning {
 }
 
 /// Classifies a nonzero error code in a Produce response.
-#[must_use]
 pub fn produce_error(code: Code) -> Meaning {
     let next = match code {
         // The broker has stored this batch before.
@@ -59,12 +58,7 @@ pub const NO_RESPONSE: Meaning = Meaning {
 };
 
 /// Converts a protocol error code to librdkafka's. Negative codes are librdkafka's local errors.
-#[must_use]
 pub fn code_of(code: i16) -> Code {
     let metadata = RDKafkaRespErr::try_from(i32::from(code)).map(Code::from);
     metadata.ok().filter(|_| code >= 0).unwrap_or(Code::Unknown)
 }
-
-#[doc(hidden)]
-#[deprecated = "renamed to `NO_RESPONSE`"]
-pub use NO_RESPONSE as NO_ANSWER;

@@ -16,10 +16,10 @@ pub(crate) struct ErrorLog {
 impl ErrorLog {
     pub fn of(settings: &ClientSettings) -> Self {
         let log = Self {
-            violations: settings.manners.breaches.clone(),
+            violations: settings.options.breaches.clone(),
             fields: json!({}),
         };
-        let client = settings.who.client.map(|client| client.to_string());
+        let client = settings.identity.client.map(|client| client.to_string());
         log.with("client", json!(client))
     }
 

@@ -56,7 +56,6 @@ pub struct OwnMember {
 
 impl OwnMember {
     /// It joins with its first poll.
-    #[must_use]
     pub fn new(
         settings: &ClientSettings,
         group: &str,
@@ -66,8 +65,8 @@ impl OwnMember {
     ) -> Self {
         let mut settings = settings.clone();
         // Only the committed offsets decide where a member reads.
-        settings.manners.reset = OffsetReset::Error;
-        settings.manners.seeks_by_time = false;
+        settings.options.reset = OffsetReset::Error;
+        settings.options.seeks_by_time = false;
         let coordinator = Coordinator::new(&settings.bootstrap, group, topic, REQUEST_TIMEOUT);
         let errors = ErrorLog::of(&settings)
             .with("group", json!(group))
@@ -75,8 +74,8 @@ impl OwnMember {
         Self {
             coordinator: coordinator
                 .on_error(errors.into_listener())
-                .in_run(&settings.manners.limits)
-                .of_client(settings.who.client)
+                .in_run(&settings.options.limits)
+                .of_client(settings.identity.client)
                 .requiring_stable(true)
                 .with_versions(settings.versions())
                 .with_arguments(settings.arguments())
@@ -95,7 +94,6 @@ impl OwnMember {
     }
 
     /// Its member id and generation, which may be stale.
-    #[must_use]
     pub fn membership(&self) -> &Membership {
         &self.membership
     }
@@ -193,7 +191,6 @@ impl OwnMember {
     }
 
     /// Whether it reads nothing until [`OwnMember::resume`] is called.
-    #[must_use]
     pub fn needs_offsets(&self) -> bool {
         matches!(self.state, State::Assigned)
     }

@@ -44,14 +44,13 @@ pub struct ClusterMetadata {
 
 impl ClusterMetadata {
     /// Starts with only the bootstrap servers.
-    #[must_use]
     pub fn new(settings: &ClientSettings, topic: &str) -> Self {
-        let uses_any_broker = settings.manners.uses_any_broker;
+        let uses_any_broker = settings.options.uses_any_broker;
         Self {
             uses_any_broker,
             versions: settings.versions(),
-            limits: settings.manners.limits.clone(),
-            client: settings.who.client,
+            limits: settings.options.limits.clone(),
+            client: settings.identity.client,
             topic_id: None,
             bootstrap: settings.bootstrap.split(',').map(str::to_owned).collect(),
             topic: topic.to_owned(),
@@ -59,7 +58,7 @@ impl ClusterMetadata {
             leaders: BTreeMap::new(),
             conns: BTreeMap::new(),
             turn: match uses_any_broker {
-                true => settings.manners.first_turn.fetch_add(1, Ordering::Relaxed),
+                true => settings.options.first_turn.fetch_add(1, Ordering::Relaxed),
                 false => 0,
             },
             stale: true,
@@ -123,7 +122,6 @@ impl ClusterMetadata {
         }
     }
 
-    #[must_use]
     pub fn leader(&self, partition: i32) -> Option<Leader> {
         self.leaders.get(&partition).copied()
     }

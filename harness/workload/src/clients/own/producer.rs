@@ -73,7 +73,6 @@ struct Requests {
 
 impl OwnProducer {
     /// Connects on the first send.
-    #[must_use]
     pub fn new(settings: &ClientSettings) -> Self {
         Self {
             settings: settings.clone(),
@@ -107,7 +106,6 @@ impl OwnProducer {
         }
     }
 
-    #[must_use]
     pub fn identity(&self) -> Option<(i64, i16)> {
         self.identity
     }
@@ -122,7 +120,6 @@ impl OwnProducer {
     }
 
     /// The next incarnation of the same producer, with the next epoch (KIP-360).
-    #[must_use]
     pub fn successor(&self) -> Option<Self> {
         let (id, epoch) = self.identity?;
         Some(Self {
@@ -176,7 +173,7 @@ impl OwnProducer {
                 oldest_version: self.settings.oldest_versions().0,
                 acks: self.settings.acks,
                 arguments: self.arguments.clone(),
-                options: self.settings.manners.clone(),
+                options: self.settings.options.clone(),
                 transactional: self.transactional.clone(),
             };
             let has_failed = AtomicBool::new(false);
@@ -244,7 +241,7 @@ impl OwnProducer {
                 fields["producer"] = json!([producer, epoch]);
                 fields["sequence"] = json!(first);
             }
-            let violations = &self.settings.manners.breaches;
+            let violations = &self.settings.options.breaches;
             violations.note_with("sequence-refused", what, fields);
         }
     }
@@ -282,7 +279,7 @@ impl OwnProducer {
             by_partition.entry(message.partition).or_default().push(at);
         }
         // Even a small batch fills the pipeline.
-        let most = match self.settings.manners.pipeline {
+        let most = match self.settings.options.pipeline {
             0 | 1 => CHUNK_MESSAGES,
             depth => CHUNK_MESSAGES.min(batch.len().div_ceil(depth * by_partition.len().max(1))),
         };
@@ -341,7 +338,10 @@ pub(crate) fn encode(
     messages: &[Outgoing],
     sequence: (Sequence, bool),
 ) -> Bytes {
-    let (now, format) = (broker::clock::unix_millis(), settings.record_format());
+    let (now, format) = (
+        broker_runtime::clock::unix_millis(),
+        settings.record_format(),
+    );
     let record = |&Outgoing {
                       partition,
                       value,

@@ -105,7 +105,6 @@ pub struct OwnReader {
 
 impl OwnReader {
     /// Starts to consume each partition at its offset, without blocking.
-    #[must_use]
     pub fn start(settings: &ClientSettings, topic: &str, run: u64, from: &[(i32, i64)]) -> Self {
         let position = |next: i64| Position {
             next,
@@ -124,7 +123,7 @@ impl OwnReader {
             metadata: ClusterMetadata::new(settings, topic),
             topic: topic.to_owned(),
             run,
-            options: settings.manners.clone(),
+            options: settings.options.clone(),
             positions: from.iter().map(|(p, at)| (*p, position(*at))).collect(),
             flights: FuturesUnordered::new(),
             busy: BTreeSet::new(),
@@ -134,7 +133,7 @@ impl OwnReader {
             fetch_timeout: REQUEST_TIMEOUT,
             format: settings.record_format(),
             // Unless it is fenced, a deposed leader may rightly call an offset out of range.
-            oldest_version: match settings.manners.reset {
+            oldest_version: match settings.options.reset {
                 OffsetReset::Error => settings.oldest_versions().1,
                 _ => fetching::WITH_DIVERGING_EPOCH,
             },
@@ -484,6 +483,7 @@ fn deliver(
         let fields = record.record.borrowed();
         received.bytes += format.payload_of(&fields).map_or(0, <[u8]>::len) as u64;
         received.records.push(Polled {
+            is_foreign: false,
             partition,
             offset: record.offset,
             value: format.identify(&fields, run, partition),

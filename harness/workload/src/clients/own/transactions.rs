@@ -110,13 +110,13 @@ impl OwnTransactions {
         id: (&str, TransactionVersion),
         topic: &str,
     ) -> Result<Self, TransactionError> {
-        let within = settings.manners.answer_within.max(RESPONSE_WITHIN_AT_LEAST);
+        let within = settings.options.answer_within.max(RESPONSE_WITHIN_AT_LEAST);
         let errors = ErrorLog::of(settings).with("transactional-id", json!(id.0));
         let mut session = Session {
             coordinator: TransactionCoordinator::new(&settings.bootstrap, id, topic, within)
                 .on_error(errors.into_listener())
-                .in_run(&settings.manners.limits)
-                .of_client(settings.who.client)
+                .in_run(&settings.options.limits)
+                .of_client(settings.identity.client)
                 .with_versions(settings.versions()),
             identity: (-1, -1),
             transaction_timeout: settings.transaction_timeout(),

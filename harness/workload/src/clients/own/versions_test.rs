@@ -332,10 +332,10 @@ async fn produce(broker: &StandIn) {
         delivery_timeout: WITHIN,
         tuning: Vec::new(),
         library: Library::Own,
-        manners: ClientOptions::default(),
-        who: ClientIdentity::default(),
+        options: ClientOptions::default(),
+        identity: ClientIdentity::default(),
     };
-    settings.manners.limits = broker.limits.clone();
+    settings.options.limits = broker.limits.clone();
     if let Some(seed) = broker.seed {
         settings.use_random_versions(seed, false);
     }

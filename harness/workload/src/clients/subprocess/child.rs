@@ -21,7 +21,6 @@ use super::protocol::{
 use crate::clients::{BatchProducer, Features, GroupReader, LogReader, Outgoing, TransactionError};
 
 /// Executes commands from standard input, and responds on standard output.
-#[must_use]
 pub fn serve() -> Exit {
     // Input and output fail only if the harness is gone.
     respond_to_commands().unwrap_or(Exit::Internal)
@@ -177,7 +176,7 @@ impl Hosted {
         }
         let mut settings = config::for_librdkafka(&creation.config);
         let verbatim: Arc<Verbatim> = self.verbatim.get_or_insert_default().clone();
-        settings.manners.records = Some(verbatim);
+        settings.options.records = Some(verbatim);
         Ok(InternalCreation { settings, run: 0 })
     }
 

@@ -118,8 +118,8 @@ pub fn for_librdkafka(config: &Config) -> ClientSettings {
         delivery_timeout: Duration::from_millis(timeout.unwrap_or(30_000)),
         tuning,
         library: Library::Librdkafka,
-        manners: ClientOptions::default(),
-        who: ClientIdentity::default(),
+        options: ClientOptions::default(),
+        identity: ClientIdentity::default(),
     }
 }
 

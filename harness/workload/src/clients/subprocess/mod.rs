@@ -15,15 +15,9 @@ mod protocol;
 mod slot;
 mod work;
 
-pub use child::{serve, serve as obey_orders};
+pub use child::serve;
 pub use connection::announced_features;
 pub(super) use outcomes::killed;
 pub use parent::SubprocessClient;
 pub use slot::{ClientSlot, ClientSlots, SlotOccupant};
 pub(crate) use work::Work;
-
-#[doc(hidden)]
-#[deprecated = "renamed to the name that it stands for"]
-pub use {
-    ClientSlot as Place, ClientSlots as Places, SlotOccupant as Tenant, SubprocessClient as Apart,
-};

@@ -106,7 +106,7 @@ impl SubprocessClient {
         settings: &ClientSettings,
         run: u64,
     ) -> Result<Self, String> {
-        let connection = slot.connect(&settings.manners.limits);
+        let connection = slot.connect(&settings.options.limits);
         Ok(Self {
             slot: slot.clone(),
             connection: connection.map_err(|why| format!("a client's process {why}"))?,
@@ -153,7 +153,6 @@ impl SubprocessClient {
     }
 
     /// Whether it was killed during an operation.
-    #[must_use]
     pub fn is_gone(&self) -> bool {
         self.connection.is_gone()
     }
@@ -170,7 +169,7 @@ impl SubprocessClient {
                 partition: message.partition,
                 value: message.value,
             };
-            let now = broker::clock::unix_millis();
+            let now = broker_runtime::clock::unix_millis();
             let record = self.format.record(identity, message.bytes, now);
             JsonRecord::new(message.partition, &record.borrowed())
         };

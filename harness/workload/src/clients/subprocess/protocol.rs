@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use harness_base::record::Record;
-use harness_security::secrets;
+use harness_base::secrets;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::clients::outcome::{code_name, code_of};

@@ -12,7 +12,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use nemesis_core::{ApplicationControl, Blow, Client, Clientele, Struck};
+use nemesis_core::{ApplicationControl, Client, ClientControl, ClientFault, FaultedClient};
 use nix::sys::signal::Signal;
 use tokio::time::{Instant, sleep};
 
@@ -68,13 +68,11 @@ pub struct SlotOccupant {
 }
 
 impl SlotOccupant {
-    #[must_use]
     pub fn slot(&self) -> Arc<ClientSlot> {
         self.slot.clone()
     }
 
     /// A flag that is set when this occupant is replaced.
-    #[must_use]
     pub fn retired(&self) -> Arc<AtomicBool> {
         self.retired.clone()
     }
@@ -121,7 +119,6 @@ impl ClientSlot {
     }
 
     /// Waits until the slot is vacant, and occupies it; `None` if the slot is closed.
-    #[must_use]
     pub fn next_occupant(self: &Arc<Self>) -> Option<SlotOccupant> {
         let waiting = |state: &mut SlotState| !state.vacant && !state.closed;
         let mut state = self
@@ -260,7 +257,6 @@ pub struct ClientSlots {
 
 impl ClientSlots {
     /// Subprocesses will run `program`, the harness's executable.
-    #[must_use]
     pub fn new(program: impl Into<PathBuf>) -> Self {
         let host = Host {
             program: program.into(),
@@ -329,7 +325,7 @@ async fn pause_in_flight(slot: &ClientSlot, after_ms: u32) -> io::Result<Option<
 }
 
 #[async_trait]
-impl Clientele for ClientSlots {
+impl ClientControl for ClientSlots {
     fn startup_time(&self) -> Duration {
         self.host.startup_time.get().copied().unwrap_or_default()
     }
@@ -342,7 +338,7 @@ impl Clientele for ClientSlots {
         &self,
         tag: &str,
         client: Client,
-        blow: Blow,
+        blow: ClientFault,
         after_ms: u32,
     ) -> Result<bool, String> {
         let Some((client, slot)) = self.slot_of(client) else {
@@ -362,11 +358,11 @@ impl Clientele for ClientSlots {
         };
         self.note(tag, hit);
         match blow {
-            Blow::Crash => {
+            ClientFault::Crash => {
                 work.kill().map_err(refused)?;
                 work.process.wait().await;
             }
-            Blow::Freeze => slot.vacate(),
+            ClientFault::Freeze => slot.vacate(),
         }
         Ok(true)
     }
@@ -379,29 +375,14 @@ impl Clientele for ClientSlots {
         released.map_err(|error| format!("{} cannot be resumed: {error}", hit.client))
     }
 
-    async fn struck(&self, tag: &str) -> Option<Struck> {
+    async fn struck(&self, tag: &str) -> Option<FaultedClient> {
         let hit = self.hit(tag)?;
         let successes = hit.slot.state().successes;
-        Some(Struck {
+        Some(FaultedClient {
             client: hit.client,
             state: signals::state_of(&hit.work.process),
             answered: hit.work.has_ended(hit.operation),
             successes: successes.saturating_sub(hit.successes),
         })
-    }
-}
-
-impl ClientSlot {
-    #[doc(hidden)]
-    #[deprecated = "renamed to `next_occupant`"]
-    pub fn next_tenant(self: &Arc<Self>) -> Option<SlotOccupant> {
-        self.next_occupant()
-    }
-}
-impl SlotOccupant {
-    #[doc(hidden)]
-    #[deprecated = "renamed to `slot`"]
-    pub fn place(&self) -> Arc<ClientSlot> {
-        self.slot()
     }
 }

@@ -187,7 +187,7 @@ impl Pipeline {
         let mut idle = Idle::default();
         let mut codec_starts = Vec::new();
         if let Some((clients, inputs)) = input.as_mut().zip(inputs) {
-            clients.settings.manners.records = Some(inputs.clone());
+            clients.settings.options.records = Some(inputs.clone());
             let mut clients = clients.clone();
             // The application must have work while its own requests fail.
             let spared = ("client.id".to_owned(), SPARED_CLIENT.to_owned());

@@ -3,7 +3,7 @@
 use checker_base::text::{clip, visible};
 use harness_base::payload::first_number;
 use harness_base::record::Record;
-use harness_security::secrets;
+use harness_base::secrets;
 use regex_lite::Regex;
 use serde_json::Value as Json;
 
@@ -25,7 +25,8 @@ pub(in crate::workloads) enum Part {
 }
 
 /// A part of a record, then optionally a JSON pointer into that, and then a pattern.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, serde::Deserialize)]
+#[serde(try_from = "super::document::PlaceTable")]
 pub(in crate::workloads) struct IdPlace {
     pub part: Part,
     pub pointer: Option<String>,

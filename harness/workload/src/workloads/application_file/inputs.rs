@@ -6,8 +6,8 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex};
 
 use harness_base::record::{Described, Record};
+use harness_base::source::Parsed;
 use harness_base::source::SourceError;
-use harness_base::table::Parsed;
 use harness_base::template::Template;
 use harness_base::threads::lock;
 
@@ -157,7 +157,7 @@ impl Inputs {
         encode: impl FnOnce(&mut [Record]) -> Result<(), String>,
     ) -> Result<Vec<NewInput>, String> {
         let next = self.first + lock(&self.made).partitions.len() as i64;
-        let now = broker::clock::unix_millis();
+        let now = broker_runtime::clock::unix_millis();
         let numbers = next..next + size as i64;
         let rendered = rendering::batch(&self.file, numbers, now, &mut lock(&self.lookahead));
         let rendered = rendered.map_err(|error| in_one_line(&error))?;
@@ -245,7 +245,7 @@ impl Inputs {
 
     /// An input for a message, or the first one. Its `timestamp` is the present one.
     pub fn quote(&self, number: Option<i64>) -> String {
-        let now = broker::clock::unix_millis();
+        let now = broker_runtime::clock::unix_millis();
         let input = rendering::one(&self.file, number.unwrap_or(self.first), now);
         input.map_or_else(|error| error.what, |it| ids::quote(&it.record.borrowed()))
     }

@@ -4,32 +4,16 @@ use std::ops::Deref;
 
 use checker_history::application::{AT_LEAST_ONCE, Aggregate, Destination, EXACTLY_ONCE};
 use harness_base::record::Record;
-use harness_base::source::SourceError;
-use harness_base::table::{Parsed, Table, Value};
+use harness_base::source::{self, Parsed, Text};
 use harness_base::template::Template;
+use toml::Spanned;
 
 use super::Input;
-use super::entries::{command, condition, excludes, expression, one_of, place, section, topics};
+use super::document::{
+    Document, Guarantee, OutputTable, command, condition, excludes, expression, first_of, given,
+    list_of, value_of,
+};
 use super::ids::{IdPlace, Part};
-
-const KEYS: [&str; 16] = [
-    "topic",
-    "list",
-    "list-in",
-    "id",
-    "when",
-    "guarantee",
-    "in-order",
-    "partitioned-by-key",
-    "decode",
-    "count",
-    "sum",
-    "group-by",
-    "key",
-    "total",
-    "latest",
-    "deletes",
-];
 
 /// There is always at least one.
 #[derive(Debug)]
@@ -85,60 +69,67 @@ impl Deref for Outputs {
 }
 
 impl Outputs {
-    pub(super) fn read(top: &Table<'_>, input: &Input) -> Parsed<Self> {
-        let Some(value) = top.entries.get("output") else {
-            let mut output = Output {
-                id: input.id.clone().unwrap_or_default(),
-                ..Output::default()
-            };
-            output.destination.partitioned_by_key =
-                switch(top, "partitioned-by-key")? == Some(true);
-            return Ok(Self(vec![output]));
-        };
-        let tables = match value.get_ref().as_array() {
-            Some(tables) if !tables.is_empty() => &tables[..],
-            _ => std::slice::from_ref(value),
-        };
+    pub(super) fn read(file: &Text<'_>, top: &mut Document, input: &Input) -> Parsed<Self> {
+        let plain = || vec![Spanned::new(0..0, OutputTable::default())];
+        let at = top.output.as_ref().map_or(0..0, Spanned::span);
+        let tables = top.output.take().map_or_else(plain, source::items);
+        if tables.is_empty() {
+            return Err(file.error_at(at, "expected a table such as [output]"));
+        }
+        let are_several = tables.len() > 1;
         let mut outputs: Vec<Output> = Vec::new();
-        for value in tables {
-            let table = section(top, value, "[output]", &KEYS)?;
-            let output = Output::read(&table, top, input)?;
+        for table in tables {
+            let topic = table.get_ref().topic.as_ref();
+            let at = topic.map_or(table.span(), Spanned::span);
+            let output = Output::read(file, table.into_inner(), top, input)?;
             let own = &output.destination.topics;
-            if tables.len() > 1 && own.is_empty() && output.list.is_none() {
-                let why = "each of several outputs needs a `topic` or a `list`";
-                return Err(mistake(&table, "topic", why));
-            }
             let mut earlier = outputs.iter().flat_map(|output| &output.destination.topics);
-            if let Some(topic) = earlier.find(|topic| own.contains(topic)) {
-                let why = format!("topic {topic} belongs to an earlier output; name it only once");
-                return Err(mistake(&table, "topic", &why));
-            }
-            outputs.push(output);
+            let why = if are_several && own.is_empty() && output.list.is_none() {
+                "each of several outputs needs a `topic` or a `list`".to_owned()
+            } else if input
+                .topic
+                .as_ref()
+                .is_some_and(|topic| own.contains(topic))
+            {
+                "this is the input topic; name the one that the application writes".to_owned()
+            } else if let Some(topic) = earlier.find(|topic| own.contains(topic)) {
+                format!("topic {topic} belongs to an earlier output; name it only once")
+            } else if output.destination.aggregate.is_some() && own.len() > 1 {
+                "the totals must be in one topic; give each topic its own [[output]]".to_owned()
+            } else {
+                outputs.push(output);
+                continue;
+            };
+            return Err(file.error_at(at, why));
         }
         Ok(Self(outputs))
     }
 }
 
 impl Output {
-    fn read(table: &Table<'_>, top: &Table<'_>, input: &Input) -> Parsed<Self> {
-        let of_topics = ["topic", "decode", "partitioned-by-key"];
-        excludes(table, "list", &of_topics, "a sink lists its outputs")?;
-        let keeps_latest = Self::is_latest(table, input)?;
+    fn read(file: &Text<'_>, table: OutputTable, top: &Document, input: &Input) -> Parsed<Self> {
+        let of_topics = given!(table: topic, decode, partitioned_by_key);
+        excludes(
+            file,
+            &given!(table: list),
+            &of_topics,
+            "a sink lists its outputs",
+        )?;
+        let keeps_latest = Self::is_latest(file, &table, input)?;
         let mut output = Self {
             destination: Destination::default(),
-            id: place(table, "id")?.or(input.id.clone()).unwrap_or_default(),
-            list: command(table, "list")?,
-            list_in: table.get("list-in", |value| table.string(value).map(str::to_owned))?,
-            when: condition(table, "when")?,
-            decode: command(table, "decode")?,
-            aggregation: Aggregation::read(table)?,
-            deletes: condition(table, "deletes")?,
+            id: value_of(&table.id).or(input.id.clone()).unwrap_or_default(),
+            list: command(file, &table.list)?,
+            list_in: value_of(&table.list_in),
+            when: condition(file, &table.when)?,
+            decode: command(file, &table.decode)?,
+            aggregation: Aggregation::read(file, &table)?,
+            deletes: condition(file, &table.deletes)?,
         };
-        let mut guarantee = one_of(table, "guarantee", [AT_LEAST_ONCE, EXACTLY_ONCE])?;
-        let by_key = switch(table, "partitioned-by-key")?.or(switch(top, "partitioned-by-key")?);
+        let mut guarantee = value_of(&table.guarantee).map(Guarantee::name);
+        let by_key = value_of(&table.partitioned_by_key).unwrap_or(top.partitioned_by_key);
         let destination = &mut output.destination;
-        destination.topics = topics(table, "topic")?;
-        destination.in_order = switch(table, "in-order")?;
+        destination.in_order = value_of(&table.in_order);
         if let Some(aggregation) = &output.aggregation {
             guarantee.get_or_insert(EXACTLY_ONCE);
             destination.aggregate = Some(aggregation.kind());
@@ -148,35 +139,33 @@ impl Output {
             destination.in_order = Some(false);
             destination.aggregate = Some(Aggregate::Latest);
         } else {
-            destination.partitioned_by_key = by_key == Some(true) && output.list.is_none();
+            destination.partitioned_by_key = by_key && output.list.is_none();
         }
         destination.guarantee = guarantee.map(str::to_owned);
-        output.check_against(input, table, top)?;
+        output.check_against(file, &table, top, input)?;
+        output.destination.topics = list_of(table.topic).map(|topic| topic.0).collect();
         Ok(output)
     }
 
     /// Reads the key `latest`, and refuses what does not go with it.
-    fn is_latest(table: &Table<'_>, input: &Input) -> Parsed<bool> {
-        if switch(table, "latest")? != Some(true) {
-            return match first_of(table, &["deletes"]) {
-                Some(key) => Err(mistake(table, key, "`deletes` needs `latest = true`")),
+    fn is_latest(file: &Text<'_>, table: &OutputTable, input: &Input) -> Parsed<bool> {
+        let Some(latest) = table.latest.as_ref().filter(|latest| *latest.get_ref()) else {
+            return match &table.deletes {
+                Some(key) => Err(file.error_at(key.span(), "`deletes` needs `latest = true`")),
                 None => Ok(false),
             };
-        }
-        let of_totals = ["count", "sum", "group-by", "key", "total"];
+        };
+        let own = given!(table: latest);
+        let of_totals = given!(table: count, sum, group_by, key, total);
         excludes(
-            table,
-            "latest",
+            file,
+            &own,
             &of_totals,
             "the listed id tells the key and the value",
         )?;
-        excludes(
-            table,
-            "latest",
-            &["in-order", "guarantee"],
-            "only final values are checked",
-        )?;
-        let why = if !table.entries.contains_key("list") {
+        let of_records = given!(table: in_order, guarantee);
+        excludes(file, &own, &of_records, "only final values are checked")?;
+        let why = if table.list.is_none() {
             "`latest` describes a sink; add a `list` command that prints the id of each key's value"
         } else if input.key.is_none() && input.list.is_none() {
             "`latest` needs inputs with keys; add to [input] a key such as \
@@ -184,7 +173,7 @@ impl Output {
         } else {
             return Ok(true);
         };
-        Err(mistake(table, "latest", why))
+        Err(file.error_at(latest.span(), why))
     }
 
     /// Whether it is a sink that keeps only each key's latest value.
@@ -193,47 +182,39 @@ impl Output {
     }
 
     /// Refuses what cannot be checked with such an input.
-    fn check_against(&self, input: &Input, table: &Table<'_>, top: &Table<'_>) -> Parsed<()> {
-        let topics = &self.destination.topics;
-        if input
-            .topic
-            .as_ref()
-            .is_some_and(|topic| topics.contains(topic))
-        {
-            let why = "this is the input topic; name the one that the application writes";
-            return Err(mistake(table, "topic", why));
+    fn check_against(
+        &self,
+        file: &Text<'_>,
+        table: &OutputTable,
+        top: &Document,
+        input: &Input,
+    ) -> Parsed<()> {
+        if let (Some(service), None) = (&table.list_in, &table.list) {
+            return Err(file.error_at(service.span(), "`list-in` needs a `list` command"));
         }
-        if self.list_in.is_some() && self.list.is_none() {
-            return Err(mistake(
-                table,
-                "list-in",
-                "`list-in` needs a `list` command",
-            ));
-        }
-        if input.list.is_some() && self.list.is_some() {
+        if let (Some(list), Some(_)) = (&table.list, &input.list) {
             let why = "both sides have a `list`; give one of them a `topic`";
-            return Err(mistake(table, "list", why));
+            return Err(file.error_at(list.span(), why));
         }
-        if let Some(key) =
-            first_of(table, &["when", "count", "sum"]).filter(|_| input.list.is_some())
+        if let (Some((key, at)), Some(_)) =
+            (first_of(&given!(table: when, count, sum)), &input.list)
         {
             let why = format!("`{key}` needs an input topic, and a source has none; remove it");
-            return Err(mistake(table, key, &why));
+            return Err(file.error_at(at, why));
         }
-        let Some(aggregate) = self.destination.aggregate else {
+        let aggregate = self.destination.aggregate;
+        let Some((_, at)) = aggregate.and(first_of(&given!(table: count, sum, latest))) else {
             return Ok(());
         };
         let why = if input.starts_at_latest {
             "a final value must cover every input; remove `auto-offset-reset`, and let the application \
              start at the earliest offset"
-        } else if switch(top, "allow-existing")? == Some(true) {
+        } else if top.allow_existing {
             "each key must begin without a value; remove `allow-existing`, and use fresh topics"
-        } else if topics.len() > 1 {
-            "the totals must be in one topic; give each topic its own [[output]]"
         } else {
             return Ok(());
         };
-        Err(mistake(table, aggregate.name(), why))
+        Err(file.error_at(at, why))
     }
 
     /// Its topics in a run whose main topic is `stem`.
@@ -262,29 +243,28 @@ impl Output {
 }
 
 impl Aggregation {
-    fn read(table: &Table<'_>) -> Parsed<Option<Self>> {
-        let amount = expression(table, "sum")?;
-        if switch(table, "count")? != Some(true) && amount.is_none() {
-            let Some(key) = first_of(table, &["group-by", "key", "total"]) else {
+    fn read(file: &Text<'_>, table: &OutputTable) -> Parsed<Option<Self>> {
+        let amount = expression(file, &table.sum)?;
+        if value_of(&table.count) != Some(true) && amount.is_none() {
+            let Some((key, at)) = first_of(&given!(table: group_by, key, total)) else {
                 return Ok(None);
             };
             let why = format!("`{key}` describes an aggregation; add `count = true` or `sum`");
-            return Err(mistake(table, key, &why));
+            return Err(file.error_at(at, why));
         }
-        excludes(table, "count", &["sum"], "an output has one total")?;
-        for key in ["count", "sum"] {
-            let of_records = ["id", "in-order", "partitioned-by-key"];
-            excludes(table, key, &of_records, "only final values are checked")?;
-        }
+        let totals = given!(table: count, sum);
+        excludes(file, &totals[..1], &totals[1..], "an output has one total")?;
+        let of_records = given!(table: id, in_order, partitioned_by_key);
+        excludes(file, &totals, &of_records, "only final values are checked")?;
         let own_key = IdPlace {
             part: Part::Key,
             ..IdPlace::default()
         };
         Ok(Some(Self {
             amount,
-            group_by: expression(table, "group-by")?,
-            key: place(table, "key")?.unwrap_or(own_key),
-            total: place(table, "total")?.unwrap_or_default(),
+            group_by: expression(file, &table.group_by)?,
+            key: value_of(&table.key).unwrap_or(own_key),
+            total: value_of(&table.total).unwrap_or_default(),
         }))
     }
 
@@ -317,21 +297,4 @@ impl Aggregation {
         let key = find(&self.key, key)?;
         value.is_finite().then_some(Total { key, value })
     }
-}
-
-fn switch(table: &Table<'_>, key: &str) -> Parsed<Option<bool>> {
-    table.get(key, |value| table.switch(value))
-}
-
-/// The first of these keys that the table has.
-fn first_of(table: &Table<'_>, keys: &[&'static str]) -> Option<&'static str> {
-    keys.iter()
-        .copied()
-        .find(|key| table.entries.contains_key(*key))
-}
-
-/// An error at this key, or at the table if it lacks the key.
-fn mistake(table: &Table<'_>, key: &str, why: &str) -> SourceError {
-    let at = table.entries.get(key).map_or(table.at.clone(), Value::span);
-    table.file.error_at(at, why)
 }

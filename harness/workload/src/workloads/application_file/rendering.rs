@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use checker_history::application::ABSENT;
 use harness_base::record::Record;
-use harness_base::table::Parsed;
+use harness_base::source::Parsed;
 use harness_base::template::{self, OUTPUT_MIB_MAX, Template, Value};
 use serde_json::{Value as Json, json};
 

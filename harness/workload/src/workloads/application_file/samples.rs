@@ -2,15 +2,14 @@
 
 use std::path::Path;
 
+use harness_base::source::Parsed;
 use harness_base::source::Text;
-use harness_base::table::Parsed;
 
 use super::ids::{IdPlace, Part};
 use super::json_spans;
 
 /// The items of a JSON list, or one JSON object, or else the lines.
 pub(super) fn parse(path: &Path, text: &str, id: Option<&IdPlace>) -> Parsed<Vec<String>> {
-    let text = text.trim_start_matches('\u{feff}');
     let id = id.filter(|id| id.part == Part::Value);
     let mut samples = match json_spans::find(text, "").map(|whole| &text[whole]) {
         Some(list) if list.starts_with('[') => json_spans::items(list),

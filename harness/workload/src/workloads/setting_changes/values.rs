@@ -3,7 +3,6 @@
 
 /// A group of topic settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum SettingKind {
     Batches,
     Segments,
@@ -22,7 +21,6 @@ impl SettingKind {
     ];
 
     /// Its name in `--change-settings`.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Batches => "batches",

@@ -147,7 +147,7 @@ impl Launcher {
         let arguments = Vec::from_iter(common.iter().chain(arguments).map(|it| (*it).to_owned()));
         let began = Instant::now();
         let (instance, output) = self.client.program.start_piped(&arguments, &[])?;
-        let slot = clients.settings.who.place.clone();
+        let slot = clients.settings.identity.slot.clone();
         self.client.started(None);
         let start = clients.limits().start();
         self.client.health().launched(start);

@@ -90,6 +90,7 @@ fn record(report: &Report) -> Option<Polled> {
     );
     let value = payload::decode(text.as_bytes(), VERIFIABLE, partition);
     Some(Polled {
+        is_foreign: false,
         partition,
         offset: report.offset?,
         value: value.map_err(|why| why.to_string()),

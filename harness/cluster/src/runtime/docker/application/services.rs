@@ -11,7 +11,7 @@ use futures_util::future::try_join_all;
 use harness_base::limits::Limits;
 use nemesis_core::agent::counters::ProcessCounters;
 use nemesis_core::agent::sidecar::Survey;
-use nemesis_core::agent::{AgentCommand, AgentReply, AgentRequest};
+use nemesis_core::agent::{AgentCommand, AgentReply};
 use nemesis_core::cluster::ProcessCommand;
 use nemesis_core::{
     Cluster, ClusterError, Listener, NodeId, NodeState, Ports, Service, TimeLimits,
@@ -138,15 +138,7 @@ impl Cluster for Services {
     async fn agent(
         &self,
         node: NodeId,
-        command: &AgentCommand,
-    ) -> Result<AgentReply, ClusterError> {
-        self.agent_request(node, &command.clone().into()).await
-    }
-
-    async fn agent_request(
-        &self,
-        node: NodeId,
-        request: &AgentRequest,
+        request: &AgentCommand,
     ) -> Result<AgentReply, ClusterError> {
         let reply = self.agents.execute(node, request).await;
         reply.map_err(|why| refused(format!("the agent's `{}`", request.name()), node, why))

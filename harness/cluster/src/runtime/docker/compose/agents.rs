@@ -18,7 +18,7 @@ use bollard::models::{ContainerInspectResponse, EndpointSettings};
 use futures_util::future::{join_all, try_join_all};
 use nemesis_core::NodeId;
 use nemesis_core::agent::counters::ProcessCounters;
-use nemesis_core::agent::{AgentCommand, AgentReply, AgentRequest};
+use nemesis_core::agent::{AgentCommand, AgentReply};
 use nemesis_core::cluster::ProcessCommand;
 use tokio::sync::Mutex;
 
@@ -109,22 +109,19 @@ impl Agents {
     pub async fn execute(
         self: &Arc<Self>,
         id: NodeId,
-        request: &AgentRequest,
+        request: &AgentCommand,
     ) -> Result<AgentReply, String> {
-        let (node, command) = (self.node(id)?, request.command());
+        let node = self.node(id)?;
         let mut attempts = 0;
         loop {
             // A probe needs something at the other end. A power loss must not wait for that.
-            let is_probe = matches!(
-                command,
-                Some(AgentCommand::Probe(_) | AgentCommand::Flood(_))
-            );
+            let is_probe = matches!(request, AgentCommand::Probe(_) | AgentCommand::Flood(_));
             match is_probe || !self.in_use.load(Ordering::Relaxed) {
                 true => self.attach().await?,
                 false => self.refresh(node).await?,
             }
             let mut state = node.state.lock().await;
-            command.inspect(|command| remember(&mut state.rules, command));
+            remember(&mut state.rules, request);
             let name = state.agent.as_ref().map(|agent| agent.name.clone());
             let name = name.ok_or(format!("container {} keeps restarting", node.container))?;
             // Only commands that change rules must not overlap the replacement of the agent.
@@ -147,15 +144,12 @@ impl Agents {
         &self,
         node: &Node,
         agent: &str,
-        request: &AgentRequest,
+        request: &AgentCommand,
     ) -> Result<AgentReply, String> {
-        let Some(command) = request.command() else {
-            return self.launcher.execute(agent, request).await;
-        };
         let book = lock(&self.book).clone();
-        let translated = book.translate(node.address, command).into();
+        let translated = book.translate(node.address, request);
         let mut response = self.launcher.execute(agent, &translated).await?;
-        if let AgentCommand::Probe(probe) = command {
+        if let AgentCommand::Probe(probe) = request {
             response.probes = book.results(node.address, &probe.to, response.probes);
         }
         Ok(response)

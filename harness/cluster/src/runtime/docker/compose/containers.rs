@@ -8,7 +8,7 @@ use bollard::Docker;
 use bollard::models::{ContainerSummary, EndpointSettings};
 use bollard::query_parameters::{ListContainersOptionsBuilder, LogsOptionsBuilder};
 use futures_util::StreamExt as _;
-use harness_security::secrets;
+use harness_base::secrets;
 use nemesis_core::NodeState;
 use nemesis_core::cluster::ProcessCommand;
 

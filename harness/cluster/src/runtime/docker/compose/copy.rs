@@ -15,8 +15,9 @@ use bollard::models::{ContainerUpdateBody, RestartPolicy, RestartPolicyNameEnum}
 use bollard::query_parameters::ListNetworksOptions;
 use harness_base::interrupt::{self, ChildKind};
 use harness_base::limits::Limits;
+use harness_base::secrets;
 use harness_base::source;
-use harness_security::{Connector, secrets};
+use harness_security::Connector;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use serde_json::Value as Json;

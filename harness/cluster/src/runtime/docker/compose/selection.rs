@@ -28,7 +28,7 @@ pub fn variable(name: &str, file: &Path) -> Result<Option<String>, String> {
 
 /// The last value of a variable in the text of a `.env` file.
 fn assigned<'t>(name: &str, text: &'t str) -> Option<&'t str> {
-    let lines = text.trim_start_matches('\u{feff}').lines();
+    let lines = text.lines();
     let value = lines.rev().find_map(|line| {
         let (key, value) = line.split_once(['=', ':'])?;
         (key.trim().trim_start_matches("export ").trim() == name).then_some(value)
@@ -121,7 +121,7 @@ mod tests {
     fn an_env_file_is_read_as_people_save_it() {
         for text in [
             "N=a",
-            "\u{feff}N=a\r\n",
+            "N=a\r\n",
             "export N = \"a\" # why",
             "N: 'a'",
             "N=b\nN=a\n#N=c\nNN=d",

@@ -14,7 +14,7 @@ use std::time::Duration;
 use futures_util::future::{join_all, try_join_all};
 use nemesis_core::NodeId;
 use nemesis_core::agent::serve::{self, Greeting, LEASE};
-use nemesis_core::agent::{AgentReply, AgentRequest};
+use nemesis_core::agent::{AgentCommand, AgentReply};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
@@ -186,7 +186,7 @@ impl Agents {
         Ok(())
     }
 
-    pub async fn send(&self, node: NodeId, request: &AgentRequest) -> Result<AgentReply, String> {
+    pub async fn send(&self, node: NodeId, request: &AgentCommand) -> Result<AgentReply, String> {
         let current = lock(&self.nodes).get(&node).map(|it| it.current.clone());
         let mut current = current.ok_or("this node has no agent")?;
         // After the timeout, the reason is in `current`.

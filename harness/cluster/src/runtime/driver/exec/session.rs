@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use harness_security::secrets;
+use harness_base::secrets;
 use nemesis_core::agent::serve::{HEARTBEAT, Response};
-use nemesis_core::agent::{AgentReply, AgentRequest};
+use nemesis_core::agent::{AgentCommand, AgentReply};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Split};
@@ -99,7 +99,7 @@ impl Session {
         Self { messages, ended }
     }
 
-    pub async fn send(&self, request: &AgentRequest) -> Result<AgentReply, String> {
+    pub async fn send(&self, request: &AgentCommand) -> Result<AgentReply, String> {
         self.send_arguments(request.arguments()).await
     }
 

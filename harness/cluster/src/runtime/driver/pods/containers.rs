@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use harness_base::interrupt::{self, Deferral};
-use nemesis_core::agent::pod::{self, Inspection, ProcessRequest, User, report_of};
+use nemesis_core::agent::pod::{self, Inspection, ProcessRequest, User};
 use nemesis_core::agent::serve::{Greeting, LEASE, PROTOCOL};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -450,7 +450,7 @@ pub async fn ask<T: DeserializeOwned>(
     request: ProcessRequest,
 ) -> Result<T, String> {
     let reply = timeout(START_TIMEOUT, session.send_arguments(request.arguments())).await;
-    report_of(&reply.map_err(|_| "the agent does not respond")??)
+    reply.map_err(|_| "the agent does not respond")??.report()
 }
 
 fn new_name(purpose: &str) -> String {

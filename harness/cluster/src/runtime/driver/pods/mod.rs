@@ -22,7 +22,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use harness_security::Connector;
 use nemesis_core::agent::counters::ProcessCounters;
-use nemesis_core::agent::{AgentReply, AgentRequest};
+use nemesis_core::agent::{AgentCommand, AgentReply};
 use nemesis_core::cluster::ProcessCommand;
 use nemesis_core::journal::Lease;
 use nemesis_core::{ClusterChange, FaultKind, NodeId, NodeState, Service};
@@ -335,7 +335,7 @@ impl Driver for PodDriver {
         true
     }
 
-    async fn agent(&self, node: NodeId, request: &AgentRequest) -> Result<AgentReply, String> {
+    async fn agent(&self, node: NodeId, request: &AgentCommand) -> Result<AgentReply, String> {
         self.attached()?.execute(node, request).await
     }
 

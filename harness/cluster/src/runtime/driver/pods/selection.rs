@@ -51,7 +51,6 @@ const OPTIONAL: [Right; 4] = [CREATE_PODS, PATCH_PODS, GET_SETS, PATCH_SETS];
 
 /// What a driver is opened for, which decides what it may do to the pods.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Purpose {
     /// A dry run, which adds no agent.
     Description,
@@ -64,7 +63,6 @@ pub enum Purpose {
 /// A cluster in Kubernetes, as the user names it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub struct Selection {
     pub namespace: Namespace,
     pub selector: String,
@@ -96,7 +94,6 @@ impl fmt::Display for Selection {
 }
 
 impl Selection {
-    #[must_use]
     pub fn new(namespace: Namespace, selector: String, image: String) -> Self {
         Self {
             namespace,

@@ -16,7 +16,7 @@ mod visibility;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::sim::process::{machine, on_machine};
+use broker_runtime::sim::process::{machine, on_machine};
 use bytes::{Buf as _, Bytes};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::list_offsets_response::ListOffsetsPartitionResponse;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use futures_util::future::{join_all, try_join_all};
 use nemesis_core::NodeId;
 use nemesis_core::agent::counters::{Listeners, ProcessCounters};
-use nemesis_core::agent::{AgentCommand, AgentReply, AgentRequest};
+use nemesis_core::agent::{AgentCommand, AgentReply};
 use tokio::time::{Instant, sleep};
 
 use super::super::containers::Duty;
@@ -196,11 +196,8 @@ impl Attached {
         &self,
         member: &Member,
         agent: &Agent,
-        request: &AgentRequest,
+        request: &AgentCommand,
     ) -> Result<AgentReply, String> {
-        let Some(command) = request.command() else {
-            return agent.session.send(request).await;
-        };
         let entry = |member: &Member| {
             let current = lock(&member.state).address.unwrap_or(member.node.address);
             (
@@ -209,9 +206,9 @@ impl Attached {
             )
         };
         let book = AddressBook(self.members.iter().map(entry).collect());
-        let translated = book.translate(member.node.address, command).into();
+        let translated = book.translate(member.node.address, request);
         let mut reply = agent.session.send(&translated).await?;
-        if let AgentCommand::Probe(probe) = command {
+        if let AgentCommand::Probe(probe) = request {
             reply.probes = book.results(member.node.address, &probe.to, reply.probes);
         }
         Ok(reply)
@@ -222,16 +219,16 @@ impl Attached {
         let member = self.member(id)?;
         let agent = member.current(AgentKind::Process, &lock(&member.state));
         let agent = agent.ok_or("its container has no agent at present")?;
-        let request = AgentRequest::ProcessCounters(Listeners::new(port));
-        ProcessCounters::of_reply(&agent.session.send(&request).await?)
+        let request = AgentCommand::ProcessCounters(Listeners::new(port));
+        agent.session.send(&request).await?.report()
     }
 
     /// Executes a request on a node. A measurement waits until the nodes at both ends have pods.
-    pub async fn execute(&self, id: NodeId, request: &AgentRequest) -> Result<AgentReply, String> {
+    pub async fn execute(&self, id: NodeId, request: &AgentCommand) -> Result<AgentReply, String> {
         let (member, kind) = (self.member(id)?, self.agent_kinds()[0]);
-        let destinations = match request.command() {
-            Some(AgentCommand::Probe(probe)) => probe.to.clone(),
-            Some(AgentCommand::Flood(flood)) => vec![flood.to],
+        let destinations = match request {
+            AgentCommand::Probe(probe) => probe.to.clone(),
+            AgentCommand::Flood(flood) => vec![flood.to],
             _ => Vec::new(),
         };
         if kind == AgentKind::Process && self.is_down(id) {
@@ -250,9 +247,7 @@ impl Attached {
         for _ in 0..ATTEMPTS {
             let agents = try_join_all(involved.iter().map(|member| member.agent(kind))).await?;
             let changing = member.changing_rules.lock().await;
-            if let Some(command) = request.command() {
-                remember(&mut lock(&member.state).rules, command);
-            }
+            remember(&mut lock(&member.state).rules, request);
             let _changing = destinations.is_empty().then_some(changing);
             let reply = self.send(member, &agents[0], request).await;
             let are_unchanged = involved.iter().zip(&agents).all(|(member, before)| {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use harness_security::secrets;
+use harness_base::secrets;
 use nemesis_core::agent::pod::ProcessRequest;
 use nemesis_core::cluster::ProcessCommand;
 use nemesis_core::{NodeId, NodeState};
