@@ -17,7 +17,7 @@ from typing import Any
 
 ROOT = Path(__file__).resolve().parent.parent
 OUTPUT = ROOT / "THIRD-PARTY-LICENSES"
-DENY = ["cargo-deny", "--locked", "--workspace"]
+DENY = ["cargo-deny", "--locked", "--workspace", "--exclude", "xtask"]
 CONFIG = ["--config", "packaging/deny.toml"]
 LICENSE_FILE = re.compile(r"(un)?licen[cs]e|copying|copyright|notice", re.IGNORECASE)
 # Nothing in these folders of a crate is compiled into the programs.

@@ -15,11 +15,11 @@ use broker_config::{BrokerConfig, Voter, check};
 use broker_controller::image::Endpoint;
 
 /// Wrong usage of the command line (`sysexits.h`).
-pub const EXIT_USAGE: i32 = 64;
+pub(crate) const EXIT_USAGE: i32 = 64;
 /// A bug in the broker: an assertion failed.
-pub const EXIT_INTERNAL: i32 = 70;
+pub(crate) const EXIT_INTERNAL: i32 = 70;
 /// The log or another file cannot be opened, read or written.
-pub const EXIT_IO: i32 = 74;
+pub(crate) const EXIT_IO: i32 = 74;
 /// A setting has an invalid value.
 pub const EXIT_CONFIG: i32 = 78;
 
@@ -236,7 +236,7 @@ pub fn command() -> Command {
         )
         .arg(Arg::new("log").long("log").value_name("FILTER").help(
             "What is logged, to stderr: error, warn, info, debug, trace, or directives such as \
-             info,broker_replica=debug [env: RUST_LOG] [default: info,openraft=off]",
+             info,broker::replica=debug [env: RUST_LOG] [default: info,openraft=off]",
         ))
         .subcommand(elect_unclean_command())
         .subcommand(

@@ -2,31 +2,31 @@
 
 use tracing_subscriber::EnvFilter;
 
-/// Maps the module paths that this crate exports, which filters use, to the crates' log targets.
+/// Maps the paths that the manual shows for `--log` to the crates' log targets.
 const TARGETS: &[(&str, &str)] = &[
-    ("broker_api", "broker_api"),
-    ("broker_group", "broker_coordinator"),
-    ("broker_group", "broker_group"),
-    ("broker_runtime::locks", "broker_runtime::locks"),
-    ("broker_log", "broker_log"),
-    ("broker_log::keeper", "broker_log::cleaner"),
-    ("broker_log::replayed", "broker_log::recovered"),
-    ("broker_meta", "broker_meta"),
-    ("broker_net", "broker_net"),
-    ("broker_runtime::contain", "broker_runtime::contain"),
-    ("broker_api::producer_ids", "broker_api::producer_ids"),
-    ("broker_replica", "broker_replica"),
+    ("broker::api", "broker_api"),
+    ("broker::group", "broker_coordinator"),
+    ("broker::group", "broker_group"),
+    ("broker::locks", "broker_runtime::locks"),
+    ("broker::log", "broker_log"),
+    ("broker::log::keeper", "broker_log::cleaner"),
+    ("broker::log::replayed", "broker_log::recovered"),
+    ("broker::meta", "broker_meta"),
+    ("broker::net", "broker_net"),
+    ("broker::net::contain", "broker_runtime::contain"),
+    ("broker::producer::ids", "broker_api::producer_ids"),
+    ("broker::replica", "broker_replica"),
     (
-        "broker_replica::actor::mending",
+        "broker::replica::actor::mending",
         "broker_replica::actor::repair",
     ),
-    ("broker_replica::manager", "broker_replica::incarnation"),
-    ("broker_storage", "broker_storage"),
+    ("broker::replica::manager", "broker_replica::incarnation"),
+    ("broker::storage", "broker_storage"),
 ];
 
 pub(crate) fn start(filter: &str) -> Result<(), String> {
     let filter = EnvFilter::try_new(with_crates(filter)).map_err(|error| {
-        format!("--log: {filter:?} is not a filter such as info or broker_replica=debug: {error}")
+        format!("--log: {filter:?} is not a filter such as info or broker::replica=debug: {error}")
     })?;
     tracing_subscriber::fmt()
         .with_env_filter(filter)
@@ -56,7 +56,7 @@ mod tests {
 
     #[test]
     fn a_filter_reaches_the_crate_behind_a_module() {
-        let filter = with_crates("warn,broker=info,broker_replica::actor=debug");
+        let filter = with_crates("warn,broker=info,broker::replica::actor=debug");
         let lines = tracing_subscriber::fmt().with_env_filter(filter).finish();
         tracing::subscriber::with_default(lines, || {
             assert!(enabled!(target: "broker_replica::actor", Level::DEBUG));

@@ -70,7 +70,7 @@ const UNLIMITED: usize = i32::MAX as usize;
 
 /// Lowers the connection limit to fit `open_files`, so that the log never runs out of file
 /// descriptors. Returns a warning if it did, unless no limit was wanted.
-pub fn fit_connections(config: &mut BrokerConfig, open_files: usize) -> Option<String> {
+pub(crate) fn fit_connections(config: &mut BrokerConfig, open_files: usize) -> Option<String> {
     let others = REPLICATION_CONNECTIONS + OTHER_FILES;
     let room = open_files.saturating_sub(others).max(CONNECTIONS_MIN);
     if config.max_connections <= room {

@@ -5,7 +5,7 @@
 //! | draw faults from a seed | [`ScheduleSpec`], [`FaultKind`], [`Schedule::generate`] |
 //! | write faults yourself | [`Action`], [`Target`], [`Fault::new`], [`Schedule::new`] |
 //! | ask what a kind needs | [`FaultKind::capabilities`], [`Layout`] |
-//! | connect your cluster | implement [`Cluster`] and [`Roles`], as `examples/own_cluster.rs` does |
+//! | connect your cluster | implement [`Cluster`] and [`Roles`], as in `examples/own_cluster.rs` |
 //! | run a schedule | [`Executor`], [`Observer`], [`Execution`] |
 //! | inject and heal faults one by one | [`ManualFaults`] |
 //!

@@ -1,5 +1,5 @@
-//! `cargo xtask power-loss`: simulates one, two or all of three brokers losing power at once, in both
-//! durability modes, and tabulates what survives.
+//! `cargo xtask power-loss`: simulates one, two or all of three brokers losing power at once, in
+//! both durability modes, and tabulates what survives.
 //!
 //! A power loss discards every unsynced write (in half of the cases, torn parts of them remain).
 //! Producers use acks=all. If the durability mode guarantees no loss, any loss is a bug. Otherwise

@@ -39,7 +39,7 @@ enum Others {
 }
 
 /// Handles IncrementalAlterConfigs.
-pub fn handle_incremental(
+pub(crate) fn handle_incremental(
     ctx: &Arc<Context>,
     version: i16,
     request: IncrementalAlterConfigsRequest,

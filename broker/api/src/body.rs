@@ -60,7 +60,7 @@ impl From<Bytes> for Body {
 ///
 /// # Errors
 /// When `message` cannot be expressed in `version`.
-pub fn encode_sharing<M: Encodable>(
+pub(crate) fn encode_sharing<M: Encodable>(
     message: &M,
     version: i16,
     shared: &[Bytes],

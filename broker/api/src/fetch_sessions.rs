@@ -51,12 +51,12 @@ pub(crate) struct Session {
 
 impl Session {
     /// Whether the response may omit partitions.
-    pub fn is_incremental(&self) -> bool {
+    pub(crate) fn is_incremental(&self) -> bool {
         self.epoch > 0
     }
 
     /// Forgets which partitions are idle if `routing` is new, since they may have other actors.
-    pub fn use_routing(&mut self, routing: &Arc<Routing>) {
+    pub(crate) fn use_routing(&mut self, routing: &Arc<Routing>) {
         if self.routing.as_ptr() != Arc::as_ptr(routing) {
             (self.routing, self.wake) = (Arc::downgrade(routing), Arc::default());
             for cached in &mut self.partitions {

@@ -333,7 +333,7 @@ pub fn encode<R: Encodable>(response: &R, version: i16) -> Reply {
 
 /// Like [`encode`], but sends the record batches in `shared` without copying them. They must be
 /// handles on the same memory as fields of `response`.
-pub fn encode_sharing<R: Encodable>(response: &R, version: i16, shared: &[Bytes]) -> Reply {
+pub(crate) fn encode_sharing<R: Encodable>(response: &R, version: i16, shared: &[Bytes]) -> Reply {
     match body::encode_sharing(response, version, shared) {
         Ok(body) => Reply::Body(body),
         Err(error) => Reply::Close(format!("response of version {version}: {error}")),

@@ -22,6 +22,6 @@ pub const CLUSTER: i32 = ANY | CREATE | ALTER | CLUSTER_ACTION | IDEMPOTENT_WRIT
 pub const GROUP: i32 = ANY | READ | DELETE;
 
 /// Returns the response field: `operations` if requested, else the value for "omitted".
-pub const fn if_asked(requested: bool, operations: i32) -> i32 {
+pub(crate) const fn if_asked(requested: bool, operations: i32) -> i32 {
     if requested { operations } else { i32::MIN }
 }

@@ -17,7 +17,7 @@ use broker_runtime::locks::{AsyncMutex, Lock};
 use kafka_protocol::ResponseError;
 
 /// Ids reserved at a time.
-pub const BLOCK_SIZE: i32 = 50;
+pub(crate) const BLOCK_SIZE: i32 = 50;
 /// An id is not handed out once this many higher ones are reserved.
 const MAX_LAG: i64 = NEWEST_PRODUCERS_KEPT as i64 / 2;
 /// Timeout for getting a block of ids from the controller. Clients retry.

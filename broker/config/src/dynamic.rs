@@ -62,7 +62,7 @@ const KAFKA_PREFIXES: &str = "advertised authorizer auto broker compression conn
 
 /// Whether Kafka would keep this broker setting for its plug-ins and hide its value. There are no
 /// plug-ins here and the value may be a secret, so only the name is stored.
-pub fn is_for_plugins(name: &str) -> bool {
+pub(crate) fn is_for_plugins(name: &str) -> bool {
     let prefix = name.split('.').next().unwrap_or_default();
     (1..=255).contains(&name.len())
         && of_brokers(name).is_none()

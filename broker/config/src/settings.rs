@@ -95,7 +95,7 @@ macro_rules! setting {
 
 /// The values that `--defaults kafka` sets. Durability is not among them: a convenience flag must
 /// not weaken what an acknowledgement guarantees.
-pub static KAFKA_DEFAULTS: &[(&str, &str)] = &[
+pub(crate) static KAFKA_DEFAULTS: &[(&str, &str)] = &[
     ("auto-create-topics", "true"),
     ("default-replication-factor", "1"),
     ("min-insync-replicas", "1"),

@@ -66,7 +66,10 @@ pub fn create(replicas: Vec<BrokerId>) -> PartitionImage {
 
 /// Creates a partition whose replicas may include inactive brokers, which join the ISR later like
 /// any follower. At least one must be `active`.
-pub fn create_among(replicas: Vec<BrokerId>, active: impl Fn(BrokerId) -> bool) -> PartitionImage {
+pub(crate) fn create_among(
+    replicas: Vec<BrokerId>,
+    active: impl Fn(BrokerId) -> bool,
+) -> PartitionImage {
     let present = create(in_order_of(&replicas, active));
     PartitionImage {
         replicas,
@@ -109,7 +112,7 @@ pub fn elect_preferred(old: &PartitionImage, rules: Rules<'_>) -> Option<Partiti
 /// Applies a new `min.insync.replicas`. If the high watermark can now advance, the ELR is cleared.
 /// The partition epoch is bumped so that a leader cannot shrink its ISR before it knows the new
 /// minimum: it would commit without a replica that the controller considers eligible.
-pub fn change_min_isr(old: &PartitionImage, min_isr: usize) -> PartitionImage {
+pub(crate) fn change_min_isr(old: &PartitionImage, min_isr: usize) -> PartitionImage {
     let mut new = supersede(old);
     if new.isr.len() >= min_isr {
         new.elr.clear();

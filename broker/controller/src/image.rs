@@ -374,7 +374,7 @@ impl MetadataImage {
     }
 
     /// `min.insync.replicas` for topics without an override; 0 until all brokers are upgraded.
-    pub fn default_min_isr(&self) -> usize {
+    pub(crate) fn default_min_isr(&self) -> usize {
         let altered = self.cluster_configs.get(MIN_INSYNC_REPLICAS);
         let altered = altered.and_then(|value| value.parse().ok());
         altered.or(self.static_min_isr()).unwrap_or(0)

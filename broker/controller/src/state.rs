@@ -38,14 +38,14 @@ mod users;
 use topics::Layout;
 
 /// The maximum number of partitions per topic.
-pub const MAX_PARTITIONS: i32 = 10_000;
+pub(crate) const MAX_PARTITIONS: i32 = 10_000;
 /// The maximum number of partitions in all topics. Each costs a broker a task, a log and a mailbox.
 pub const MAX_CLUSTER_PARTITIONS: usize = 20_000;
 /// The maximum number of producer ids in one block.
-pub const MAX_PRODUCER_IDS: i32 = 100_000;
+pub(crate) const MAX_PRODUCER_IDS: i32 = 100_000;
 
 /// The serialization format of a snapshot.
-pub const SNAPSHOT_FORMAT: Format = Format {
+pub(crate) const SNAPSHOT_FORMAT: Format = Format {
     what: "metadata snapshot",
     version: 1,
 };

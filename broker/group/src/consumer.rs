@@ -18,7 +18,7 @@ use broker_controller::image::MetadataImage;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::consumer_group_describe_response as described;
 
-pub use self::heartbeat::check_heartbeat;
+pub(crate) use self::heartbeat::check_heartbeat;
 use self::regex::compile;
 use crate::assignor::{Assignor, Subscriber, Topics};
 use crate::member;

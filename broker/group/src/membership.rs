@@ -115,7 +115,7 @@ impl Membership {
     }
 
     /// Checks that `who` may commit: a current member, or any client while the group is empty.
-    pub fn admit_commit(
+    pub(crate) fn admit_commit(
         &mut self,
         who: Identity,
         partitions: impl Iterator<Item = TopicPartition>,
@@ -138,7 +138,7 @@ impl Membership {
     }
 
     /// Call after anything that may have removed or replaced a member.
-    pub fn downgrade_if_due(&mut self, turn: &mut Turn) {
+    pub(crate) fn downgrade_if_due(&mut self, turn: &mut Turn) {
         if let Self::Consumer(group) = self
             && group.is_all_classic()
         {

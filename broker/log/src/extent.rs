@@ -155,7 +155,7 @@ impl Extent {
     }
 
     /// The same bytes, marked with [`SET_ASIDE`].
-    pub fn set_aside(&self) -> Self {
+    pub(crate) fn set_aside(&self) -> Self {
         let mark = |lsn: Lsn| Lsn(lsn.get() | SET_ASIDE);
         let marked = |it: &Subtree| {
             Arc::new(Subtree {
@@ -171,7 +171,7 @@ impl Extent {
         }
     }
 
-    pub const fn is_set_aside(&self) -> bool {
+    pub(crate) const fn is_set_aside(&self) -> bool {
         self.lsn.get() & SET_ASIDE != 0
     }
 
@@ -179,7 +179,7 @@ impl Extent {
         self.len == 0
     }
 
-    pub fn is_cached(&self) -> bool {
+    pub(crate) fn is_cached(&self) -> bool {
         self.cached.as_ref().is_some_and(|it| it.0.load().is_some())
     }
 
@@ -188,7 +188,7 @@ impl Extent {
     }
 
     /// Whether it has offsets on both sides of `offset`.
-    pub fn is_cut_by(&self, offset: Offset) -> bool {
+    pub(crate) fn is_cut_by(&self, offset: Offset) -> bool {
         self.base < offset && offset < self.next
     }
 
@@ -293,7 +293,7 @@ impl Index {
     }
 
     /// The extents from `at` on.
-    pub fn iter_from(&self, at: usize) -> impl Iterator<Item = &Extent> {
+    pub(crate) fn iter_from(&self, at: usize) -> impl Iterator<Item = &Extent> {
         (at..self.len()).map_while(|at| self.get(at))
     }
 

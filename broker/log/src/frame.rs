@@ -267,7 +267,7 @@ impl Payload {
     }
 
     /// Whether this record can make batches, or a copy of them, dead.
-    pub const fn may_free_space(&self) -> bool {
+    pub(crate) const fn may_free_space(&self) -> bool {
         !matches!(self.kind, APPEND | HIGH_WATERMARKS | CHECKPOINT | PRODUCERS)
     }
 
@@ -277,7 +277,7 @@ impl Payload {
     }
 
     /// Size of this payload's frame.
-    pub fn frame_len(&self) -> u64 {
+    pub(crate) fn frame_len(&self) -> u64 {
         frame_len(self.bytes.len())
     }
 }

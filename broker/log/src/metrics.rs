@@ -13,7 +13,7 @@ impl Counter {
     }
 
     /// Decrements a gauge.
-    pub fn subtract(&self, less: u64) {
+    pub(crate) fn subtract(&self, less: u64) {
         self.0.fetch_sub(less, Ordering::Relaxed);
     }
 

@@ -97,7 +97,7 @@ impl PartitionState {
 
     /// Replaces the log from the first of `batches` on with `batches`, stored at `lsn`. Returns
     /// their start offset. On error, the state may be partly modified.
-    pub fn replace_from(
+    pub(crate) fn replace_from(
         &mut self,
         lsn: Lsn,
         batches: &[u8],
@@ -172,7 +172,7 @@ impl PartitionState {
     }
 
     /// The extent that a truncation to `to` would split, unless `to` is an extent boundary.
-    pub fn cut_by(&self, to: Offset) -> Option<&Extent> {
+    pub(crate) fn cut_by(&self, to: Offset) -> Option<&Extent> {
         let extent = self.index.get(self.index.position(to))?;
         extent.is_cut_by(to).then_some(extent)
     }
@@ -285,7 +285,7 @@ impl PartitionState {
     /// Matches the start of `batches` against `extent` and returns the matching part: the whole
     /// extent, the extent without whole batches below the log start offset, or a prefix if
     /// `batches` end or change epoch. Returns `None` if they do not match.
-    pub fn copy_of(&self, extent: &Extent, batches: &[u8]) -> Option<Extent> {
+    pub(crate) fn copy_of(&self, extent: &Extent, batches: &[u8]) -> Option<Extent> {
         let mut copy: Option<Extent> = None;
         for header in batch::headers(batches).map_while(Result::ok) {
             if header.leader_epoch != extent.epoch || extent.depth() > 0 {

@@ -37,7 +37,7 @@ pub(super) struct Published(Arc<ArcSwapOption<Relocated>>);
 impl Published {
     /// The index of `state` with the cleaner's changes, and the LSN of the last one. `None` if it
     /// has them all, or a rewrite lies between them.
-    pub fn index_for(&self, state: &PartitionState) -> Option<(Index, Lsn)> {
+    pub(crate) fn index_for(&self, state: &PartitionState) -> Option<(Index, Lsn)> {
         let newest = self.0.load();
         let newest = newest.as_ref()?;
         if newest.rewritten != state.rewritten || newest.at <= state.relocated {

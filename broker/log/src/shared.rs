@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use broker_base::seeded_bug::BugSet;
-use broker_base::types::{BrokerEpoch, Lsn, Offset, TopicId, TopicPartition};
+use broker_base::types::{Lsn, Offset, TopicId, TopicPartition};
 use broker_runtime::locks::{Mutex, MutexGuard};
 use broker_storage::Storage;
 
@@ -78,7 +78,8 @@ pub(super) struct StoreInner {
     /// Size of a WAL file.
     pub(crate) roll_bytes: u64,
     pub(crate) found: LogFound,
-    pub(crate) clean_shutdown: Option<BrokerEpoch>,
+    #[cfg(test)]
+    pub(crate) clean_shutdown: Option<broker_base::types::BrokerEpoch>,
     pub(crate) torn_tail: Option<TornTail>,
     /// Frames in which recovery found a single flipped bit.
     pub flipped: Vec<CorrectedFrame>,

@@ -155,6 +155,7 @@ impl LogStore {
             relocations,
             splices_enabled,
             roll_bytes,
+            #[cfg(test)]
             clean_shutdown: recovered.clean_shutdown,
             torn_tail: recovered.wal.torn.clone(),
             flipped: recovered.wal.flipped.clone(),
@@ -331,7 +332,8 @@ impl LogStore {
 
     /// The previous incarnation's broker epoch, if it shut down cleanly. `open` has already removed
     /// the marker from disk.
-    pub fn clean_shutdown(&self) -> Option<BrokerEpoch> {
+    #[cfg(test)]
+    pub(crate) fn clean_shutdown(&self) -> Option<BrokerEpoch> {
         self.inner.clean_shutdown
     }
 

@@ -177,12 +177,12 @@ impl Wal {
     }
 
     /// First LSN of the file that is being written, or of the next one.
-    pub fn current_base(&self) -> Lsn {
+    pub(crate) fn current_base(&self) -> Lsn {
         self.current.as_ref().map_or(self.written, |file| file.base)
     }
 
     /// Forces a roll at the next frame, so that the current file can be removed.
-    pub const fn seal(&mut self) {
+    pub(crate) const fn seal(&mut self) {
         self.sealed = self.written;
     }
 
@@ -228,7 +228,7 @@ impl Wal {
     }
 
     /// Starts a background sync of everything written so far. `durable` advances when it completes.
-    pub fn sync_soon(&mut self) {
+    pub(crate) fn sync_soon(&mut self) {
         let needs_sync = self.durable.max(self.syncing_to) < self.written;
         let Some(current) = self.current.as_mut().filter(|_| needs_sync) else {
             return;
@@ -269,7 +269,7 @@ impl Wal {
     }
 
     /// Waits for all background jobs to finish.
-    pub fn wait_for_jobs(&mut self) {
+    pub(crate) fn wait_for_jobs(&mut self) {
         while self.jobs.next(true).is_some() {}
     }
 

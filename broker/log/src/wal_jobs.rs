@@ -100,7 +100,7 @@ impl Jobs {
     ///
     /// # Errors
     /// The thread cannot be spawned.
-    pub fn start_thread(&mut self, on_done: impl Fn() + Send + 'static) -> io::Result<()> {
+    pub(crate) fn start_thread(&mut self, on_done: impl Fn() + Send + 'static) -> io::Result<()> {
         let (submit, submitted) = channel::<Job>();
         let (report, reports) = channel();
         let directory = self.directory.clone();
@@ -146,7 +146,7 @@ impl Jobs {
     }
 
     /// Whether inline jobs are waiting to be polled.
-    pub fn any_inline(&self) -> bool {
+    pub(crate) fn any_inline(&self) -> bool {
         matches!(&self.executor, Executor::Inline(waiting) if !waiting.is_empty())
     }
 }

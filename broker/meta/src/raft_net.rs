@@ -300,7 +300,7 @@ impl Peer {
     }
 
     /// When the peer last acknowledged an append from this broker.
-    pub fn last_followed(&self) -> Option<Instant> {
+    pub(crate) fn last_followed(&self) -> Option<Instant> {
         *self.followed.lock()
     }
 
@@ -344,7 +344,7 @@ impl Peers {
     }
 
     /// Whether a majority, including this broker, has acknowledged it as leader within `span`.
-    pub fn in_touch(&self, span: Duration) -> bool {
+    pub(crate) fn in_touch(&self, span: Duration) -> bool {
         let fresh = |peer: &&Arc<Peer>| peer.last_followed().is_some_and(|at| at.elapsed() <= span);
         1 + self.iter().filter(fresh).count() >= self.majority()
     }

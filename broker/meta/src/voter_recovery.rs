@@ -51,7 +51,7 @@ pub struct RecoveryState {
 
 impl RecoveryState {
     /// The state of a newly created store.
-    pub fn recovering(store: Uuid) -> Self {
+    pub(crate) fn recovering(store: Uuid) -> Self {
         Self {
             store,
             floor: None,
@@ -61,7 +61,7 @@ impl RecoveryState {
 
     /// The state of a legacy store, which has votes or entries but no recovery state. It has
     /// forgotten nothing.
-    pub fn legacy() -> Self {
+    pub(crate) fn legacy() -> Self {
         Self {
             floor: Some(Floor::default()),
             founding: Some(BTreeMap::new()),
@@ -75,7 +75,7 @@ impl RecoveryState {
     }
 
     /// Whether the voter may vote for a candidate of `term` whose log ends at `last`.
-    pub fn may_vote(&self, term: u64, last: Option<LogId>) -> bool {
+    pub(crate) fn may_vote(&self, term: u64, last: Option<LogId>) -> bool {
         self.may_elect(last) && self.floor.is_some_and(|floor| term > floor.term)
     }
 
@@ -90,7 +90,7 @@ impl RecoveryState {
     }
 
     /// Whether `id` had this `store` when the cluster was bootstrapped.
-    pub fn is_founder(&self, id: BrokerId, store: Uuid) -> bool {
+    pub(crate) fn is_founder(&self, id: BrokerId, store: Uuid) -> bool {
         let founding = self.founding.as_ref();
         founding.is_some_and(|stores| stores.get(&id) == Some(&store))
     }
@@ -170,7 +170,7 @@ impl Recovery {
     }
 
     /// Decides whether `store` has recovered.
-    pub fn evaluate(&self, store: Uuid) -> Verdict {
+    pub(crate) fn evaluate(&self, store: Uuid) -> Verdict {
         let recovered = |floor, founding| {
             Verdict::Grown(RecoveryState {
                 store,

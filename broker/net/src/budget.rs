@@ -54,7 +54,7 @@ impl Budget {
     }
 
     /// A budget of `bytes` that enforces the given read rate when it is exhausted.
-    pub fn with_min_read_rate(bytes: usize, min_read_rate: MinReadRate) -> Self {
+    pub(crate) fn with_min_read_rate(bytes: usize, min_read_rate: MinReadRate) -> Self {
         let units = (bytes / UNIT).clamp(1, Semaphore::MAX_PERMITS);
         Self {
             units: Arc::new(Semaphore::new(units)),
@@ -79,12 +79,13 @@ impl Budget {
     }
 
     /// Whether a request is exceeding the budget.
-    pub fn is_exceeded(&self) -> bool {
+    #[cfg(test)]
+    pub(crate) fn is_exceeded(&self) -> bool {
         self.overdraft.available_permits() == 0
     }
 
     /// Returns the read rate that is enforced when the budget is exhausted.
-    pub const fn min_read_rate(&self) -> MinReadRate {
+    pub(crate) const fn min_read_rate(&self) -> MinReadRate {
         self.min_read_rate
     }
 }
@@ -124,7 +125,7 @@ impl Reservation {
     }
 
     /// Whether this holds memory while another request waits.
-    pub fn is_contended(&self) -> bool {
+    pub(crate) fn is_contended(&self) -> bool {
         let holds = self.units.is_some() || self.overdraft.is_some();
         holds && self.budget.waiting.load(Ordering::Acquire) > 0
     }

@@ -162,7 +162,7 @@ pub enum End {
 
 impl End {
     /// Whether it counts as faulty, and is logged above debug level.
-    pub fn is_fault(&self) -> bool {
+    pub(crate) fn is_fault(&self) -> bool {
         match self {
             End::Closed | End::Idle(_) | End::Write(_) => false,
             End::Frame(FrameError::Io(_)) => false,

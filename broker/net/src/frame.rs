@@ -40,7 +40,7 @@ pub enum FrameError {
 ///
 /// # Errors
 /// [`FrameError::Length`].
-pub fn checked_length(length: i32, limit: usize) -> Result<usize, FrameError> {
+pub(crate) fn checked_length(length: i32, limit: usize) -> Result<usize, FrameError> {
     usize::try_from(length)
         .ok()
         .filter(|length| *length <= limit)
@@ -66,7 +66,10 @@ where
 ///
 /// # Errors
 /// See [`FrameError`].
-pub async fn read_length<R>(reader: &mut R, limit: usize) -> Result<Option<usize>, FrameError>
+pub(crate) async fn read_length<R>(
+    reader: &mut R,
+    limit: usize,
+) -> Result<Option<usize>, FrameError>
 where
     R: AsyncRead + Unpin,
 {
@@ -89,7 +92,7 @@ where
 ///
 /// # Errors
 /// See [`FrameError`].
-pub async fn read_body<R>(reader: &mut R, length: usize) -> Result<Bytes, FrameError>
+pub(crate) async fn read_body<R>(reader: &mut R, length: usize) -> Result<Bytes, FrameError>
 where
     R: AsyncRead + Unpin,
 {
@@ -130,7 +133,7 @@ where
 }
 
 /// Returns the next capacity of a full `body`: at most twice the bytes received.
-pub fn next_capacity(body: &BytesMut, length: usize) -> usize {
+pub(crate) fn next_capacity(body: &BytesMut, length: usize) -> usize {
     length.min((body.capacity() * 2).max(FIRST_ALLOCATION))
 }
 
@@ -139,7 +142,7 @@ pub fn next_capacity(body: &BytesMut, length: usize) -> usize {
 ///
 /// # Errors
 /// See [`FrameError`].
-pub async fn read_more<R>(
+pub(crate) async fn read_more<R>(
     reader: &mut R,
     body: &mut BytesMut,
     length: usize,

@@ -18,7 +18,7 @@ const VALUE_LEN: u8 = 14;
 const RECORD_LEN: u8 = 6 + KEY_LEN + VALUE_LEN;
 
 /// The size of a marker's batch.
-pub const MARKER_SIZE: usize = HEADER_LEN + 1 + RECORD_LEN as usize;
+pub(crate) const MARKER_SIZE: usize = HEADER_LEN + 1 + RECORD_LEN as usize;
 
 /// The end of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -42,7 +42,7 @@ pub(crate) struct Counter {
 
 impl Counter {
     /// Call it after the view is stored, and before its waiters are woken.
-    pub fn increment(&self) {
+    pub(crate) fn increment(&self) {
         self.all[self.index].fetch_add(1, Ordering::SeqCst);
     }
 

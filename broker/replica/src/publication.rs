@@ -75,7 +75,7 @@ impl<V: Observable, W: Wake> Publication<V, W> {
     }
 
     /// Like [`Self::publish`], and calls `stored` before any waiter is woken.
-    pub fn publish_with(&self, value: Arc<V>, stored: impl FnOnce()) {
+    pub(crate) fn publish_with(&self, value: Arc<V>, stored: impl FnOnce()) {
         self.current.store(value.clone());
         stored();
         self.wake_changed(&value);

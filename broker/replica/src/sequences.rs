@@ -267,7 +267,7 @@ impl Producers {
     }
 
     /// Records the append of a non-idempotent batch.
-    pub fn count_non_idempotent(&mut self) {
+    pub(crate) fn count_non_idempotent(&mut self) {
         self.unwritten += 1;
     }
 
@@ -347,14 +347,14 @@ impl Producers {
     }
 
     /// The base offsets of the batches and markers from which the committed state can be rebuilt.
-    pub fn retained_offsets(&self) -> BTreeSet<Offset> {
+    pub(crate) fn retained_offsets(&self) -> BTreeSet<Offset> {
         let entries = self.committed.ids().filter_map(|id| self.committed.get(id));
         let batches = entries.flat_map(|entry| entry.batches().map(|batch| batch.base_offset));
         batches.chain(self.transactions.last_markers()).collect()
     }
 
     /// The producers whose sequence numbers are in the committed state.
-    pub fn committed_ids(&self) -> BTreeSet<ProducerId> {
+    pub(crate) fn committed_ids(&self) -> BTreeSet<ProducerId> {
         self.committed.ids().collect()
     }
 
@@ -395,13 +395,13 @@ impl Producers {
     }
 
     /// Frees the aborted transactions below `at`, whose records are deleted or compacted away.
-    pub fn forget_aborted(&mut self, at: Offset) {
+    pub(crate) fn forget_aborted(&mut self, at: Offset) {
         self.transactions.forget_aborted(at);
     }
 
     /// Whether enough has been committed up to `hw` for a new snapshot. With `force`, one batch is
     /// enough.
-    pub fn is_snapshot_due(&self, hw: Offset, force: bool) -> bool {
+    pub(crate) fn is_snapshot_due(&self, hw: Offset, force: bool) -> bool {
         let aborted = self.transactions.aborted().len();
         let enough = SNAPSHOT_INTERVAL.max(8 * self.committed.len()).max(aborted);
         let many = self.unwritten >= if force { 1 } else { enough };
@@ -409,7 +409,7 @@ impl Producers {
     }
 
     /// A state that is ahead of `hw` no longer knows which transactions were open there.
-    pub fn may_store_at(&self, hw: Offset) -> bool {
+    pub(crate) fn may_store_at(&self, hw: Offset) -> bool {
         !self.partial && hw >= self.committed_to
     }
 

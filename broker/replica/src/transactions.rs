@@ -75,7 +75,7 @@ impl Transactions {
     }
 
     /// The offset of each producer's last committed marker.
-    pub fn last_markers(&self) -> impl Iterator<Item = Offset> {
+    pub(crate) fn last_markers(&self) -> impl Iterator<Item = Offset> {
         self.committed.marker_offsets()
     }
 
@@ -84,7 +84,7 @@ impl Transactions {
         self.committed.expire(id);
     }
 
-    pub fn forget_open(&mut self) {
+    pub(crate) fn forget_open(&mut self) {
         for state in [&mut self.newest, &mut self.committed] {
             *state = std::mem::take(state).without_open();
         }
@@ -107,7 +107,7 @@ impl Transactions {
 
     /// Records that batches from `at` on could not be read. They may be readable a moment later,
     /// and belong to an aborted transaction.
-    pub fn skip_unreadable(&mut self, at: Offset) {
+    pub(crate) fn skip_unreadable(&mut self, at: Offset) {
         self.in_doubt
             .get_or_insert(self.newest.first_unstable_offset().unwrap_or(at));
     }
@@ -147,7 +147,7 @@ impl Transactions {
         true
     }
 
-    pub fn forget_aborted(&mut self, at: Offset) {
+    pub(crate) fn forget_aborted(&mut self, at: Offset) {
         self.aborted.advance_start(at);
     }
 }

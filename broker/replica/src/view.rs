@@ -451,7 +451,7 @@ impl ReadBound<'_> {
 pub type Published = Arc<Publication<PartitionView, Notify>>;
 
 /// Abandoned fetches are swept at multiples of this many waiters.
-pub const SWEEP_FROM: usize = 32;
+pub(crate) const SWEEP_FROM: usize = 32;
 
 /// The high watermark and log that consumers see: normally the latest of both. With the seeded bug
 /// hw-sync-5s, the high watermark is that of the last periodic sync.

@@ -49,7 +49,7 @@ impl<T> ProduceWaiters<T> {
 
     /// Removes and returns the requests with `acks` whose last record is below `end`, in offset
     /// order.
-    pub fn take_below(&mut self, acks: Acks, end: Offset) -> Vec<(Offset, T)> {
+    pub(crate) fn take_below(&mut self, acks: Acks, end: Offset) -> Vec<(Offset, T)> {
         let parked = match acks {
             Acks::All => &mut self.committed,
             Acks::Zero | Acks::One => &mut self.held,
@@ -66,7 +66,7 @@ impl<T> ProduceWaiters<T> {
     }
 
     /// Removes and returns all requests, for when the leadership ends.
-    pub fn take_all(&mut self) -> Vec<T> {
+    pub(crate) fn take_all(&mut self) -> Vec<T> {
         let held = std::mem::take(&mut self.held);
         let committed = std::mem::take(&mut self.committed);
         held.into_values().chain(committed.into_values()).collect()

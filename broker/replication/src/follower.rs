@@ -122,7 +122,11 @@ impl Follower {
     }
 
     /// M08: the truncation offset at the start of an epoch, by the rule before KIP-101.
-    pub fn truncation_at_begin(&self, settings: &Settings, log: &impl LogFacts) -> Option<Offset> {
+    pub(crate) fn truncation_at_begin(
+        &self,
+        settings: &Settings,
+        log: &impl LogFacts,
+    ) -> Option<Offset> {
         let to_hw = settings.bugs.has(SeededBug::TruncateToHw) && self.leader.is_some();
         (to_hw && self.hw.get() < log.log_end()).then_some(self.hw.get())
     }

@@ -122,7 +122,7 @@ impl Isr {
     }
 
     /// Whether an attempt of the pending proposal had an unknown outcome.
-    pub fn is_indeterminate(&self) -> bool {
+    pub(crate) fn is_indeterminate(&self) -> bool {
         match &self.state {
             IsrState::Committed => false,
             IsrState::PendingExpand { attempt, .. } | IsrState::PendingShrink { attempt, .. } => {
@@ -187,7 +187,7 @@ impl Isr {
     }
 
     /// Returns the ISR to propose if a proposal is due, and marks it as in flight.
-    pub fn take_due(&mut self) -> Option<BTreeSet<BrokerId>> {
+    pub(crate) fn take_due(&mut self) -> Option<BTreeSet<BrokerId>> {
         let mut proposed = self.committed.clone();
         let attempt = match &mut self.state {
             IsrState::Committed => return None,

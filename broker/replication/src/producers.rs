@@ -39,7 +39,7 @@ pub const BATCHES_REMEMBERED: usize = 5;
 const STORED_VERSION: u8 = 1;
 
 /// Producers retained per partition: about 3 MB.
-pub const PRODUCERS_REMEMBERED: usize = 10_000;
+pub(crate) const PRODUCERS_REMEMBERED: usize = 10_000;
 
 /// The number of producers with the highest ids, which a partition neither expires nor evicts.
 pub const NEWEST_PRODUCERS_KEPT: usize = 1_000;
@@ -416,7 +416,8 @@ impl ProducerStates {
     }
 
     /// Whether state was lost or dropped, so that some unknown producer may have written before.
-    pub fn may_have_forgotten(&self) -> bool {
+    #[cfg(test)]
+    pub(crate) fn may_have_forgotten(&self) -> bool {
         self.has_lost || self.has_dropped
     }
 

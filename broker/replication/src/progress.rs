@@ -110,13 +110,18 @@ impl Progress {
     }
 
     /// Whether it was caught up within the last `lag_max`, by a fetch in this epoch.
-    pub fn is_caught_up(&self, leader_end: Offset, now: Duration, lag_max: Duration) -> bool {
+    pub(crate) fn is_caught_up(
+        &self,
+        leader_end: Offset,
+        now: Duration,
+        lag_max: Duration,
+    ) -> bool {
         self.offset
             .is_some_and(|offset| offset >= leader_end || self.is_recent(now, lag_max))
     }
 
     /// Whether it fetched within the last `lag_max`, in this epoch.
-    pub fn is_fetching(&self, now: Duration, lag_max: Duration) -> bool {
+    pub(crate) fn is_fetching(&self, now: Duration, lag_max: Duration) -> bool {
         self.last_fetch
             .is_some_and(|(at, _)| now.saturating_sub(at) <= lag_max)
     }

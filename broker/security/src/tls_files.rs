@@ -119,7 +119,7 @@ pub struct Files {
 }
 
 impl Files {
-    pub fn private_key(&self) -> Result<PrivateKeyDer<'static>, String> {
+    pub(crate) fn private_key(&self) -> Result<PrivateKeyDer<'static>, String> {
         let fix = "no private key; give one as PEM, not encrypted";
         PrivateKeyDer::from_pem_slice(self.key.text.as_bytes()).map_err(|_| self.key.wrong(fix))
     }
@@ -135,7 +135,7 @@ impl Files {
     }
 
     /// Requires a certificate from clients if there are authorities.
-    pub fn client_verifier(&self) -> Result<Arc<dyn ClientCertVerifier>, String> {
+    pub(crate) fn client_verifier(&self) -> Result<Arc<dyn ClientCertVerifier>, String> {
         let Some(pem) = &self.authorities else {
             return Ok(WebPkiClientVerifier::no_client_auth());
         };

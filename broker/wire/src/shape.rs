@@ -17,7 +17,7 @@ mod transactions;
 
 /// The maximum total of array elements and tagged fields in one request. A decoded element takes a
 /// few hundred bytes.
-pub const MAX_ELEMENTS: usize = 100_000;
+pub(crate) const MAX_ELEMENTS: usize = 100_000;
 
 /// Why a request is not decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -118,15 +118,15 @@ pub const fn tagged(tag: u32, since: i16, field: Field) -> Row {
 use Field::{Blob, Fixed, Nullable, Struct, Structs, Text, Values};
 
 /// An `int8` or a boolean.
-pub const INT8: Field = Fixed(1);
+pub(crate) const INT8: Field = Fixed(1);
 /// An `int16`.
-pub const INT16: Field = Fixed(2);
+pub(crate) const INT16: Field = Fixed(2);
 /// An `int32`.
-pub const INT32: Field = Fixed(4);
+pub(crate) const INT32: Field = Fixed(4);
 /// An `int64`.
-pub const INT64: Field = Fixed(8);
+pub(crate) const INT64: Field = Fixed(8);
 /// A `uuid`.
-pub const UUID: Field = Fixed(16);
+pub(crate) const UUID: Field = Fixed(16);
 
 const PRODUCE: Shape = Shape {
     flexible_since: 9,

@@ -219,14 +219,14 @@ impl Context<'_> {
     }
 
     /// The jumps within one operation's polls, each with the rebalance that explains it.
-    pub fn jumps_within_polls(&self) -> impl Iterator<Item = (&Jump, Option<Reason>)> {
+    pub(crate) fn jumps_within_polls(&self) -> impl Iterator<Item = (&Jump, Option<Reason>)> {
         let reasons = &self.rebalance_reasons().within_polls;
         let jumps = self.jumps().within_polls.iter().enumerate();
         jumps.map(|(position, jump)| (jump, reasons.get(&position).copied()))
     }
 
     /// The jumps from one poll to the next, each with the rebalance that explains it.
-    pub fn jumps_across_polls(&self) -> impl Iterator<Item = (&Jump, Option<Reason>)> {
+    pub(crate) fn jumps_across_polls(&self) -> impl Iterator<Item = (&Jump, Option<Reason>)> {
         let reasons = &self.rebalance_reasons().across_polls;
         let jumps = self.jumps().across_polls.iter().enumerate();
         jumps.map(|(position, jump)| (jump, reasons.get(&position).copied()))

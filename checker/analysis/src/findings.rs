@@ -188,13 +188,13 @@ impl<'j> Findings<'j> {
     }
 
     /// Adds a finding that concerns no single key and counts as `total` findings.
-    pub fn add_whole(&mut self, kind: Kind, total: u64, detail: impl FnOnce() -> Finding) {
+    pub(crate) fn add_whole(&mut self, kind: Kind, total: u64, detail: impl FnOnce() -> Finding) {
         self.add_several(kind, total, None, detail);
     }
 
     /// Adds a finding that counts as `total` findings; `about` describes the most severe of them.
     #[inline]
-    pub fn add_several(
+    pub(crate) fn add_several(
         &mut self,
         kind: Kind,
         total: u64,

@@ -106,7 +106,7 @@ pub fn anomaly(name: &str) -> Result<&'static str, CheckError> {
 }
 
 /// These anomalies, and every one whose occurrence would imply one of them.
-pub fn implying(anomalies: &Names) -> Names {
+pub(crate) fn implying(anomalies: &Names) -> Names {
     let special = |rule: &Implication, name| (rule.general == name).then_some(rule.special);
     closure(anomalies.clone(), special)
 }
@@ -159,7 +159,7 @@ pub fn standing(ruled_out: &Names) -> Vec<String> {
 }
 
 /// Like [`standing`], but only for models whose anomalies were all `tested`.
-pub fn standing_of(ruled_out: &Names, tested: impl Fn(&str) -> bool) -> Vec<String> {
+pub(crate) fn standing_of(ruled_out: &Names, tested: impl Fn(&str) -> bool) -> Vec<String> {
     let mut strongest = Names::new();
     let mut covered = Names::new();
     for (model, anomalies) in MODELS.iter().zip(PROHIBITED.iter()).rev() {

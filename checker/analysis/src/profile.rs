@@ -270,7 +270,7 @@ impl AppliedProfile {
     }
 
     /// Collects the faults and elections, so that `profile` can be changed to any other.
-    pub fn with_timeline(mut self, history: &History, options: &Options) -> AppliedProfile {
+    pub(crate) fn with_timeline(mut self, history: &History, options: &Options) -> AppliedProfile {
         self.timeline.get_or_insert_with(|| {
             let limit = stated_recovery_limit(history, options);
             Arc::new(Timeline::of(history, &Watermarks::collect(history), limit))

@@ -76,7 +76,7 @@ pub enum Hatch {
 }
 
 /// The number of series colours. Further series reuse them.
-pub const SERIES: usize = 8;
+pub(crate) const SERIES: usize = 8;
 
 /// Name, colour on light, colour on dark.
 type Row = (&'static str, u32, u32);

@@ -265,7 +265,7 @@ impl Builder {
     }
 
     /// Like [`Builder::finish`], but also returns the selection of keys.
-    pub fn finish_part(self) -> (History, Selection) {
+    pub(crate) fn finish_part(self) -> (History, Selection) {
         let mut history = self.history;
         for open in sorted(&self.pending, &self.abandoned) {
             push_open(&mut history, open, |key| self.selection.keeps(key));

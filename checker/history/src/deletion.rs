@@ -5,10 +5,10 @@
 
 use serde_json::Value as Json;
 
-use crate::{History, KeyId, Op, OpId, Outcome};
+use crate::{Function, History, KeyId, Op, OpId, Outcome};
 
 /// The operation's `f`.
-pub const DELETE_RECORDS: &str = "delete-records";
+pub const DELETE_RECORDS: &str = Function::DeleteRecords.name();
 
 /// One request to delete the records of a key below an offset.
 #[derive(Clone, Copy, Debug)]

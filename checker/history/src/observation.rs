@@ -1,8 +1,8 @@
 //! Observations: facts that only the test bed can see, such as a broker process that exited.
 //!
 //! They are recorded by the process `sampler`, as `observation` with a `kind` in the value, or as
-//! `recovered`. In memory they are operations of [`crate::Function::Other`] that keep their name and
-//! value, so that findings can refer to them and excerpts can include them.
+//! `recovered`. In memory they are operations of [`crate::Function::Other`] that keep their name
+//! and value, so that findings can refer to them and excerpts can include them.
 
 use serde_json::Value as Json;
 

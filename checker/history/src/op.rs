@@ -9,7 +9,6 @@ use std::fmt;
 
 use serde_json::Value as Json;
 
-use crate::deletion::DELETE_RECORDS;
 use crate::key::KeyId;
 use crate::random_reads::{FETCH_AT, OFFSET_FOR_EPOCH, OFFSET_FOR_TIME};
 use crate::value::Value;
@@ -95,7 +94,7 @@ impl Function {
     }
 
     /// Whether its value is kept as it was written: see [`crate::History::observations`].
-    pub fn keeps_value(self) -> bool {
+    pub(crate) fn keeps_value(self) -> bool {
         use Function::{DeleteRecords, FetchAt, OffsetForEpoch, OffsetForTime, Other};
         matches!(
             self,
@@ -121,7 +120,7 @@ impl Function {
     }
 
     /// The function's name in a history.
-    pub fn name(self) -> &'static str {
+    pub const fn name(self) -> &'static str {
         match self {
             Function::Send => "send",
             Function::Poll => "poll",
@@ -137,7 +136,7 @@ impl Function {
             Function::Drain => "drain",
             Function::Audit => "audit",
             Function::ListOffsets => "list-offsets",
-            Function::DeleteRecords => DELETE_RECORDS,
+            Function::DeleteRecords => "delete-records",
             Function::FetchAt => FETCH_AT,
             Function::OffsetForTime => OFFSET_FOR_TIME,
             Function::OffsetForEpoch => OFFSET_FOR_EPOCH,

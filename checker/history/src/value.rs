@@ -68,7 +68,7 @@ impl Values {
 
     /// The code of any JSON scalar. Arrays and objects are interned whole, but the reader rejects
     /// them before they get here.
-    pub fn scalar(&mut self, json: Json) -> Value {
+    pub(crate) fn scalar(&mut self, json: Json) -> Value {
         if let Some(value) = json.as_i64().and_then(Value::inline) {
             return value;
         }

@@ -139,7 +139,7 @@ impl<'a> Facts<'a> {
     }
 
     /// The number of faults that took effect.
-    pub fn effective_faults(&self) -> usize {
+    pub(crate) fn effective_faults(&self) -> usize {
         self.faults
             .iter()
             .filter(|fault| fault.took_effect())

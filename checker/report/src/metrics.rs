@@ -100,7 +100,7 @@ impl Metrics {
 
     /// Watermark lag of followers by bin: the worst sample of each bin, all partitions of one
     /// follower together, so that there is one line per pair of brokers.
-    pub fn follower_lag(&self, bins: &Bins) -> Vec<(String, Vec<Option<f64>>)> {
+    pub(crate) fn follower_lag(&self, bins: &Bins) -> Vec<(String, Vec<Option<f64>>)> {
         let mut lines: BTreeMap<String, Vec<Option<f64>>> = BTreeMap::new();
         for ((broker, name), samples) in &self.series {
             if !name.contains("watermark_lag") {

@@ -12,7 +12,7 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use crate::{RenderError, files};
 
 /// The file in which a run has stored its verdict.
-pub const VERDICT_FILE: &str = "verdict.json";
+pub(crate) const VERDICT_FILE: &str = "verdict.json";
 
 /// Why a stored run cannot be used.
 #[derive(Debug, thiserror::Error)]

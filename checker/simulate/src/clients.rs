@@ -145,7 +145,7 @@ impl Clients {
 
     /// Writes messages that producers gave up on, each with this probability, without an
     /// acknowledgement.
-    pub fn deliver_late(&mut self, world: &mut World, probability: f64) {
+    pub(crate) fn deliver_late(&mut self, world: &mut World, probability: f64) {
         while !self.late.is_empty() && world.chance(probability) {
             // In the order in which they were sent.
             let Some(late) = self.late.pop_front() else {

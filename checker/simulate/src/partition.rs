@@ -75,7 +75,7 @@ impl Partition {
     }
 
     /// A value that no message of this partition has.
-    pub fn fresh_value(&mut self) -> i64 {
+    pub(crate) fn fresh_value(&mut self) -> i64 {
         self.next_value += 1;
         self.next_value
     }
@@ -98,7 +98,7 @@ impl Partition {
     }
 
     /// Appends a control record, whose offset is never delivered.
-    pub fn append_control(&mut self) {
+    pub(crate) fn append_control(&mut self) {
         self.end += 1;
     }
 
@@ -124,7 +124,7 @@ impl Partition {
     }
 
     /// Swaps the values at two offsets.
-    pub fn swap_values(&mut self, a: i64, b: i64) {
+    pub(crate) fn swap_values(&mut self, a: i64, b: i64) {
         let place = |offset: i64| {
             self.log
                 .binary_search_by_key(&offset, |record| record.offset)
@@ -199,7 +199,7 @@ impl Partition {
     }
 
     /// Lets the deposed leader learn of the last leader change.
-    pub fn forget_deposed(&mut self) {
+    pub(crate) fn forget_deposed(&mut self) {
         self.deposed = None;
     }
 }

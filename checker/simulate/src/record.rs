@@ -165,7 +165,7 @@ impl<'w, W: Write> Recorder<'w, W> {
     }
 
     /// Writes the invocation of a full read.
-    pub fn drain_invoked(&mut self, process: u64) -> io::Result<()> {
+    pub(crate) fn drain_invoked(&mut self, process: u64) -> io::Result<()> {
         self.begin(process, "invoke", "drain");
         self.line.push_str("null");
         self.end("")
@@ -183,7 +183,7 @@ impl<'w, W: Write> Recorder<'w, W> {
     }
 
     /// Writes the invocation of a ListOffsets request.
-    pub fn sample_invoked(&mut self) -> io::Result<()> {
+    pub(crate) fn sample_invoked(&mut self) -> io::Result<()> {
         self.begin("\"sampler\"", "invoke", "list-offsets");
         self.line.push_str("null");
         self.end("")

@@ -123,17 +123,23 @@ impl<'a> Text<'a> {
             tried.is_none_or(|error| !error.message().starts_with("unknown field"))
         };
         let read = T::deserialize(whole.into_deserializer());
-        read.map_err(|error| self.reworded(&error, is_key_of_file))
+        read.map_err(|error| self.reworded(&error, 0..0, is_key_of_file))
     }
 
     /// One part of the result of [`Text::parse`].
     pub fn deserialize_part<T: DeserializeOwned>(&self, part: &Spanned<DeValue<'_>>) -> Parsed<T> {
         let read = T::deserialize(part.clone().into_deserializer());
-        read.map_err(|error| self.reworded(&error, |_| false))
+        read.map_err(|error| self.reworded(&error, part.span(), |_| false))
     }
 
-    fn reworded(&self, error: &toml::de::Error, is_at_top: impl Fn(&str) -> bool) -> SourceError {
-        let (at, message) = (error.span().unwrap_or(0..0), error.message());
+    /// `whole` is the place of what was being read.
+    fn reworded(
+        &self,
+        error: &toml::de::Error,
+        whole: Range<usize>,
+        is_at_top: impl Fn(&str) -> bool,
+    ) -> SourceError {
+        let (at, message) = (error.span().unwrap_or(whole), error.message());
         let mut quoted = message.split('`').skip(1).step_by(2);
         let name = quoted.next().unwrap_or_default();
         let what = if message.starts_with("unknown field") {

@@ -67,7 +67,7 @@ impl Circumstances {
     }
 
     /// How long clients use a new cluster before the run is repeated; `None` if it was new then.
-    pub fn warm_up(&self) -> Option<Duration> {
+    pub(crate) fn warm_up(&self) -> Option<Duration> {
         let age = Duration::from_secs(self.cluster.age_seconds.max(1));
         (self.cluster.earlier_runs > 0).then_some(age.min(LONGEST_WARM_UP))
     }

@@ -65,13 +65,13 @@ impl Executor {
     }
 
     /// From now on, a trial that would get a new cluster is preceded by a run without faults.
-    pub fn set_warm_up(&mut self, time: Option<Duration>) {
+    pub(crate) fn set_warm_up(&mut self, time: Option<Duration>) {
         self.warm_up = time;
     }
 
     /// Lets no trial have the cluster of an earlier one, if the harness starts the clusters.
     /// Returns whether that is a change.
-    pub fn renew_cluster_after_each_run(&mut self, subject: &Subject) -> bool {
+    pub(crate) fn renew_cluster_after_each_run(&mut self, subject: &Subject) -> bool {
         let is_possible =
             ![RuntimeName::External, RuntimeName::Sim].contains(&subject.args.runtime());
         let is_change = is_possible && !self.renews_cluster;
@@ -80,7 +80,7 @@ impl Executor {
     }
 
     /// Undoes the last two.
-    pub fn reuse_cluster(&mut self) {
+    pub(crate) fn reuse_cluster(&mut self) {
         self.warm_up = None;
         self.renews_cluster = false;
     }
@@ -98,7 +98,7 @@ impl Executor {
     }
 
     /// `None` if the runs are simulations.
-    pub fn real_cluster(&mut self) -> Option<&mut ReusedCluster> {
+    pub(crate) fn real_cluster(&mut self) -> Option<&mut ReusedCluster> {
         match &mut self.backend {
             Backend::Simulations(_) => None,
             Backend::Cluster(cluster) => Some(cluster),

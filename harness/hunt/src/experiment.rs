@@ -40,7 +40,7 @@ impl Trial {
 
     /// Its plan, which stays as long as this run whichever faults are removed. Otherwise a fault
     /// would seem to matter that only gives the failure more time.
-    pub fn at_full_length(&self) -> Plan {
+    pub(crate) fn at_full_length(&self) -> Plan {
         let mut plan = self.plan.clone();
         if !plan.chains.is_empty() {
             plan.time_ms = plan.time_ms.max(self.lasted_ms);

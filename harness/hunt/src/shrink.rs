@@ -39,14 +39,14 @@ pub struct Effort {
 }
 
 impl Effort {
-    pub const SIMULATED: Self = Self {
+    pub(crate) const SIMULATED: Self = Self {
         estimate: 16,
         tries: 36,
         confirm: 40,
         is_repeatable: true,
         may_need_time: true,
     };
-    pub const REAL: Self = Self {
+    pub(crate) const REAL: Self = Self {
         estimate: 0,
         tries: 3,
         confirm: 10,
@@ -60,7 +60,7 @@ impl Effort {
     };
 
     /// Roughly how many runs it takes to shrink this plan.
-    pub fn runs_for(self, plan: &Plan) -> u64 {
+    pub(crate) fn runs_for(self, plan: &Plan) -> u64 {
         let parts = plan.faults.len() + plan.optional_settings().count();
         let of_estimates = 3 * self.estimate;
         // Each removal costs a run or two, and each part that stays costs all its tries.

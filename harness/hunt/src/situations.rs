@@ -191,7 +191,7 @@ const OF_SHARED_STORAGE: [(&str, Test); 2] = [
 ];
 
 /// The names of the further situations of a cluster with shared storage.
-pub fn of_shared_storage() -> impl Iterator<Item = &'static str> {
+pub(crate) fn of_shared_storage() -> impl Iterator<Item = &'static str> {
     OF_SHARED_STORAGE.iter().map(|(name, _)| *name)
 }
 

@@ -235,7 +235,10 @@ impl Subject {
 }
 
 impl<T> Executed<T> {
-    pub fn into_ran(self, outcome_of: fn(T) -> anyhow::Result<Outcome>) -> anyhow::Result<Ran> {
+    pub(crate) fn into_ran(
+        self,
+        outcome_of: fn(T) -> anyhow::Result<Outcome>,
+    ) -> anyhow::Result<Ran> {
         let mut ended = Vec::new();
         for (prepared, result) in self.runs {
             ended.push(prepared.ended(outcome_of(result)?));

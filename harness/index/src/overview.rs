@@ -90,7 +90,7 @@ impl<'a> Setup<'a> {
         }
     }
 
-    pub fn nights(&self) -> impl Iterator<Item = &[&'a Run]> {
+    pub(crate) fn nights(&self) -> impl Iterator<Item = &[&'a Run]> {
         self.runs.chunk_by(|a, b| a.night() == b.night())
     }
 

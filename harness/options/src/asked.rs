@@ -49,7 +49,7 @@ impl RunOptions {
     }
 
     /// Lengthens the default main phase, so that each fault that `--nemesis` names fits into it.
-    pub fn leave_time_for_faults(&mut self) {
+    pub(crate) fn leave_time_for_faults(&mut self) {
         let is_named = self
             .get(&NEMESIS)
             .is_some_and(|list| list.1 == Choice::Named);

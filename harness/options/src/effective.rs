@@ -176,7 +176,7 @@ impl RunOptions {
     }
 
     /// The durability that the user has declared for a cluster that is not ours to configure.
-    pub fn declared_durability(&self) -> Option<DurabilityName> {
+    pub(crate) fn declared_durability(&self) -> Option<DurabilityName> {
         let is_external = self.runtime() == RuntimeName::External;
         let given = self.get(&flags::DURABILITY);
         given.filter(|durability| is_external || *durability == DurabilityName::Shared)
@@ -195,7 +195,7 @@ impl RunOptions {
     }
 
     /// The default durability: the one the target ships with.
-    pub fn usual_durability(target: Target) -> DurabilityName {
+    pub(crate) fn usual_durability(target: Target) -> DurabilityName {
         match target {
             Target::Broker => DurabilityName::Fsync,
             Target::Kafka => DurabilityName::Replicated,
@@ -239,7 +239,7 @@ impl RunOptions {
     }
 
     /// Whether the harness can control the broker processes of an external cluster.
-    pub fn is_driven(&self) -> bool {
+    pub(crate) fn is_driven(&self) -> bool {
         self.get(&flags::DRIVER).is_some()
             || self.get(&flags::COMPOSE).is_some()
             || self.get(&flags::SELECTOR).is_some()

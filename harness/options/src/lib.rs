@@ -61,6 +61,6 @@ pub use promise::Facts;
 pub use run_options::RunOptions;
 pub use schedule::chains_of;
 pub use schedule::{schedule_of, schedule_spec};
-pub use validate::{check_bootstrap, check_clock, check_image};
+pub use validate::{check_bootstrap, check_image};
 pub use values::{BUGS, parse_setting};
 pub use values::{Broker, Choice, NemesisList};

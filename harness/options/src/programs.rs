@@ -143,7 +143,7 @@ impl RunOptions {
     }
 
     /// The image or the Compose service of the application, if its file names one.
-    pub fn application_container(&self) -> Option<Description> {
+    pub(crate) fn application_container(&self) -> Option<Description> {
         self.get(&APPLICATION)?;
         self.read_application().ok()?.container
     }

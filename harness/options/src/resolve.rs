@@ -48,7 +48,7 @@ impl RunOptions {
     }
 
     /// The options of the harness's own client.
-    pub fn client_options(&self) -> ClientOptions {
+    pub(crate) fn client_options(&self) -> ClientOptions {
         let usual = ClientOptions::default();
         ClientOptions {
             answer_within: self.get(&REQUEST_TIMEOUT).unwrap_or(usual.answer_within),
@@ -93,7 +93,7 @@ impl RunOptions {
     }
 
     /// The field `simulation` of a history's settings.
-    pub fn simulation_flags(&self) -> String {
+    pub(crate) fn simulation_flags(&self) -> String {
         let flags: [&dyn AnyFlag; _] = [
             &AMBUSH,
             &REQUEST_TIMEOUT,

@@ -14,7 +14,7 @@ use super::{RunOptions, RuntimeName, Target, flags};
 
 impl RunOptions {
     /// The path in `--target FILE`.
-    pub fn target_path(&self) -> Option<PathBuf> {
+    pub(crate) fn target_path(&self) -> Option<PathBuf> {
         match self.get(&flags::TARGET) {
             Broker::File(path) => Some(path),
             Broker::Named(_) => None,
@@ -56,7 +56,7 @@ impl RunOptions {
     }
 
     /// Why the target file rules out a kind of fault, if it does.
-    pub fn why_not_on_target(&self, kind: FaultKind) -> Option<String> {
+    pub(crate) fn why_not_on_target(&self, kind: FaultKind) -> Option<String> {
         self.target_file()?.why_not(kind)
     }
 

@@ -38,7 +38,11 @@ pub fn check_image(target: Target, has_image: bool) -> Result<(), String> {
 }
 
 /// Rejects a clock fault in `wanted` if the target's clock cannot be skewed on `platform`.
-pub fn check_clock(target: Target, platform: Platform, wanted: &[FaultKind]) -> Result<(), String> {
+pub(crate) fn check_clock(
+    target: Target,
+    platform: Platform,
+    wanted: &[FaultKind],
+) -> Result<(), String> {
     if platform == Platform::Sim || !wanted.iter().any(|it| it.needs(Capability::Clocks)) {
         return Ok(());
     }

@@ -30,7 +30,7 @@ const CASES: [&str; 5] = [
 
 impl Session<'_> {
     /// Awaits `run`, unless librdkafka crashes. Then the error describes that.
-    pub async fn unless_crashed(
+    pub(crate) async fn unless_crashed(
         &self,
         testbed: &Testbed,
         run: impl Future<Output = Summary>,

@@ -80,7 +80,7 @@ impl Tls {
         })
     }
 
-    pub fn without_name_check(&self) -> Self {
+    pub(crate) fn without_name_check(&self) -> Self {
         Self {
             connector: self.for_any_name.clone(),
             ..self.clone()

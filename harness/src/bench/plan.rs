@@ -51,7 +51,7 @@ pub struct Case {
 const BASE: &str = "base";
 
 impl Case {
-    pub fn is_base(&self) -> bool {
+    pub(crate) fn is_base(&self) -> bool {
         self.name == BASE
     }
 

@@ -75,10 +75,31 @@ pub fn with_commands_by_task(program: Command) -> Command {
     let manual = manual::paragraph();
     let arranged = |command| ending_with(with_workload_together(command), &manual);
     program
+        .mut_args(for_newcomers)
         .after_help(format!("{FOOTER}\n\n{manual}"))
         .mut_subcommands(|command| arranged(command).hide(true))
         .override_usage("harness [OPTIONS]\n       harness <COMMAND> [OPTIONS]")
         .help_template(TEMPLATE.replace("{all-args}", &format!("{lists}{{all-args}}")))
+}
+
+/// Leaves only the flags of a first run in the program's own help, under one heading.
+fn for_newcomers(arg: Arg) -> Arg {
+    use flags::{BOOTSTRAP, DRY_RUN, JSON, NEMESIS, OUT, RUNTIME, SEED, TARGET, TIME};
+    let first = [
+        TARGET.name,
+        BOOTSTRAP.name,
+        NEMESIS.name,
+        TIME.name,
+        RUNTIME.name,
+        SEED.name,
+        OUT.name,
+        JSON.name,
+        DRY_RUN.name,
+    ];
+    match first.iter().position(|name| arg.get_id() == name) {
+        Some(place) => arg.help_heading("Flags of a run").display_order(place),
+        None => arg.hide_short_help(true),
+    }
 }
 
 /// The arguments that ask for the same help. That of the whole program is always the short one.
@@ -181,12 +202,13 @@ mod tests {
     fn the_short_help_fits_on_two_screens_and_begins_with_examples() {
         let program = with_commands_by_task(Cli::command());
         let help = program.term_width(100).render_help().to_string();
-        assert!(help.lines().count() <= 96, "{help}");
+        assert!(help.lines().count() <= 66, "{help}");
         assert!(help.lines().all(|line| line.len() <= 100), "{help}");
         assert_eq!(help.lines().nth(2), Some("Examples:"), "{help}");
-        for heading in ["Faults", LOAD, "Cluster", "Runs and results"] {
-            assert!(help.contains(&format!("\n{heading}:\n")), "{help}");
-        }
+        assert!(
+            help.contains("--nemesis") && !help.contains("--acks"),
+            "{help}"
+        );
     }
 
     #[test]

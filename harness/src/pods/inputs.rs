@@ -26,7 +26,7 @@ pub struct Inputs {
 
 impl Inputs {
     /// The command `name` with all its settings, except `--out` and the flags that `is_left_out`.
-    pub fn of_command(
+    pub(crate) fn of_command(
         name: &str,
         origins: &Origins,
         is_left_out: impl Fn(&str) -> bool,
@@ -60,7 +60,7 @@ impl Inputs {
         Ok(inputs)
     }
 
-    pub fn add_variables(&mut self, is_wanted: impl Fn(&str) -> bool) {
+    pub(crate) fn add_variables(&mut self, is_wanted: impl Fn(&str) -> bool) {
         for (name, value) in std::env::vars_os() {
             if let (Ok(name), Ok(value)) = (name.into_string(), value.into_string())
                 && is_wanted(&name)
@@ -79,7 +79,7 @@ impl Inputs {
     }
 
     /// The value of a flag in the pod. If it names a file, that is copied.
-    pub fn value_in_pod(&mut self, flag: &str, value: &str) -> Result<String, Refusal> {
+    pub(crate) fn value_in_pod(&mut self, flag: &str, value: &str) -> Result<String, Refusal> {
         let path = Path::new(value);
         match flag {
             "target" if ["broker", "kafka"].contains(&value) => Ok(value.to_owned()),

@@ -99,7 +99,7 @@ impl Assignment {
     }
 
     /// A launcher that has not read a pod's journal for this long is taken to be gone.
-    pub fn longest_silence(&self) -> Duration {
+    pub(crate) fn longest_silence(&self) -> Duration {
         Duration::from_secs(60 + self.pods() / 2)
     }
 }

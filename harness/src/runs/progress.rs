@@ -91,7 +91,7 @@ impl Progress {
         to_stderr!("{line}");
     }
 
-    pub fn raise_alarm(&self, anomaly: &str) {
+    pub(crate) fn raise_alarm(&self, anomaly: &str) {
         let line = harness_base::output::for_the_log(self.stamped(&format!("ALARM {anomaly}")));
         self.lock().alarms.push(line.clone());
         to_stderr!("{line}");

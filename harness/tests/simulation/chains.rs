@@ -136,7 +136,7 @@ fn a_chain_follows_one_broker_after_it_has_lost_its_role() {
 fn a_mistake_in_a_chain_names_its_line_and_the_fix() {
     let dir = tempfile::tempdir().expect("a folder");
     for (right, wrong, line, fix) in [
-        ("isr-expanded", "isr-grown", 14, r#""isr-expanded""#),
+        ("isr-expanded", "isr-grown", 14, "unknown value `isr-grown`"),
         (
             "next-fault",
             "previous-healed",

@@ -45,7 +45,8 @@ fn a_consumer_is_not_reset_to_the_lower_log_start_of_the_next_leader() {
     let dir = tempfile::tempdir().expect("a folder");
     let plan = include_str!("plans/reset-beside-a-failover.toml");
     std::fs::write(dir.path().join("plan.toml"), plan).expect("a schedule file");
-    ok(dir.path(), "--schedule plan.toml", 0);
+    // A hunt drew the plan, and one of its triggers never comes.
+    ok(dir.path(), "--schedule plan.toml --optional nemesis", 0);
 }
 
 #[test]

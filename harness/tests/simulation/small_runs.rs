@@ -6,14 +6,12 @@ const LIGHT: &str = "--runtime sim --messages 100 --batch 10 --rate 50 --size 10
                      --partitions 3 --trickles 3";
 
 #[test]
-fn confidence_is_also_called_power_and_gives_no_bound_for_one_run() {
+fn confidence_gives_no_bound_for_one_run() {
     let out = tempfile::tempdir().expect("temp dir");
     let flags = "--runtime sim --nemesis none --members 0 --time 1 --messages 50 --seed 1";
     assert_exit(&run(flags, out.path()), 0, "1 run: 1 valid");
-    for name in ["confidence", "power"] {
-        let expected = "  the only run of this setup was clean\nA confidence bound needs 10";
-        assert_runs(harness(name).arg(out.path()), 0, expected);
-    }
+    let expected = "  the only run of this setup was clean\nA confidence bound needs 10";
+    assert_runs(harness("confidence").arg(out.path()), 0, expected);
 }
 
 #[test]

@@ -207,9 +207,9 @@ const READERS_OF_FOREIGN_TEXT: &[&str] = &[
     "harness/src/bundle/excerpts.rs",
     "harness/cluster/src/runtime/data.rs",
     // The errors of kubectl, Docker, serde and clap.
+    "harness/base/src/source.rs",
     "harness/cluster/src/kubernetes/kubectl.rs",
     "harness/cluster/src/runtime/docker/",
-    "harness/cluster/src/runtime/driver/file.rs",
     "harness/options/src/schedules/fault.rs",
     "harness/options/src/settings/mod.rs",
     // The log of librdkafka.

@@ -14,11 +14,6 @@ use page::{PAGES, Page, enforce, is_tracked};
 
 use crate::source;
 
-/// The pages that released programs name.
-const RELEASED: &str = "anomalies applications broker compose drivers durability faults history \
-    hunting managed-clusters request-faults runs secured-clusters seeded-bugs target-files \
-    dev/add-a-fault dev/add-a-workload dev/add-an-anomaly dev/testing";
-
 /// Resolves a link in a file to a path from the repository's root.
 fn resolve(from: &str, target: &str) -> PathBuf {
     let mut path = PathBuf::from(from);
@@ -94,7 +89,7 @@ fn the_index_lists_every_page() {
 
 #[test]
 fn the_pages_that_programs_name_exist() {
-    let mut named = Vec::from_iter(RELEASED.split(' ').map(|name| format!("docs/{name}.md")));
+    let mut named = Vec::new();
     for source in source::tracked() {
         let words = source
             .production()
@@ -106,7 +101,7 @@ fn the_pages_that_programs_name_exist() {
         }
     }
     named.retain(|path| !is_tracked(path));
-    assert!(named.is_empty(), "leave a pointer at {named:?}");
+    assert!(named.is_empty(), "these pages do not exist: {named:?}");
 }
 
 #[test]

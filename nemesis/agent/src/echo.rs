@@ -18,9 +18,9 @@ use nix::sys::signal::{SigSet, Signal};
 const PAUSE: Duration = Duration::from_millis(50);
 const CONNECT: Duration = Duration::from_secs(1);
 /// The file that is synced after each line.
-pub const SYNCED: &str = "synced.log";
+pub(crate) const SYNCED: &str = "synced.log";
 /// The file that is never synced.
-pub const LOOSE: &str = "loose.log";
+pub(crate) const LOOSE: &str = "loose.log";
 
 /// Serves until SIGTERM.
 pub fn run(

@@ -87,7 +87,7 @@ impl Socket {
     }
 
     /// Enlarges the receive buffer to `bytes`, as far as this process is permitted.
-    pub fn set_receive_buffer(&self, bytes: usize) {
+    pub(crate) fn set_receive_buffer(&self, bytes: usize) {
         if setsockopt(&self.fd, sockopt::RcvBufForce, &bytes).is_err() {
             // Without the privilege the ordinary limit holds, which only costs throughput.
             let _ = setsockopt(&self.fd, sockopt::RcvBuf, &bytes);
@@ -164,23 +164,23 @@ impl Message {
     }
 
     /// Adds an attribute.
-    pub fn attr(mut self, kind: u16, value: &[u8]) -> Self {
+    pub(crate) fn attr(mut self, kind: u16, value: &[u8]) -> Self {
         self.put(kind, value);
         self
     }
 
     /// Adds a `u32` in network byte order.
-    pub fn be32(self, kind: u16, value: u32) -> Self {
+    pub(crate) fn be32(self, kind: u16, value: u32) -> Self {
         self.attr(kind, &value.to_be_bytes())
     }
 
     /// Adds a `u16` in network byte order.
-    pub fn be16(self, kind: u16, value: u16) -> Self {
+    pub(crate) fn be16(self, kind: u16, value: u16) -> Self {
         self.attr(kind, &value.to_be_bytes())
     }
 
     /// Adds a `u32` in host byte order.
-    pub fn ne32(self, kind: u16, value: u32) -> Self {
+    pub(crate) fn ne32(self, kind: u16, value: u32) -> Self {
         self.attr(kind, &value.to_ne_bytes())
     }
 

@@ -97,7 +97,7 @@ impl Queue {
         self.decide(packet, libc::NF_ACCEPT as u32)
     }
 
-    pub fn drop_packet(&self, packet: PacketId) -> io::Result<()> {
+    pub(crate) fn drop_packet(&self, packet: PacketId) -> io::Result<()> {
         self.decide(packet, libc::NF_DROP as u32)
     }
 

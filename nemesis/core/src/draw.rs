@@ -54,7 +54,7 @@ pub(crate) enum Role {
 
 impl Role {
     /// The deck for faults that make a broker unavailable.
-    pub const FOR_OUTAGES: [Self; 4] =
+    pub(crate) const FOR_OUTAGES: [Self; 4] =
         [Self::Leader, Self::Leader, Self::Controller, Self::AnyNode];
     /// The deck for other faults.
     pub const DEFAULT: [Self; 4] = [Self::Leader, Self::Leader, Self::Follower, Self::AnyNode];
@@ -106,7 +106,7 @@ impl Draw {
     }
 
     /// Draws a target from the named deck, which holds these roles and the coordinators.
-    pub fn target_from(&mut self, deck: &'static str, roles: &[Role]) -> Target {
+    pub(crate) fn target_from(&mut self, deck: &'static str, roles: &[Role]) -> Target {
         let mut roles = roles.to_vec();
         roles.extend((0..self.coordinators.len()).map(Role::Coordinator));
         let role = self.card(deck, &roles);
@@ -114,12 +114,12 @@ impl Draw {
     }
 
     /// Discards one draw of [`Draw::target`]. The schedules of existing seeds depend on it.
-    pub fn skip_target(&mut self) {
+    pub(crate) fn skip_target(&mut self) {
         self.target();
     }
 
     /// Draws the partition or node for a role.
-    pub fn target_with(&mut self, role: Role) -> Target {
+    pub(crate) fn target_with(&mut self, role: Role) -> Target {
         let partition = self.rng.random_range(0..self.partitions);
         match role {
             Role::Leader => Target::Leader { partition },
@@ -132,7 +132,7 @@ impl Draw {
         }
     }
 
-    pub fn shuffled_nodes(&mut self) -> Vec<NodeId> {
+    pub(crate) fn shuffled_nodes(&mut self) -> Vec<NodeId> {
         let mut order: Vec<NodeId> = (1..=self.nodes).map(NodeId).collect();
         order.shuffle(&mut self.rng);
         order

@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 use crate::agent::disk::UsageRequest;
 use crate::effect::resolve::Resolution;
 use crate::effect::{Context, Effect, Inapplicable, NOTHING, with_timeout};
-pub use crate::faults::{Action, Impairment, TRICKLE_KIB};
+pub use crate::faults::{Action, Impairment};
 pub use crate::kind::{FaultKind, Platform, UnknownFault};
 use crate::node::NodeId;
 pub use crate::shape::{Shape, Target};

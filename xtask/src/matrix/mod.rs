@@ -1,5 +1,5 @@
-//! `cargo xtask matrix`: measures how often each seeded bug is detected. It also runs cases that must
-//! raise no alarm: the same runs without the bug, and brokers with unusual but legal behaviour
+//! `cargo xtask matrix`: measures how often each seeded bug is detected. It also runs cases that
+//! must raise no alarm: the same runs without the bug, and brokers with unusual but legal behaviour
 //! (oddities). Each [`gross`] failure runs once.
 //!
 //! * [`plan`]: selects the runs; [`trial`]: their results; [`table`]: what is stored and printed

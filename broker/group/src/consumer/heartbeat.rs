@@ -16,7 +16,7 @@ use crate::member::{Joiner, NAME_MAX, Partitions, SUBSCRIPTION_MAX};
 use crate::turn::{Refusal, Turn, text};
 
 /// Validates a request independently of its group. Returns the size of the data to retain.
-pub fn check_heartbeat(request: &Request, version: i16) -> Result<usize, Refusal> {
+pub(crate) fn check_heartbeat(request: &Request, version: i16) -> Result<usize, Refusal> {
     let joins = request.member_epoch == JOINING;
     let (instance, rack) = (request.instance_id.as_deref(), request.rack_id.as_deref());
     let (topics, regex) = (

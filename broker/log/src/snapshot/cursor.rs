@@ -34,7 +34,7 @@ pub(crate) struct Cursor<'a> {
 
 impl Cursor<'_> {
     /// Returns the next extent: batches, or a page that `opens` does not select.
-    pub fn next_opening(&mut self, opens: impl Fn(&Extent) -> bool) -> Option<Found> {
+    pub(crate) fn next_opening(&mut self, opens: impl Fn(&Extent) -> bool) -> Option<Found> {
         loop {
             let extent = self.opened.pop().or_else(|| {
                 self.at += 1;
@@ -61,7 +61,7 @@ impl Cursor<'_> {
     }
 
     /// Like [`Self::next_opening`], and a page that cannot be read is returned whole.
-    pub fn next_or_page(&mut self, opens: impl Fn(&Extent) -> bool) -> Option<Extent> {
+    pub(crate) fn next_or_page(&mut self, opens: impl Fn(&Extent) -> bool) -> Option<Extent> {
         let found = self.next_opening(opens)?;
         Some(found.unwrap_or_else(|unreadable| unreadable.page))
     }

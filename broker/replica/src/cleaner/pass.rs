@@ -111,7 +111,7 @@ impl Pass {
     }
 
     /// Bytes read and written so far.
-    pub const fn io_bytes(&self) -> u64 {
+    pub(crate) const fn io_bytes(&self) -> u64 {
         self.io_bytes
     }
 

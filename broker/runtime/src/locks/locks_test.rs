@@ -28,7 +28,9 @@ fn the_page_lists_every_lock_as_the_code_does() {
             lock.rank, lock.name, lock.file, lock.guards
         )
     };
-    let expected: Vec<String> = REGISTRY.iter().map(row).collect();
+    let mut locks: Vec<_> = REGISTRY.iter().collect();
+    locks.sort_by_key(|lock| lock.rank);
+    let expected: Vec<String> = locks.into_iter().map(row).collect();
     assert_eq!(
         lines.len(),
         expected.len() + 1,

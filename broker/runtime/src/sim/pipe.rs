@@ -50,14 +50,14 @@ impl Pipe {
         }))
     }
 
-    pub fn wake_reader(&mut self) {
+    pub(crate) fn wake_reader(&mut self) {
         if let Some(waker) = self.reader.take() {
             waker.wake();
         }
     }
 
     /// A reader that was woken at once would only set this timer, which costs a poll of its task.
-    pub fn wake_reader_at(&mut self, at: Instant) {
+    pub(crate) fn wake_reader_at(&mut self, at: Instant) {
         let Some(reader) = self.reader.take() else {
             return;
         };
@@ -75,7 +75,7 @@ impl Pipe {
         timer.as_mut().poll(context)
     }
 
-    pub fn wake_writer(&mut self) {
+    pub(crate) fn wake_writer(&mut self) {
         if let Some(waker) = self.writer.take() {
             waker.wake();
         }

@@ -300,12 +300,12 @@ impl State {
         self.blocked.drain(..).for_each(Waker::wake);
     }
 
-    pub fn powered(&mut self, machine: Ipv4Addr) -> bool {
+    pub(crate) fn powered(&mut self, machine: Ipv4Addr) -> bool {
         self.machine(machine).powered
     }
 
     /// Wakes `waker` when a link changes.
-    pub fn wake_on_change(&mut self, waker: &Waker) {
+    pub(crate) fn wake_on_change(&mut self, waker: &Waker) {
         if !self.blocked.iter().any(|known| known.will_wake(waker)) {
             self.blocked.push(waker.clone());
         }
@@ -367,7 +367,7 @@ impl State {
     }
 
     /// Draws the delay until the sender's next retransmission after a cut heals.
-    pub fn next_try(&mut self) -> Duration {
+    pub(crate) fn next_try(&mut self) -> Duration {
         let most = self.links.resend * 3;
         self.rng.random_range(Duration::ZERO..=most)
     }

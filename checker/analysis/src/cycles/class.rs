@@ -50,7 +50,7 @@ impl Class {
 }
 
 /// The classes without rw edges, which a Kafka history can show. None is implied by a later one.
-pub const FORWARD: &[Class] = &[G0, G1C, G0_REALTIME, EARLY];
+pub(crate) const FORWARD: &[Class] = &[G0, G1C, G0_REALTIME, EARLY];
 
 /// A cycle of writes (Adya, 1999).
 pub(crate) const G0: Class = Class {
@@ -76,7 +76,7 @@ const G0_REALTIME: Class = Class {
 };
 
 /// Information flows back in time, as when a message is read before it is sent.
-pub const EARLY: Class = Class {
+pub(crate) const EARLY: Class = Class {
     kind: Kind::G1cRealtime,
     rels: G1C.rels.and(Rels::REALTIME),
     required: &[Rels::WR, Rels::REALTIME],

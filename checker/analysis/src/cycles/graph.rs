@@ -19,15 +19,15 @@ impl Rels {
     /// The empty set.
     pub const NONE: Rels = Rels(0);
     /// The second operation overwrote, or follows in the log, what the first wrote.
-    pub const WW: Rels = Rels(1);
+    pub(crate) const WW: Rels = Rels(1);
     /// The second read what the first wrote.
-    pub const WR: Rels = Rels(2);
+    pub(crate) const WR: Rels = Rels(2);
     /// The second overwrote what the first read.
-    pub const RW: Rels = Rels(4);
+    pub(crate) const RW: Rels = Rels(4);
     /// One process executed the first before the second.
     pub const PROCESS: Rels = Rels(8);
     /// The first completed before the second was invoked.
-    pub const REALTIME: Rels = Rels(16);
+    pub(crate) const REALTIME: Rels = Rels(16);
     /// Every relation.
     pub(super) const ALL: Rels = Rels(u8::MAX);
 
@@ -100,7 +100,7 @@ impl GraphBuilder {
     /// Adds real-time order over (node, operation) pairs in any order: an ok operation precedes
     /// every operation invoked after its completion. An operation without a completion takes no
     /// part, as it has no node in the reference checker's graph.
-    pub fn link_realtime<'h>(&mut self, ops: impl Iterator<Item = (u32, &'h Op)>) {
+    pub(crate) fn link_realtime<'h>(&mut self, ops: impl Iterator<Item = (u32, &'h Op)>) {
         // (moment, is a completion, node): an invocation at the same moment as a completion does
         // not follow it.
         let mut events: Vec<(u32, bool, u32)> = Vec::new();
@@ -136,7 +136,7 @@ impl GraphBuilder {
     }
 
     /// Adds process order over the ok operations, which must be given in order.
-    pub fn link_processes<'h>(&mut self, ops: impl Iterator<Item = (u32, &'h Op)>) {
+    pub(crate) fn link_processes<'h>(&mut self, ops: impl Iterator<Item = (u32, &'h Op)>) {
         let mut last = rustc_hash::FxHashMap::default();
         for (node, op) in ops.filter(|(_, op)| op.outcome == Outcome::Ok) {
             if let Some(previous) = last.insert(op.process, node) {
@@ -217,7 +217,7 @@ impl Graph {
     }
 
     /// Whether a node is an operation.
-    pub fn is_op(&self, node: u32) -> bool {
+    pub(crate) fn is_op(&self, node: u32) -> bool {
         node < self.ops
     }
 

@@ -77,7 +77,7 @@ pub fn contradict(
 }
 
 /// Whether real time orders any two data operations, which is nearly always so.
-pub fn any_precedes(ops: &[Op]) -> bool {
+pub(crate) fn any_precedes(ops: &[Op]) -> bool {
     let data = || ops.iter().filter(|op| op.function.is_data());
     let completed = data().filter(|op| op.outcome == Outcome::Ok);
     let first = completed.map(|op| op.completed.seq).min();

@@ -77,7 +77,7 @@ pub fn search(graph: &Graph, classes: &[Class]) -> Vec<Cycle> {
 /// Like [`search`], with a budget of `steps` edges over all classes and components. Once it is
 /// spent, only work of linear time is done, so cycles may be longer or missing. Also returns
 /// whether the budget was exhausted.
-pub fn search_within(graph: &Graph, classes: &[Class], steps: usize) -> (Vec<Cycle>, bool) {
+pub(crate) fn search_within(graph: &Graph, classes: &[Class], steps: usize) -> (Vec<Cycle>, bool) {
     let search = LazyCell::new(|| Search::new(classes, RealTime::AllPairs));
     let mut budget = Budget::of(steps);
     let cycles = Component::all(graph).flat_map(|component| search.within(&component, &mut budget));
@@ -163,7 +163,7 @@ impl Search {
     }
 
     /// The shortest cycle of each class in the component, in the order of the classes.
-    pub fn cycles_of(&self, component: &Component) -> Vec<Cycle> {
+    pub(crate) fn cycles_of(&self, component: &Component) -> Vec<Cycle> {
         self.within(component, &mut Budget::unlimited())
     }
 

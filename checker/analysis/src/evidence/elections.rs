@@ -60,13 +60,13 @@ impl Election {
     }
 
     /// The event by which the new leader had certainly been elected.
-    pub fn first_seen(&self) -> u32 {
+    pub(crate) fn first_seen(&self) -> u32 {
         self.new.map_or(u32::MAX, |new| new.first.completed)
     }
 
     /// Whether this broker is the old leader, and still claimed its term after an event. It then
     /// served nothing in a later term before that event.
-    pub fn follows_claim(&self, broker: i64, event: u32) -> bool {
+    pub(crate) fn follows_claim(&self, broker: i64, event: u32) -> bool {
         (self.old).is_some_and(|old| old.broker == Some(broker) && old.last.invoked > event)
     }
 
@@ -127,7 +127,7 @@ impl Elections {
 
     /// Whether a leader that the election deposed can have served a request between two events.
     /// `responder` is the broker that served it, if that is known.
-    pub fn old_leader_may_serve(
+    pub(crate) fn old_leader_may_serve(
         &self,
         election: &Election,
         responder: Option<i64>,
@@ -157,14 +157,14 @@ impl Elections {
     }
 
     /// Whether another broker may have led a partition before this one, between two events.
-    pub fn may_follow_another(&self, broker: i64, key: KeyId, span: (u32, u32)) -> bool {
+    pub(crate) fn may_follow_another(&self, broker: i64, key: KeyId, span: (u32, u32)) -> bool {
         let mut elections = self.until_claim(broker, key, span);
         self.of_key(key).is_empty() || elections.any(|election| !election.keeps_broker)
     }
 
     /// Whether a broker may have led a partition, then followed another, and then led it again
     /// between two events.
-    pub fn may_lead_twice(&self, broker: i64, key: KeyId, (from, to): (u32, u32)) -> bool {
+    pub(crate) fn may_lead_twice(&self, broker: i64, key: KeyId, (from, to): (u32, u32)) -> bool {
         /// Whether the broker leads in each of those three steps.
         const LEADS: [bool; 3] = [true, false, true];
         let mut steps = 0;

@@ -362,14 +362,14 @@ impl Faults {
     }
 
     /// The faults that may have repeated a request of an operation, or falsified a response.
-    pub fn of_requests_during(&self, op: &Op) -> impl Iterator<Item = &Fault> {
+    pub(crate) fn of_requests_during(&self, op: &Op) -> impl Iterator<Item = &Fault> {
         let (invoked, completed) = (op.invoked.seq, op.completed.seq);
         self.iter()
             .filter(move |fault| fault.is_of_requests && fault.overlaps(invoked, completed))
     }
 
     /// The faults that changed some broker's clock between two events.
-    pub fn of_clocks(&self, from: u32, to: u32) -> impl Iterator<Item = &Fault> {
+    pub(crate) fn of_clocks(&self, from: u32, to: u32) -> impl Iterator<Item = &Fault> {
         self.iter()
             .filter(move |it| it.effect == Effect::Clock && it.overlaps(from, to))
     }
@@ -391,7 +391,7 @@ impl Faults {
     }
 
     /// That event, with the time at which the limit had passed.
-    pub fn moment_of_recovery(
+    pub(crate) fn moment_of_recovery(
         &self,
         history: &History,
         from: Moment,

@@ -73,7 +73,7 @@ impl Entry {
     }
 
     /// Whether this entry may have committed its offset between the two moments.
-    pub fn may_commit(&self, from: u32, to: u32) -> bool {
+    pub(crate) fn may_commit(&self, from: u32, to: u32) -> bool {
         self.source == Source::Attempt && self.completed > from && self.invoked < to
     }
 }
@@ -119,7 +119,7 @@ impl Delivery {
     }
 
     /// Whether this is a rebalance marker.
-    pub fn is_rebalance(&self) -> bool {
+    pub(crate) fn is_rebalance(&self) -> bool {
         self.next < 0
     }
 }
@@ -347,7 +347,7 @@ impl GroupOffsets {
     }
 
     /// The polls of a group whose records are not known.
-    pub fn unknown_polls(&self, group: &str) -> Unknowns<'_> {
+    pub(crate) fn unknown_polls(&self, group: &str) -> Unknowns<'_> {
         Unknowns(
             self.by_name
                 .get(group)
@@ -356,7 +356,7 @@ impl GroupOffsets {
     }
 
     /// Those of them that are part of a transaction, whose offsets are not known either.
-    pub fn unknown_transactions(&self, group: &str) -> Unknowns<'_> {
+    pub(crate) fn unknown_transactions(&self, group: &str) -> Unknowns<'_> {
         Unknowns(
             self.by_name
                 .get(group)
@@ -366,7 +366,7 @@ impl GroupOffsets {
 
     /// Whether a consumer may have auto-committed an offset (`enable.auto.commit`) between two
     /// moments: it had reached that offset, or its position is unknown.
-    pub fn may_auto_commit(
+    pub(crate) fn may_auto_commit(
         &self,
         (group, key): (&str, KeyId),
         (from, to): (u32, u32),
@@ -384,19 +384,19 @@ impl GroupOffsets {
     }
 
     /// Whether the history has the offsets of every commit that a group began before an event.
-    pub fn are_commits_recorded(&self, group: &str, event: u32) -> bool {
+    pub(crate) fn are_commits_recorded(&self, group: &str, event: u32) -> bool {
         self.manual_commit
             && !self.unknown_between(0, event)
             && !self.unknown_transactions(group).has_one_before(event)
     }
 
     /// Whether auto-commit is known to be enabled.
-    pub fn auto_commit_enabled(&self) -> bool {
+    pub(crate) fn auto_commit_enabled(&self) -> bool {
         self.auto_commit
     }
 
     /// Whether auto-commit may be enabled.
-    pub fn auto_commit_possible(&self) -> bool {
+    pub(crate) fn auto_commit_possible(&self) -> bool {
         !self.manual_commit
     }
 
@@ -498,7 +498,7 @@ impl GroupOffsets {
     }
 
     /// Whether an unknown offset may have been committed between two moments.
-    pub fn unknown_between(&self, from: u32, to: u32) -> bool {
+    pub(crate) fn unknown_between(&self, from: u32, to: u32) -> bool {
         self.unknown
             .iter()
             .any(|&(invoked, completed)| completed > from && invoked < to)

@@ -160,7 +160,7 @@ impl Rebalances {
     }
 
     /// The last assign or subscribe of a process before an operation, and whether it was manual.
-    pub fn attachment_before(&self, process: ProcessId, op: OpId) -> Option<(OpId, bool)> {
+    pub(crate) fn attachment_before(&self, process: ProcessId, op: OpId) -> Option<(OpId, bool)> {
         self.consumers.get(&process)?.attachment_before(op)
     }
 
@@ -169,7 +169,7 @@ impl Rebalances {
     }
 
     /// Whether a process assigned itself keys, and never subscribed.
-    pub fn is_always_manual(&self, process: ProcessId) -> bool {
+    pub(crate) fn is_always_manual(&self, process: ProcessId) -> bool {
         self.consumers.get(&process).is_some_and(|consumer| {
             let attachments = &consumer.attachments;
             !attachments.is_empty() && attachments.iter().all(|&(_, is_manual)| is_manual)
@@ -182,7 +182,7 @@ impl Rebalances {
     }
 
     /// Whether the history would show a rebalance between the two records of a jump.
-    pub fn are_recorded(&self, process: ProcessId, jump: &Jump) -> bool {
+    pub(crate) fn are_recorded(&self, process: ProcessId, jump: &Jump) -> bool {
         let log = self.logs.get(&(process, jump.key));
         let first = log.and_then(|log| log.first);
         first.is_some_and(|first| first <= jump.to_op) || self.is_manual(process, jump.from_op)
@@ -206,7 +206,7 @@ impl Rebalances {
     }
 
     /// The other events between the two operations of a jump.
-    pub fn other_moves(&self, process: ProcessId, jump: &Jump) -> &[Move] {
+    pub(crate) fn other_moves(&self, process: ProcessId, jump: &Jump) -> &[Move] {
         let Some(consumer) = self.consumers.get(&process) else {
             return &[];
         };

@@ -49,7 +49,7 @@ pub(crate) struct Period {
 }
 
 impl Period {
-    pub fn whole_run(limits: Retention) -> Self {
+    pub(crate) fn whole_run(limits: Retention) -> Self {
         Self {
             limits,
             from: 0,
@@ -179,19 +179,19 @@ impl Retention {
 
     /// Whether `retention.bytes` may delete any record at any time, because the history does not
     /// bound the size of what follows it.
-    pub fn is_size_unbounded(&self) -> bool {
+    pub(crate) fn is_size_unbounded(&self) -> bool {
         self.bytes
             .is_some_and(|bytes| bytes == 0 || self.payload == i64::MAX)
     }
 
     /// The fewest records that may take up `retention.bytes`.
-    pub fn records_to_fill(&self) -> Option<i64> {
+    pub(crate) fn records_to_fill(&self) -> Option<i64> {
         let size = self.payload.saturating_add(RECORD_OVERHEAD).unsigned_abs();
         Some(self.bytes?.unsigned_abs().div_ceil(size).cast_signed())
     }
 
     /// The age in ns from which a record may be deleted, which allows for clock skew.
-    pub fn least_age(&self) -> Option<i64> {
+    pub(crate) fn least_age(&self) -> Option<i64> {
         let limit = self.time?;
         Some(limit - (limit / 4).clamp(CLOCK_SKEW.0, CLOCK_SKEW.1))
     }

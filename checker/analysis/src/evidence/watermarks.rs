@@ -167,7 +167,7 @@ impl Watermarks {
 impl KeyResponses {
     /// The highest offset below which a client had requested deletion by the event `moment`. A
     /// request takes effect at any time after its invocation, unless it failed.
-    pub fn requested_below(&self, moment: u32) -> Option<i64> {
+    pub(crate) fn requested_below(&self, moment: u32) -> Option<i64> {
         self.last_request(moment).map(|(before, _)| before)
     }
 
@@ -291,7 +291,7 @@ impl KeyResponses {
 
     /// A response, requested after `moment`, whose log start offset is above `offset`: the first
     /// one above it, or else the last response.
-    pub fn begins_above(&self, offset: i64, moment: u32) -> Option<&ListOffsetsResponse> {
+    pub(crate) fn begins_above(&self, offset: i64, moment: u32) -> Option<&ListOffsetsResponse> {
         let two = [self.first_above(offset), self.answers.last()];
         let mut two = two.into_iter().flatten();
         two.find(|response| response.sample.log_start > Some(offset) && response.invoked > moment)
@@ -319,7 +319,7 @@ impl KeyResponses {
     /// to respond, so the next decisive response counts, not simply the next one. A leader that
     /// later covers the offset in its own epoch was the leader all along. If the run was cut off,
     /// the absence of a successor proves nothing.
-    pub fn is_from_leader(&self, position: usize, offset: i64) -> bool {
+    pub(crate) fn is_from_leader(&self, position: usize, offset: i64) -> bool {
         self.is_from_leader_by(position, offset, |sample| sample.high_watermark)
     }
 
@@ -413,7 +413,7 @@ impl KeyResponses {
     }
 
     /// Calls `judge` for each response, with all responses that arrived before its request.
-    pub fn after_settled<'a>(
+    pub(crate) fn after_settled<'a>(
         &'a self,
         mut judge: impl FnMut(&'a ListOffsetsResponse, &[&'a ListOffsetsResponse]),
     ) {
@@ -499,90 +499,5 @@ impl Frontiers {
         let steps = &self.steps[key.at()];
         let first = steps.partition_point(|&(_, highest, _)| highest < offset);
         steps.get(first).map(|&(moment, known, _)| (known, moment))
-    }
-}
-
-impl KeyResponses {
-    /// The offset below which the responses and requests leave a deletion possible by the event
-    /// `moment`. The checker no longer uses it, because it ignores whether a record was due.
-    #[doc(hidden)]
-    pub fn deleted_below(&self, moment: u32) -> Option<i64> {
-        let has_next = self.last_leader.last().is_some_and(|&(at, _)| at > moment);
-        let reported = match (self.deletes, has_next) {
-            (_, false) if self.expires => Some(i64::MAX),
-            (true, true) => self.log_start_of_last_leader(moment),
-            (true, false) => self.log_start,
-            (false, _) => self.log_start_before(moment),
-        };
-        reported.max(self.requested_below(moment))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::*;
-    use checker_history::script::script;
-
-    /// A naive implementation of [`KeyResponses::deleted_below`].
-    fn by_definition(key: &KeyResponses, moment: u32) -> Option<i64> {
-        let after = |response: &ListOffsetsResponse| {
-            response.invoked > moment
-                && response.term == key.highest_term
-                && response.sample.log_start.is_some()
-        };
-        if key.expires && !key.answers.iter().any(after) {
-            return Some(i64::MAX);
-        }
-        let until = if key.deletes {
-            key.answers.iter().position(after).map(|at| at + 1)
-        } else {
-            key.answers
-                .iter()
-                .position(|response| response.completed >= moment)
-        };
-        let known = key.answers.iter().take(until.unwrap_or(key.answers.len()));
-        known.filter_map(|response| response.sample.log_start).max()
-    }
-
-    proptest! {
-        #[test]
-        fn deleted_below_matches_its_definition(
-            responses in prop::collection::vec(
-                (0usize..4, prop::option::of(0i64..9), 0i64..4),
-                0..12,
-            ),
-            settings in prop::sample::select(vec![
-                "{}",
-                r#"{"topic-config":{}}"#,
-                r#"{"topic-config":{"retention.ms":0}}"#,
-            ]),
-        ) {
-            let event = |process: usize, kind: &str, value: String| format!(
-                r#"{{"process":{process},"type":"{kind}","f":"list-offsets","value":{value}}}"#
-            );
-            let mut lines = vec![format!(
-                r#"{{"process":"sampler","type":"ok","f":"config","value":{settings}}}"#
-            )];
-            let mut waiting: [Option<String>; 4] = Default::default();
-            for (process, start, epoch) in responses {
-                lines.extend(waiting[process].take().map(|value| event(process, "ok", value)));
-                lines.push(event(process, "invoke", "null".to_owned()));
-                let start = serde_json::json!(start);
-                waiting[process] = Some(format!(
-                    r#"{{"x":{{"log-start":{start},"lso":9,"high-watermark":9,"epoch":{epoch}}}}}"#
-                ));
-            }
-            for (process, value) in waiting.into_iter().enumerate() {
-                lines.extend(value.map(|value| event(process, "ok", value)));
-            }
-            let history = script(&lines.join("\n"));
-            for (_, key) in Watermarks::collect(&history).iter() {
-                for moment in 0..=history.events {
-                    prop_assert_eq!(key.deleted_below(moment), by_definition(key, moment));
-                }
-            }
-        }
     }
 }

@@ -98,7 +98,7 @@ impl About {
     }
 
     /// Sets whether the usual excuse is known not to apply.
-    pub fn inexcusable(self, inexcusable: bool) -> About {
+    pub(crate) fn inexcusable(self, inexcusable: bool) -> About {
         About {
             inexcusable,
             ..self

@@ -469,14 +469,14 @@ impl Removal<'_> {
     /// Whether a later read shows that the message at that offset had not been deleted. Below a log
     /// start offset that had been reported, a client may have left it out all the same.
     #[inline]
-    pub fn is_deletion_refuted(&self, number: u32, offset: i64) -> bool {
+    pub(crate) fn is_deletion_refuted(&self, number: u32, offset: i64) -> bool {
         offset >= self.reported && self.is_served_later(number)
     }
 
     /// Whether the log of a leader that served the read can have started at one of these offsets,
     /// the first of which is at most [`Self::bound`]. Without retention, a leader's log start
     /// offset goes from one request's offset to the next, but a follower's may be in between.
-    pub fn may_start_within(&self, offsets: RangeInclusive<i64>) -> bool {
+    pub(crate) fn may_start_within(&self, offsets: RangeInclusive<i64>) -> bool {
         let may_be_due = self.due.iter().any(|due| due.below >= *offsets.start());
         if may_be_due || self.bound() <= *offsets.end() {
             return true;
@@ -499,19 +499,19 @@ impl Removal<'_> {
     }
 
     /// The offset below which a rule allows the deletion of records.
-    pub fn deleted_below(&self) -> i64 {
+    pub(crate) fn deleted_below(&self) -> i64 {
         let due = self.due.iter().map(|it| it.below).max().unwrap_or(0);
         let requested = self.requested.map_or(0, |(before, _)| before);
         due.min(self.possible).max(requested)
     }
 
     /// The offsets that the operation which shows the log's start is the first to exclude.
-    pub fn newly_shown(&self) -> Range<i64> {
+    pub(crate) fn newly_shown(&self) -> Range<i64> {
         self.reported..self.possible
     }
 
     /// Whether a response had put the log start offset above this offset.
-    pub fn is_below_reported_start(&self, offset: i64) -> bool {
+    pub(crate) fn is_below_reported_start(&self, offset: i64) -> bool {
         offset < self.reported
     }
 
@@ -530,7 +530,7 @@ impl Removal<'_> {
     }
 
     /// Rules on a message that compaction may have removed.
-    pub fn of_compacted(&self, number: u32) -> Option<Ruling> {
+    pub(crate) fn of_compacted(&self, number: u32) -> Option<Ruling> {
         let ruling = match self.is_compaction_unknown {
             true => Ruling::NotJudged(Lack::ChangedCompaction),
             false => self.of_cleaner(number)?,
@@ -540,7 +540,7 @@ impl Removal<'_> {
 
     /// The same for the record at an index. The last copy of a duplicate needs a successor like any
     /// other record.
-    pub fn of_compacted_at(&self, index: u32) -> Option<Ruling> {
+    pub(crate) fn of_compacted_at(&self, index: u32) -> Option<Ruling> {
         let facts = self.excuses.facts;
         let number = facts.shown_at(self.key, index);
         let ruling = self.of_compacted(number)?;
@@ -594,13 +594,13 @@ impl Removal<'_> {
     }
 
     /// Rules on a message that would have been deleted if it had that offset.
-    pub fn of_deleted(&self, message: &Message, offset: i64) -> Option<Ruling> {
+    pub(crate) fn of_deleted(&self, message: &Message, offset: i64) -> Option<Ruling> {
         self.deletion(offset, message.writer())
     }
 
     /// Rules on a consumer's position, from which it goes on at the log start offset if it is
     /// deleted. That needs no response that shows the deletion, because no message is missing.
-    pub fn of_position(&self, offset: i64) -> Option<Ruling> {
+    pub(crate) fn of_position(&self, offset: i64) -> Option<Ruling> {
         match self.deletion(offset, None)? {
             Ruling::NotJudged(Lack::LogStart) => {
                 Some(self.due_for(offset, None)?.ruling(None, None))

@@ -86,7 +86,7 @@ impl Timeline {
     }
 
     /// Rules on the loss of a message with acks=1 that no consumer polled.
-    pub fn loss_with_acks_1(&self, about: &About) -> Ruling {
+    pub(crate) fn loss_with_acks_1(&self, about: &About) -> Ruling {
         if self.is_leaderless {
             let committed = about.loss.first_covered.filter(|_| self.has_shared_storage);
             let missed = about.missed.min(committed.unwrap_or(u32::MAX));
@@ -123,7 +123,7 @@ impl Timeline {
     }
 
     /// Rules on the loss of committed records that only one broker may have had.
-    pub fn loss_of_only_copy(&self, about: &About) -> Ruling {
+    pub(crate) fn loss_of_only_copy(&self, about: &About) -> Ruling {
         if about.is_beyond_truncation || self.has_shared_storage {
             return Ruling::Forbidden;
         }
@@ -139,7 +139,7 @@ impl Timeline {
     }
 
     /// The same for what a coordinator stores. Any broker may be that coordinator.
-    pub fn loss_by_coordinator(&self, about: &About) -> Ruling {
+    pub(crate) fn loss_by_coordinator(&self, about: &About) -> Ruling {
         if self.has_shared_storage {
             return Ruling::Forbidden;
         }

@@ -20,7 +20,7 @@ pub(crate) enum End {
 impl End {
     /// What a transaction's own requests asked for. A client that did not mean to abort may have
     /// tried to commit first.
-    pub fn requested_by(history: &History, op: &Op) -> End {
+    pub(crate) fn requested_by(history: &History, op: &Op) -> End {
         match op.outcome {
             Outcome::Ok => End::Commit,
             Outcome::Fail if history.aborted_on_purpose(op) => End::Abort,

@@ -113,7 +113,7 @@ impl Message {
 
     /// An ok operation sent it.
     #[inline]
-    pub fn sent_ok(&self) -> bool {
+    pub(crate) fn sent_ok(&self) -> bool {
         self.flags & SENT_OK != 0
     }
 
@@ -337,7 +337,7 @@ impl<'h> Facts<'h> {
 
     /// All polled records of a key in storage order, and their message numbers.
     #[inline]
-    pub fn read_of(&self, key: KeyId) -> (&[Record], &[u32]) {
+    pub(crate) fn read_of(&self, key: KeyId) -> (&[Record], &[u32]) {
         let ([_, records], [_, numbers]) = (
             self.history.records.of_key(key),
             self.message_of.of_key(key),
@@ -347,7 +347,7 @@ impl<'h> Facts<'h> {
 
     /// The number of the message at a position in a run; `None` past its end.
     #[inline]
-    pub fn message_at(&self, run: &Run, place: u32) -> Option<u32> {
+    pub(crate) fn message_at(&self, run: &Run, place: u32) -> Option<u32> {
         self.message_of.of(run).get(place as usize).copied()
     }
 
@@ -362,7 +362,7 @@ impl<'h> Facts<'h> {
     /// Whether this operation's send of the record counts as written, so that it has a position in
     /// the log and can be reported as missing.
     #[inline]
-    pub fn counts_as_written(&self, id: OpId, op: &Op, record: Record) -> bool {
+    pub(crate) fn counts_as_written(&self, id: OpId, op: &Op, record: Record) -> bool {
         match self.dialect {
             Dialect::Jepsen => self.must_have_committed(id),
             Dialect::Own => {

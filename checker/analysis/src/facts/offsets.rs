@@ -24,7 +24,7 @@ impl Default for Offsets {
 impl Offsets {
     /// Reserves room for `count` offsets in `base..base + width`.
     #[inline]
-    pub fn from_base(base: i64, width: usize, count: usize) -> Offsets {
+    pub(crate) fn from_base(base: i64, width: usize, count: usize) -> Offsets {
         match u32::try_from(width) {
             Ok(_) => Offsets::Near {
                 base,

@@ -17,7 +17,7 @@ pub(crate) struct Read {
 
 impl Read {
     /// The highest offset at which it returned a record. A search without a timestamp found none.
-    pub fn highest_record(&self) -> Option<i64> {
+    pub(crate) fn highest_record(&self) -> Option<i64> {
         let fetched = self.value.records.iter().map(|it| it.0).max();
         let has_found = self.value.timestamp.is_some_and(|it| it >= 0);
         let found = self.value.offset.filter(|_| has_found);

@@ -33,7 +33,7 @@ pub enum Clock {
 }
 
 /// Builds the graph if it may have a cycle or is empty; otherwise returns `None`.
-pub fn build_if_cyclic(lists: &Lists, clock: Clock) -> Option<Graph> {
+pub(crate) fn build_if_cyclic(lists: &Lists, clock: Clock) -> Option<Graph> {
     let ops = lists.history.ops();
     let any = Cell::new(clock == Clock::Realtime && points::any_precedes(ops));
     let cyclic = clock == Clock::Process || {

@@ -153,7 +153,7 @@ impl<'h> Lists<'h> {
     }
 
     /// Whether a read is a prefix of the key's longest read.
-    pub fn is_prefix(&self, run: &Run) -> bool {
+    pub(crate) fn is_prefix(&self, run: &Run) -> bool {
         let longest = self.key(run.key).longest;
         let longest = longest.map_or(&[][..], |(_, longest)| self.numbers(&longest));
         let seen = self.numbers(run);
@@ -164,7 +164,7 @@ impl<'h> Lists<'h> {
 
     /// By key: the first index in the version order of an element that a failed transaction
     /// appended; [`NONE`] if there is none.
-    pub fn first_failed(&self) -> Vec<u32> {
+    pub(crate) fn first_failed(&self) -> Vec<u32> {
         let mut first = vec![NONE; self.keys.len()];
         for (_, op) in self.txns().filter(|(_, op)| op.outcome == Outcome::Fail) {
             let runs = self.history.runs(op).iter();

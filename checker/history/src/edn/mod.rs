@@ -39,7 +39,7 @@ pub enum Edn {
 
 impl Edn {
     /// A keyword.
-    pub fn keyword(name: impl Into<String>) -> Edn {
+    pub(crate) fn keyword(name: impl Into<String>) -> Edn {
         Edn::Keyword(name.into())
     }
 

@@ -96,7 +96,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Consumes the byte if it is the next one. Fails like [`Parser::peek`].
-    pub fn eat(&mut self, byte: u8) -> Parse<bool> {
+    pub(crate) fn eat(&mut self, byte: u8) -> Parse<bool> {
         let found = self.peek()? == Some(byte);
         self.at += usize::from(found);
         Ok(found)

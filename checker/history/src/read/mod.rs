@@ -48,7 +48,7 @@ pub use edn::read_edn;
 pub use translate::{copy, edn_file_to_jsonl, edn_to_jsonl, jsonl_to_edn};
 
 /// Name of a history in a run's folder.
-pub const HISTORY_FILE: &str = "history.jsonl";
+pub(crate) const HISTORY_FILE: &str = "history.jsonl";
 
 /// The path that means standard input.
 #[doc(hidden)]

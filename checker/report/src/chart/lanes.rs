@@ -24,7 +24,7 @@ pub fn lanes(time: Timeline<'_>, sightings: &[Sighting]) -> Picture {
 }
 
 /// Like [`lanes`], with the given identifier and title.
-pub fn titled(
+pub(crate) fn titled(
     (id, title): (&'static str, &str),
     time: Timeline<'_>,
     sightings: &[Sighting],

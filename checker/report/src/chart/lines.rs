@@ -14,7 +14,7 @@ const MOST_LINES: usize = 8;
 const DASHES: [Dash; 4] = [Dash::Solid, Dash::Long, Dash::Short, Dash::Dots];
 
 /// Sorts series by their maximum, highest first.
-pub fn worst_first(mut series: Vec<Series>) -> Vec<Series> {
+pub(crate) fn worst_first(mut series: Vec<Series>) -> Vec<Series> {
     let worst = |series: &Series| {
         let values = series.1.iter().flatten().copied();
         values.fold(0.0, f64::max) as u64

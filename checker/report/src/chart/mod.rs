@@ -27,9 +27,9 @@ use scale::Scale;
 /// Width of every picture, in CSS pixels.
 pub const WIDTH: f64 = 1080.0;
 /// Room left of the plot, for the labels of the y axis and of rows.
-pub const LEFT: f64 = 104.0;
+pub(crate) const LEFT: f64 = 104.0;
 /// Room right of the plot.
-pub const RIGHT: f64 = 18.0;
+pub(crate) const RIGHT: f64 = 18.0;
 
 /// A chart with its title and data.
 #[derive(Clone, Debug, PartialEq)]

@@ -26,4 +26,4 @@ pub fn frame(time: Timeline<'_>) -> Picture {
 }
 
 /// The total height of all lanes, in CSS pixels.
-pub const HEIGHT: f64 = 320.0;
+pub(crate) const HEIGHT: f64 = 320.0;

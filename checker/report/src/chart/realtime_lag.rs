@@ -43,7 +43,7 @@ pub fn by_partition(
 }
 
 /// By consumer.
-pub fn by_consumer(
+pub(crate) fn by_consumer(
     time: Timeline<'_>,
     bins: &Bins,
     history: &History,

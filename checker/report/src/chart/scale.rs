@@ -101,7 +101,7 @@ impl Scale {
 }
 
 /// The ticks of the time axis: about a dozen at most.
-pub fn time_ticks(end: i64) -> Vec<i64> {
+pub(crate) fn time_ticks(end: i64) -> Vec<i64> {
     const MS: i64 = 1_000_000;
     const S: i64 = 1_000 * MS;
     let steps = [
@@ -139,7 +139,7 @@ pub fn time_ticks(end: i64) -> Vec<i64> {
 }
 
 /// The label of a tick on the time axis.
-pub fn time_label(ns: i64) -> String {
+pub(crate) fn time_label(ns: i64) -> String {
     if ns == 0 {
         return "0 s".to_owned();
     }

@@ -9,7 +9,7 @@ use checker_history::{Function, History, KeyId, Outcome, RunKind};
 use super::{Bins, ended, sent};
 
 /// Shorter gaps are neither drawn nor counted, in ns.
-pub const GAP_FLOOR: i64 = 250_000_000;
+pub(crate) const GAP_FLOOR: i64 = 250_000_000;
 /// The longest pause between two attempts that still counts as part of a gap, in ns.
 const RETRY_PAUSE: i64 = 1_000_000_000;
 
@@ -230,7 +230,7 @@ impl Availability {
     }
 
     /// The longest gap of all keys among those that overlap `[from, until]`.
-    pub fn worst_within(&self, from: i64, until: i64) -> Option<(KeyId, Gap)> {
+    pub(crate) fn worst_within(&self, from: i64, until: i64) -> Option<(KeyId, Gap)> {
         let all = self.keys.iter().enumerate().flat_map(|(key, gaps)| {
             let key = KeyId(key as u32);
             gaps.iter().map(move |gap| (key, *gap))
@@ -240,7 +240,7 @@ impl Availability {
     }
 
     /// Messages acknowledged in `[from, until]`.
-    pub fn acknowledged_within(&self, from: i64, until: i64) -> u64 {
+    pub(crate) fn acknowledged_within(&self, from: i64, until: i64) -> u64 {
         within(&self.acknowledged, from, until)
     }
 

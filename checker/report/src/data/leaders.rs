@@ -36,7 +36,7 @@ impl Leaders {
     }
 
     /// Epoch changes observed in `[from, until]`.
-    pub fn changes_within(&self, from: i64, until: i64) -> u64 {
+    pub(crate) fn changes_within(&self, from: i64, until: i64) -> u64 {
         let begun = self.keys.iter().flat_map(|terms| terms.iter().skip(1));
         begun
             .filter(|term| (from..=until).contains(&term.from))

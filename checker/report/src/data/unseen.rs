@@ -18,12 +18,12 @@ pub struct Unseen {
 
 impl Unseen {
     /// Messages acknowledged in the whole run.
-    pub fn acknowledged_in_all(&self) -> u64 {
+    pub(crate) fn acknowledged_in_all(&self) -> u64 {
         self.acknowledged.iter().sum()
     }
 
     /// Messages acknowledged and never read.
-    pub fn never_in_all(&self) -> u64 {
+    pub(crate) fn never_in_all(&self) -> u64 {
         self.never.iter().sum()
     }
 }

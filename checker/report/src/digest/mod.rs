@@ -170,7 +170,7 @@ impl Digest {
     }
 
     /// The incidents as plain text.
-    pub fn incidents_text(&self) -> String {
+    pub(crate) fn incidents_text(&self) -> String {
         let incidents = self.incidents.iter();
         let text =
             |it: &Incident| format!("{}\n{}", capitalised(&it.headline), it.lines().join("\n"));

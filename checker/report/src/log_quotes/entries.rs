@@ -69,7 +69,7 @@ impl Entry {
     }
 
     /// Without a following line that names no exception. That may be a program's own output.
-    pub fn without_output(&self) -> Self {
+    pub(crate) fn without_output(&self) -> Self {
         let names_exception = |line: &String| {
             let class = line.split([':', ' ']).next().unwrap_or_default();
             class.ends_with("Exception") || class.ends_with("Error")

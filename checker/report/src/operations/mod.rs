@@ -116,7 +116,7 @@ impl Operations {
     }
 
     /// Whether the page omits some operations.
-    pub fn is_thinned(&self) -> bool {
+    pub(crate) fn is_thinned(&self) -> bool {
         self.held[..self.whole].contains(&false)
     }
 

@@ -550,7 +550,7 @@ fn a_key_is_no_command_to_a_terminal_or_a_runner() {
 }
 
 #[test]
-fn utf_16_is_named() {
+fn utf_16_gives_the_same_verdict() {
     let folder = TempDir::new().expect("a folder");
     let path = folder.path().join("history.jsonl");
     let bytes: Vec<u8> = format!("\u{feff}{UNREAD}")
@@ -558,12 +558,11 @@ fn utf_16_is_named() {
         .flat_map(u16::to_le_bytes)
         .collect();
     fs::write(&path, bytes).expect("it can be written");
-    let result = check(&path, &[]);
-    assert!(
-        result.code == 65 && result.errors.contains("UTF-16"),
-        "{}",
-        result.errors
-    );
+    let wide = check(&path, &[]);
+    fs::write(&path, UNREAD).expect("it can be written");
+    let plain = check(&path, &[]);
+    assert!(plain.code < 64, "{}", plain.errors);
+    assert_eq!((wide.code, wide.errors), (plain.code, plain.errors));
 }
 
 #[test]

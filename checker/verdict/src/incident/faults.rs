@@ -156,7 +156,7 @@ impl<'a> Suspect<'a> {
     }
 
     /// Whether it touched the parties of an incident at its time. Only then may a headline name it.
-    pub fn has_touched(&self, group: &Group, scope: &Scope) -> bool {
+    pub(crate) fn has_touched(&self, group: &Group, scope: &Scope) -> bool {
         let kind = group.lead().kind;
         let links = self.value["links"].as_array().into_iter().flatten();
         let ends = links.filter_map(Json::as_array).flatten();
@@ -183,7 +183,7 @@ impl<'a> Suspect<'a> {
     }
 
     /// Whether it pauses one of several instances of an application.
-    pub fn makes_a_zombie(&self) -> bool {
+    pub(crate) fn makes_a_zombie(&self) -> bool {
         self.is(&["application-pause"]) && self.value["instance"].is_u64()
     }
 
@@ -210,7 +210,7 @@ impl<'a> Suspect<'a> {
     }
 
     /// Whether it hit a service on which the application depends, such as its database.
-    pub fn is_of_applications_service(&self) -> bool {
+    pub(crate) fn is_of_applications_service(&self) -> bool {
         self.fault.is_of_application() && self.value["service"].is_string()
     }
 
@@ -255,7 +255,7 @@ impl<'a> Suspect<'a> {
     }
 
     /// Whether it kept this broker's followers from fetching.
-    pub fn cuts_replication_of(&self, broker: i64) -> bool {
+    pub(crate) fn cuts_replication_of(&self, broker: i64) -> bool {
         let links = self.value["links"].as_array().into_iter().flatten();
         let mut ends = links.filter_map(Json::as_array).flatten();
         ends.any(|it| it.as_i64() == Some(broker)) && !self.is_only("controller")

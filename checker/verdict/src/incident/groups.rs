@@ -71,12 +71,12 @@ impl Member {
         self.details.get(name)?.as_i64()
     }
 
-    pub fn is_wrong_error(&self) -> bool {
+    pub(crate) fn is_wrong_error(&self) -> bool {
         matches!(self.kind, Kind::FatalError | Kind::WronglyFenced)
     }
 
     /// The API that returned the finding's error, if only one can have.
-    pub fn failed_api(&self) -> Option<&str> {
+    pub(crate) fn failed_api(&self) -> Option<&str> {
         match self.details["apis"].as_array()?.as_slice() {
             [only] => only.as_str(),
             _ => None,

@@ -42,7 +42,7 @@ impl Leaders {
 
     /// The term in which something happened that was seen at this event. Clients may find a new
     /// leader before a sample does, so a term that was never sampled again has ended.
-    pub fn responsible_for(&self, seen: Moment) -> Option<Term> {
+    pub(crate) fn responsible_for(&self, seen: Moment) -> Option<Term> {
         let known = self.at(seen.seq)?;
         let next = self.0.iter().find(|term| term.number > known.number);
         let is_soon = |it: &&Term| it.first.time.saturating_sub(seen.time) <= SAMPLED_WITHIN_NS;

@@ -67,7 +67,7 @@ impl Stuck {
 
     /// The time in which progress ended: from its last sign to a fault that began just afterwards.
     /// It is `None` if all faults were over by then, because the finding is then a better guide.
-    pub fn onset(&self, sources: &Sources) -> Option<(Moment, Moment)> {
+    pub(crate) fn onset(&self, sources: &Sources) -> Option<(Moment, Moment)> {
         let since = self.since?;
         let faults = || sources.faults.iter().filter(|it| it.effective.is_some());
         faults().find(|fault| fault.end() >= since.seq)?;

@@ -74,7 +74,7 @@ impl Requests {
         self.stage = stage;
     }
 
-    pub fn response_time(&self) -> Duration {
+    pub(crate) fn response_time(&self) -> Duration {
         let times = IMMEDIATE_APIS.iter().map(|api| self.usual_time(api));
         times.max().unwrap_or_default()
     }

@@ -82,7 +82,7 @@ impl Executable {
     }
 
     /// Whether both are the same file, whatever their roles.
-    pub fn is_file_of(&self, other: &Self) -> bool {
+    pub(crate) fn is_file_of(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.file, &other.file)
     }
 
@@ -112,7 +112,7 @@ impl Executable {
     }
 
     /// A command with an empty environment, as in a container.
-    pub fn command_alone(&self) -> Command {
+    pub(crate) fn command_alone(&self) -> Command {
         let mut command = self.command();
         command.env_clear();
         if let Some(path) = std::env::var_os(LIBRARY_PATH) {

@@ -82,7 +82,7 @@ impl Kubectl {
     }
 
     /// A sentence that names the missing rights, and then the Role that grants them.
-    pub fn explain_missing(&self, role_name: &str, missing: &[Right]) -> String {
+    pub(crate) fn explain_missing(&self, role_name: &str, missing: &[Right]) -> String {
         let namespace = self.namespace();
         let listed = Vec::from_iter(missing.iter().map(Right::to_string)).join(", ");
         format!(

@@ -59,7 +59,7 @@ pub fn possible() -> Result<(), String> {
 
 /// [`possible`] for one runtime. In namespaces every user is root, but a container's broker runs as
 /// a different user from the one who mounts, which needs `user_allow_other`.
-pub fn possible_on(platform: Platform) -> Result<(), String> {
+pub(crate) fn possible_on(platform: Platform) -> Result<(), String> {
     possible()?;
     if platform != Platform::Docker || nix::unistd::geteuid().is_root() {
         return Ok(());
@@ -231,7 +231,7 @@ impl Disk {
     }
 
     /// Restores the node's network after a power loss. Call it before the broker starts.
-    pub async fn power_on(&self, cluster: &dyn Cluster) -> Result<(), ClusterError> {
+    pub(crate) async fn power_on(&self, cluster: &dyn Cluster) -> Result<(), ClusterError> {
         if self.powered_off.load(Ordering::Relaxed) {
             let tag = Some(POWER_LOSS_TAG.to_owned());
             self.agent(cluster, &AgentCommand::Heal { tag }).await?;
@@ -295,7 +295,7 @@ fn mounts_below(dir: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 /// Removes mounts whose agent has exited.
-pub fn unmount_below(dir: &Path) -> io::Result<Vec<PathBuf>> {
+pub(crate) fn unmount_below(dir: &Path) -> io::Result<Vec<PathBuf>> {
     let stale = mounts_below(dir)?;
     for at in &stale {
         match unmount(at) {

@@ -163,13 +163,13 @@ impl Layout {
     }
 
     /// See [`TargetFile::advertises_own_address`].
-    pub fn advertises_own_address(&self) -> bool {
+    pub(crate) fn advertises_own_address(&self) -> bool {
         (self.file()).is_some_and(|file| file.advertises_own_address(self.spec.nodes))
     }
 
     /// Whether the brokers may connect to what they advertise, which must then not be a proxy on
     /// this machine's loopback interface.
-    pub fn may_use_advertised_address(&self) -> bool {
+    pub(crate) fn may_use_advertised_address(&self) -> bool {
         self.file().is_some_and(|file| !file.is_built_in)
     }
 
@@ -192,7 +192,7 @@ impl Layout {
         lock(&self.upgraded).contains(&id)
     }
 
-    pub fn set_upgraded(&self, id: NodeId, is_upgraded: bool) {
+    pub(crate) fn set_upgraded(&self, id: NodeId, is_upgraded: bool) {
         let mut upgraded = lock(&self.upgraded);
         upgraded.remove(&id);
         upgraded.extend(is_upgraded.then_some(id));
@@ -212,7 +212,7 @@ impl Layout {
     }
 
     /// All nodes with their addresses in the network `a.b.c.0/24`.
-    pub fn nodes_in(&self, network: Ipv4Addr) -> Vec<Node> {
+    pub(crate) fn nodes_in(&self, network: Ipv4Addr) -> Vec<Node> {
         let node = |(id, number)| Node::at(id, plan::address_in(network, number), self.ports());
         self.ids().zip(1..).map(node).collect()
     }
@@ -228,7 +228,7 @@ impl Layout {
     }
 
     /// The name of a service's instance, such as `zookeeper-1`.
-    pub fn instance_name(&self, id: NodeId) -> Option<String> {
+    pub(crate) fn instance_name(&self, id: NodeId) -> Option<String> {
         let member = self.member(id).filter(|it| it.service.is_some())?;
         Some(format!("{}-{}", self.process(id)?.name, member.index))
     }
@@ -242,7 +242,7 @@ impl Layout {
     }
 
     /// A node's data directories on this machine. Several share one disk, as subdirectories.
-    pub fn host_dirs(&self, id: NodeId) -> std::io::Result<Vec<PathBuf>> {
+    pub(crate) fn host_dirs(&self, id: NodeId) -> std::io::Result<Vec<PathBuf>> {
         let root = std::path::absolute(data::of_node(&self.spec.dir, id))?;
         Ok(match self.process(id).map_or(1, |it| it.data.len()) {
             1 => vec![root],
@@ -299,12 +299,12 @@ impl Layout {
     }
 
     /// Whether a node's data directories are new, so that `init` must run before its start.
-    pub fn needs_init(&self, id: NodeId) -> bool {
+    pub(crate) fn needs_init(&self, id: NodeId) -> bool {
         !lock(&self.initialized).contains(&id)
     }
 
     /// Syncs what `init` wrote, because a run may cut the power right after a disk is formatted.
-    pub fn finish_init(&self, id: NodeId) -> Result<(), ClusterError> {
+    pub(crate) fn finish_init(&self, id: NodeId) -> Result<(), ClusterError> {
         if self.spec.disks {
             let synced = data::sync(&data::of_node(&self.spec.dir, id));
             synced.map_err(|error| refused("syncing the new data directory", id, error))?;
@@ -314,23 +314,23 @@ impl Layout {
     }
 
     /// Empties a stopped node's data directories on this machine. Returns the bytes removed.
-    pub fn empty_host_dirs(&self, id: NodeId) -> Result<u64, ClusterError> {
+    pub(crate) fn empty_host_dirs(&self, id: NodeId) -> Result<u64, ClusterError> {
         self.forget_init(id);
         let emptied = data::empty(&data::of_node(&self.spec.dir, id));
         emptied.map_err(|error| refused("replacing the disk", id, error))
     }
 
-    pub fn forget_init(&self, id: NodeId) {
+    pub(crate) fn forget_init(&self, id: NodeId) {
         lock(&self.initialized).remove(&id);
     }
 
     /// Notes that a node's process has been ended, for [`Layout::restart_delay`].
-    pub fn note_end(&self, id: NodeId) {
+    pub(crate) fn note_end(&self, id: NodeId) {
         lock(&self.ended).insert(id, Instant::now());
     }
 
     /// Waits until the target file allows a broker to start again.
-    pub async fn restart_delay(&self, id: NodeId) {
+    pub(crate) async fn restart_delay(&self, id: NodeId) {
         let ended = lock(&self.ended).get(&id).copied();
         if let (Some(file), Some(ended), true) = (self.file(), ended, self.is_broker(id)) {
             sleep_until(ended + file.restart_delay).await;
@@ -338,7 +338,7 @@ impl Layout {
     }
 
     /// The error of an `init` that did not succeed; `None` stands for a timeout.
-    pub fn init_failed(&self, id: NodeId, code: Option<i64>) -> ClusterError {
+    pub(crate) fn init_failed(&self, id: NodeId, code: Option<i64>) -> ClusterError {
         let how = match code {
             Some(code) => format!("it exited with code {code}"),
             None => format!("it ran for more than {}", self.limits.start()),

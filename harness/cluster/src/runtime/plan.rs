@@ -42,7 +42,7 @@ impl Target {
 
 impl Program {
     /// A liveness request, and the listener to send it to.
-    pub fn liveness_request(self) -> (Listener, String) {
+    pub(crate) fn liveness_request(self) -> (Listener, String) {
         match self {
             Self::Broker => (
                 Listener::Admin,
@@ -54,7 +54,7 @@ impl Program {
     }
 
     /// The longest time from start to first response on a busy machine.
-    pub fn comes_up_within(self) -> Duration {
+    pub(crate) fn comes_up_within(self) -> Duration {
         match self {
             Self::Broker | Self::Echo => Duration::from_secs(15),
             // Three JVMs that start at once need a minute on two busy cores.

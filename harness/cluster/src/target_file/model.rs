@@ -188,7 +188,7 @@ impl TargetFile {
     }
 
     /// The time allowed for a process to respond after its start.
-    pub fn start_timeout(&self) -> Duration {
+    pub(crate) fn start_timeout(&self) -> Duration {
         self.start_timeout
     }
 

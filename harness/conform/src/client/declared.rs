@@ -21,7 +21,7 @@ fn as_declared(problem: Problem, flag: &str, bound: Duration) -> Outcome {
 impl Client {
     /// The latest offset that is due after a write: the present one, or that after the declared
     /// delay.
-    pub async fn latest_when_due(&self, topic: &Topic) -> Outcome<Response> {
+    pub(crate) async fn latest_when_due(&self, topic: &Topic) -> Outcome<Response> {
         let latest = async || self.list_offsets(topic, LATEST, READ_UNCOMMITTED).await;
         let first = latest().await?;
         let delay = self.suite.cluster.visibility_delay;

@@ -160,7 +160,7 @@ impl Member<'_> {
     }
 
     /// One step of joining. It adopts the id and the generation of the response.
-    pub async fn join_once(&mut self) -> Outcome<Response> {
+    pub(crate) async fn join_once(&mut self) -> Outcome<Response> {
         let mut response = self.request_join(self.session_ms).await?;
         for session_ms in OTHER_SESSIONS_MS {
             if self.session_ms == SESSION_MS && response.error() == Some(SESSION_REFUSED) {
@@ -216,7 +216,7 @@ impl Member<'_> {
     }
 
     /// Joins, and takes all partitions. Returns the response to SyncGroup.
-    pub async fn join_alone(&mut self) -> Outcome<Response> {
+    pub(crate) async fn join_alone(&mut self) -> Outcome<Response> {
         self.join().await?;
         let synced = self.sync(&[(&self.id, &[0, 1, 2])]).await?;
         synced.succeeded().map(|()| synced)
@@ -241,7 +241,7 @@ impl Member<'_> {
     }
 
     /// The same, after which `other` has partition 1. Returns their responses to SyncGroup.
-    pub async fn share_with(&mut self, other: &mut Self) -> Outcome<[Response; 2]> {
+    pub(crate) async fn share_with(&mut self, other: &mut Self) -> Outcome<[Response; 2]> {
         let [joined, _] = self.admit(other).await?;
         let assignments: [(&str, &[i32]); 2] = [(&self.id, &[0]), (&other.id, &[1, 2])];
         let sync = async |member: &Self| {
@@ -278,7 +278,7 @@ impl Member<'_> {
     }
 
     /// One OffsetCommit request for these partitions of its topic.
-    pub async fn commit_partitions(&self, partitions: Json) -> Outcome<Response> {
+    pub(crate) async fn commit_partitions(&self, partitions: Json) -> Outcome<Response> {
         let topics =
             json!([{"name": self.topic.name, "topic_id": self.topic.id, "partitions": partitions}]);
         let body = json!({"generation_id_or_member_epoch": self.generation, "topics": topics});
@@ -323,7 +323,7 @@ impl Member<'_> {
 
     /// Fails if partition 0 still has this committed offset. What a broker reports in place of
     /// none is the subject of another case.
-    pub async fn expect_forgotten(&self, offset: i64) -> Outcome {
+    pub(crate) async fn expect_forgotten(&self, offset: i64) -> Outcome {
         let response = self.fetch_offsets(Some(&[0]), false).await?;
         let Ok(partition) = response.at("topics/0/partitions/0") else {
             return Ok(());
@@ -340,7 +340,7 @@ impl Member<'_> {
     }
 
     /// Fails unless this is the committed offset of partition 0. Returns that partition's part.
-    pub async fn expect_committed(&self, offset: i64) -> Outcome<Response> {
+    pub(crate) async fn expect_committed(&self, offset: i64) -> Outcome<Response> {
         let response = self.fetch_offsets(Some(&[0]), false).await?;
         response.succeeded()?;
         let partition = response.at("topics/0/partitions/0")?;

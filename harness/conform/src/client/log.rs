@@ -81,12 +81,12 @@ impl Log {
 
     /// Fails unless it has the first of these values, and otherwise only those that follow it.
     #[track_caller]
-    pub fn expect_start_of(&self, values: &[&str]) -> Outcome {
+    pub(crate) fn expect_start_of(&self, values: &[&str]) -> Outcome {
         self.expect_extent(Extent::Start, values)
     }
 
     #[track_caller]
-    pub fn expect_extent(&self, extent: Extent, values: &[&str]) -> Outcome {
+    pub(crate) fn expect_extent(&self, extent: Extent, values: &[&str]) -> Outcome {
         let mut got = self.values();
         let count = match extent {
             Extent::All => values.len(),
@@ -126,7 +126,7 @@ impl Log {
     }
 
     /// The timestamps that the producer gave.
-    pub fn create_times(&self) -> Outcome<Vec<i64>> {
+    pub(crate) fn create_times(&self) -> Outcome<Vec<i64>> {
         let times: Option<_> = self.records.iter().map(|it| it.record.timestamp).collect();
         times.ok_or_else(|| Problem::unsupported("the cluster's topics have LogAppendTime"))
     }
@@ -338,7 +338,7 @@ impl Client {
     }
 
     /// A topic with the values of [`SAMPLE`], which all cases share.
-    pub async fn sample_topic(&self) -> Outcome<Topic> {
+    pub(crate) async fn sample_topic(&self) -> Outcome<Topic> {
         self.shared(&self.suite.sample_topic, async |client| {
             let (topic, start) = (client.topic().await?, now() - 60_000);
             let all = Vec::from_iter(
@@ -415,7 +415,7 @@ impl Client {
     }
 
     /// Fails unless the log holds exactly these values.
-    pub async fn expect_values(&self, topic: &Topic, values: &[&str]) -> Outcome<Log> {
+    pub(crate) async fn expect_values(&self, topic: &Topic, values: &[&str]) -> Outcome<Log> {
         let log = self
             .read(topic, (0, READ_UNCOMMITTED), values.len())
             .await?;
@@ -423,7 +423,7 @@ impl Client {
     }
 
     /// The same at read_committed.
-    pub async fn expect_committed(&self, topic: &Topic, values: &[&str]) -> Outcome {
+    pub(crate) async fn expect_committed(&self, topic: &Topic, values: &[&str]) -> Outcome {
         self.read(topic, (0, READ_COMMITTED), values.len())
             .await?
             .expect(values)
@@ -444,7 +444,7 @@ impl Client {
     }
 
     /// Fails unless ListOffsets comes to return this offset for the timestamp.
-    pub async fn expect_offset(
+    pub(crate) async fn expect_offset(
         &self,
         topic: &Topic,
         timestamp: i64,

@@ -218,7 +218,7 @@ impl Client {
 
     /// Goes through the advertised versions in a range that no earlier case has failed in. Each
     /// applies to the requests of the API until the next is taken.
-    pub fn use_each_version(
+    pub(crate) fn use_each_version(
         &self,
         api: ApiKey,
         versions: impl RangeBounds<i16>,
@@ -236,12 +236,12 @@ impl Client {
     }
 
     /// The newest version that the broker advertises, known to the harness or not.
-    pub fn newest_advertised(&self, api: ApiKey) -> Option<i16> {
+    pub(crate) fn newest_advertised(&self, api: ApiKey) -> Option<i16> {
         self.suite.advertised(api).map(|it| *it.end())
     }
 
     /// Says that the case depends on how much time passes, which a script does not repeat.
-    pub fn depends_on_time(&self) {
+    pub(crate) fn depends_on_time(&self) {
         self.trace.borrow().note_timing();
     }
 
@@ -262,7 +262,7 @@ impl Client {
     }
 
     /// Sends a request once, in a version that the broker need not advertise.
-    pub async fn send_in_version(
+    pub(crate) async fn send_in_version(
         &self,
         api: ApiKey,
         version: i16,
@@ -445,7 +445,7 @@ impl Client {
     }
 
     /// Sends a request when the case has ended, however it ends.
-    pub fn defer(&self, to: To, api: ApiKey, body: Json) {
+    pub(crate) fn defer(&self, to: To, api: ApiKey, body: Json) {
         self.deferred.borrow_mut().push((to, api, body));
     }
 

@@ -36,13 +36,13 @@ pub struct Patience {
 
 impl Patience {
     /// The time of about ten round trips. It is in whole seconds, so a fast network has none.
-    pub fn latency_allowance(&self) -> Duration {
+    pub(crate) fn latency_allowance(&self) -> Duration {
         let time = self.limits.probe_timeout(Duration::ZERO) * PROBES_PER_ALLOWANCE;
         Duration::from_secs(time.as_secs())
     }
 
     /// Lengthens a timeout of the broker that must outlast a few round trips.
-    pub fn with_latency_ms(&self, timeout_ms: i32) -> i32 {
+    pub(crate) fn with_latency_ms(&self, timeout_ms: i32) -> i32 {
         timeout_ms.saturating_add(milliseconds(self.latency_allowance()))
     }
 
@@ -58,7 +58,7 @@ impl Patience {
         }
     }
 
-    pub fn for_case(&self) -> Limit {
+    pub(crate) fn for_case(&self) -> Limit {
         let limit = self.limits.response();
         let usual = LEAST_CASE_TIME.max(limit.time() * RESPONSE_LIMITS_PER_CASE);
         limit.after(usual - limit.time() + self.latency_allowance() * ALLOWANCES_PER_CASE)
@@ -95,7 +95,7 @@ impl Patience {
 
     /// Repeats an attempt that has failed while the harness or a broker was starved. If that goes
     /// on, the suite ends without judging its case.
-    pub async fn unstarved<T>(
+    pub(crate) async fn unstarved<T>(
         &self,
         attempt: impl AsyncFn() -> T,
         has_failed: fn(&T) -> bool,

@@ -96,7 +96,7 @@ impl Problem {
     }
 
     /// Gives a script its rule.
-    pub fn checked_by(self, rule: Json) -> Self {
+    pub(crate) fn checked_by(self, rule: Json) -> Self {
         Self {
             check: super::with(self.check, rule),
             ..self
@@ -105,12 +105,12 @@ impl Problem {
 
     /// Makes a script check the response against a pattern. In place of a value, that may have
     /// `$least`, `$most` or `$not`, and in place of an array `$each`, or `$has` with some elements.
-    pub fn unless_it_matches(self, pattern: Json) -> Self {
+    pub(crate) fn unless_it_matches(self, pattern: Json) -> Self {
         self.checked_by(json!({"rule": "matches", "pattern": pattern}))
     }
 
     /// Makes a script check that the log has exactly the batches that were acknowledged.
-    pub fn unless_unchanged(self) -> Self {
+    pub(crate) fn unless_unchanged(self) -> Self {
         self.checked_by(json!({"rule": "unchanged"}))
     }
 
@@ -124,7 +124,7 @@ impl Problem {
 
     /// Says how the wrong value compares with the right one. An offset that is too low repeats
     /// records, and one that is too high skips them, so they are two failures of one rule.
-    pub fn in_direction(self, direction: Option<Ordering>) -> Self {
+    pub(crate) fn in_direction(self, direction: Option<Ordering>) -> Self {
         let words = match direction {
             Some(Ordering::Less) => "too low",
             Some(Ordering::Greater) => "too high",
@@ -138,7 +138,7 @@ impl Problem {
     }
 
     /// Says that a request has failed, and has not returned something wrong.
-    pub fn of_failed_request(self) -> Self {
+    pub(crate) fn of_failed_request(self) -> Self {
         Self {
             harm: Harm::FailedRequest,
             ..self
@@ -151,7 +151,7 @@ impl Problem {
     }
 
     /// Turns a failure into `status`.
-    pub fn merely(self, status: Status) -> Self {
+    pub(crate) fn merely(self, status: Status) -> Self {
         Self {
             status: if self.status == Status::Fails {
                 status
@@ -163,7 +163,7 @@ impl Problem {
     }
 
     /// Its message, with the limit that a user can raise if the broker is only slow.
-    pub fn message_with_limit(&self) -> String {
+    pub(crate) fn message_with_limit(&self) -> String {
         match self.expired {
             // The message of a timeout has the limit already.
             Some(limit) if self.status == Status::Fails && !self.is_timeout => {
@@ -174,7 +174,7 @@ impl Problem {
     }
 
     /// The same when it has brought a broker down.
-    pub fn followed_by(self, what: &str) -> Self {
+    pub(crate) fn followed_by(self, what: &str) -> Self {
         Self {
             status: Status::Fails,
             message: format!("{}, and {what}", self.message_with_limit()),

@@ -43,7 +43,7 @@ impl Client {
             .await
     }
 
-    pub async fn transactional_in(&self, is_version_2: bool) -> Outcome<Producer<'_>> {
+    pub(crate) async fn transactional_in(&self, is_version_2: bool) -> Outcome<Producer<'_>> {
         // Later versions are for brokers.
         self.limit(AddPartitionsToTxn, ..4);
         for (api, oldest, first_of_2) in [(Produce, 3, 12), (EndTxn, 0, 5), (TxnOffsetCommit, 0, 5)]

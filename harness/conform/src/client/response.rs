@@ -190,7 +190,7 @@ impl Response {
 
     /// The same for a number, such as an offset, whose failure has a direction.
     #[track_caller]
-    pub fn equal_number(&self, what: &str, got: i64, expected: i64) -> Outcome {
+    pub(crate) fn equal_number(&self, what: &str, got: i64, expected: i64) -> Outcome {
         let checked = self.equal(what, got, expected);
         checked.map_err(|problem| problem.in_direction(direction(got, expected)))
     }
@@ -246,7 +246,7 @@ impl Response {
     /// Fails unless a coordinator has refused a fenced producer. PRODUCER_FENCED exists only in the
     /// versions that KIP-588 has added.
     #[track_caller]
-    pub fn refused_as_fenced(&self) -> Outcome {
+    pub(crate) fn refused_as_fenced(&self) -> Outcome {
         self.refused(match (self.api, self.version) {
             (ApiKey::EndTxn, ..=1) | (ApiKey::InitProducerId, ..=3) => "INVALID_PRODUCER_EPOCH",
             _ => "PRODUCER_FENCED",
@@ -255,7 +255,7 @@ impl Response {
 
     /// Fails without this very error code, for those on which clients act.
     #[track_caller]
-    pub fn expect_error(&self, code: &str) -> Outcome {
+    pub(crate) fn expect_error(&self, code: &str) -> Outcome {
         let got = self
             .error()
             .map_or("no error".to_owned(), |it| format!("the error {it}"));
@@ -265,7 +265,7 @@ impl Response {
     }
 
     /// Notes a difference without this error code.
-    pub fn compare_error(&self, code: &str) {
+    pub(crate) fn compare_error(&self, code: &str) {
         self.tolerate(self.expect_error(code));
     }
 
@@ -292,7 +292,7 @@ impl Response {
     }
 
     /// Notes a failed check as a harmless difference.
-    pub fn tolerate(&self, check: Outcome) {
+    pub(crate) fn tolerate(&self, check: Outcome) {
         if let Err(problem) = check {
             self.trace
                 .borrow_mut()

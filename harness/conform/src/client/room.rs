@@ -26,7 +26,7 @@ fn lacks_room(problem: &Problem) -> bool {
 
 impl Suite {
     /// Runs a case. If there was no room for its partitions, this makes room and runs it again.
-    pub async fn with_room(
+    pub(crate) async fn with_room(
         &self,
         mut attempt: impl AsyncFnMut() -> Option<Problem>,
     ) -> Option<Problem> {

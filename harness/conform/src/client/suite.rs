@@ -202,7 +202,7 @@ impl Suite {
     }
 
     /// Whether the problem is with a version that is known to fail, and another one remains.
-    pub fn can_avoid(&self, problem: &Problem) -> bool {
+    pub(crate) fn can_avoid(&self, problem: &Problem) -> bool {
         problem.api.is_some_and(|api| {
             let is_avoided = |version| self.avoided.borrow().contains(&(api as i16, version));
             is_avoided(problem.version)
@@ -224,7 +224,7 @@ impl Suite {
     }
 
     /// Fails if the harness was starved or could not encode a request. No result counts then.
-    pub fn check_testbed(&self) -> anyhow::Result<()> {
+    pub(crate) fn check_testbed(&self) -> anyhow::Result<()> {
         match self.cluster.patience.limits.own_failure() {
             Some(why) => Err(anyhow::Error::msg(why)),
             None => Ok(()),
@@ -240,7 +240,7 @@ impl Suite {
     }
 
     /// A broker need not keep its topics when it restarts.
-    pub async fn forget_fixtures(&self) {
+    pub(crate) async fn forget_fixtures(&self) {
         for fixture in [&self.empty_topic, &self.sample_topic] {
             fixture.lock().await.take();
         }

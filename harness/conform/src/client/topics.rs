@@ -45,7 +45,7 @@ impl Topic {
     }
 
     /// Its id, for a case that cannot do without.
-    pub fn required_id(&self) -> Outcome<&str> {
+    pub(crate) fn required_id(&self) -> Outcome<&str> {
         Some(&*self.id)
             .filter(|it| !it.is_empty())
             .ok_or_else(|| Problem::unsupported("Metadata reports no topic id"))
@@ -58,7 +58,7 @@ impl Client {
         self.claim_topic(self.name())
     }
 
-    pub fn claim_topic(&self, name: String) -> Outcome<String> {
+    pub(crate) fn claim_topic(&self, name: String) -> Outcome<String> {
         self.claim(&Names {
             topics: vec![name.clone()],
             groups: Vec::new(),
@@ -103,7 +103,11 @@ impl Client {
         self.topic_with(1, &[]).await
     }
 
-    pub async fn topic_with(&self, partitions: usize, settings: &[(&str, &str)]) -> Outcome<Topic> {
+    pub(crate) async fn topic_with(
+        &self,
+        partitions: usize,
+        settings: &[(&str, &str)],
+    ) -> Outcome<Topic> {
         let name = self.topic_name()?;
         if self.version(CreateTopics).is_err() && settings.is_empty() {
             let count = self.create_on_request(&name).await;
@@ -214,7 +218,7 @@ impl Client {
         Ok(topic)
     }
 
-    pub async fn every_broker(&self) -> Outcome<Vec<To>> {
+    pub(crate) async fn every_broker(&self) -> Outcome<Vec<To>> {
         let brokers = Self::new(&self.suite, None)
             .brokers()
             .await?
@@ -226,7 +230,7 @@ impl Client {
     }
 
     /// A topic of three partitions that all cases share, and none writes to.
-    pub async fn empty_topic(&self) -> Outcome<Topic> {
+    pub(crate) async fn empty_topic(&self) -> Outcome<Topic> {
         self.shared(&self.suite.empty_topic, async |client| {
             client.topic_with(3, &[]).await
         })
@@ -273,7 +277,7 @@ impl Client {
     }
 
     /// A partition of each of two new topics, with the same leader.
-    pub async fn neighbouring_topics(&self) -> Outcome<[Topic; 2]> {
+    pub(crate) async fn neighbouring_topics(&self) -> Outcome<[Topic; 2]> {
         let (first, second) = (
             self.topic().await?,
             self.topic_with(self.every_broker().await?.len(), &[])
@@ -317,7 +321,7 @@ impl Client {
     }
 
     /// Deletes a topic at the end of the case, so that no other case meets it.
-    pub fn defer_deletion(&self, name: &str) {
+    pub(crate) fn defer_deletion(&self, name: &str) {
         self.defer(To::Controller, DeleteTopics, deletion(name));
     }
 
@@ -327,7 +331,7 @@ impl Client {
     }
 
     /// Waits until no broker lists the topic. It asks for all topics, which creates none.
-    pub async fn await_deletion(&self, topic: &Topic) -> Outcome {
+    pub(crate) async fn await_deletion(&self, topic: &Topic) -> Outcome {
         for broker in self.every_broker().await? {
             eventually(self, async || {
                 let all = self

@@ -69,7 +69,7 @@ impl Trace {
         }
     }
 
-    pub fn note_timing(&self) {
+    pub(crate) fn note_timing(&self) {
         self.exchanges.depend_on_time.set(true);
     }
 
@@ -79,15 +79,15 @@ impl Trace {
     }
 
     /// Whether a quota can explain that the case ran out of time.
-    pub fn was_held_up(&self) -> bool {
+    pub(crate) fn was_held_up(&self) -> bool {
         self.throttled_for >= THROTTLE_THAT_MATTERS
     }
 
-    pub fn take_throttle(&mut self) -> Duration {
+    pub(crate) fn take_throttle(&mut self) -> Duration {
         std::mem::take(&mut self.throttle)
     }
 
-    pub fn evidence_up_to(&self, last: usize) -> Evidence {
+    pub(crate) fn evidence_up_to(&self, last: usize) -> Evidence {
         Evidence {
             exchanges: self.exchanges.clone(),
             last,

@@ -118,7 +118,7 @@ impl Entry {
     }
 
     /// The fields that only an incident's fingerprint has, and a suspicion has not.
-    pub fn facts_of_incident(&self) -> impl Iterator<Item = &Word> {
+    pub(crate) fn facts_of_incident(&self) -> impl Iterator<Item = &Word> {
         let single = [&self.rule, &self.api, &self.error].into_iter().flatten();
         single.chain(&self.conditions)
     }

@@ -22,7 +22,7 @@ impl Entry {
     }
 
     /// If not, it accepts its anomalies also where they have no incident.
-    pub fn is_about_incidents(&self) -> bool {
+    pub(crate) fn is_about_incidents(&self) -> bool {
         self.asks_for_fingerprint() || self.signature.is_some() || self.log_names_partitions
     }
 
@@ -31,7 +31,11 @@ impl Entry {
     }
 
     /// If a run had the entry's faults, settings and line of a log, it returns all such lines.
-    pub fn logged_lines_if_it_holds(&self, ran: &Ran, given: &Settings) -> Option<Vec<String>> {
+    pub(crate) fn logged_lines_if_it_holds(
+        &self,
+        ran: &Ran,
+        given: &Settings,
+    ) -> Option<Vec<String>> {
         let kinds = ran.trial.plan.kinds();
         let has_fault =
             |name: &Spanned<String>| kinds.iter().any(|kind| kind.name() == name.get_ref());
@@ -57,7 +61,7 @@ impl Entry {
             && (!self.log_names_partitions || are_partitions_named(incident, logged_lines))
     }
 
-    pub fn describes_suspicion(&self, suspicion: &Suspicion) -> bool {
+    pub(crate) fn describes_suspicion(&self, suspicion: &Suspicion) -> bool {
         let is_part = |text: &Spanned<String>| suspicion.signature.contains(text.get_ref());
         let has_text = match self.suspicions.is_empty() {
             true => self.exception.is_some(),

@@ -59,7 +59,7 @@ pub const KINDS: [FaultKind; 13] = [
 ];
 
 /// The further kinds for an application with a database or other services.
-pub const KINDS_FOR_SERVICES: [FaultKind; 2] = [FaultKind::Reset, FaultKind::HalfOpen];
+pub(crate) const KINDS_FOR_SERVICES: [FaultKind; 2] = [FaultKind::Reset, FaultKind::HalfOpen];
 /// These make the application's writes to a service fail.
 const FAILURES_OF_SERVICE: [FaultKind; 3] = [FaultKind::Reset, FaultKind::Kill, FaultKind::Stop];
 /// These make those writes hang.

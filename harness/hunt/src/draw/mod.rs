@@ -95,7 +95,7 @@ impl Exclusion {
         }
     }
 
-    pub fn of_values(flag: &Definition, word: &str) -> Self {
+    pub(crate) fn of_values(flag: &Definition, word: &str) -> Self {
         Self {
             flag: flag.name,
             word: Some(word.to_owned()),

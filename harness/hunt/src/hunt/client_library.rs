@@ -10,13 +10,13 @@ use crate::Ran;
 use crate::draw::Exclusion;
 
 /// Whether the library alone is under test. On any other broker than ours, both are.
-pub fn is_sole_subject(args: &RunOptions) -> bool {
+pub(crate) fn is_sole_subject(args: &RunOptions) -> bool {
     library_features(args).is_some() && args.is_our_broker()
 }
 
 /// Whether a fault shows clients something of its own. To them, the others are a slow way to stop a
 /// broker.
-pub fn concerns_clients(kind: FaultKind) -> bool {
+pub(crate) fn concerns_clients(kind: FaultKind) -> bool {
     !(kind.is_of_disks() || kind.needs_data() || kind.is_at_points() || kind.is_hold())
 }
 

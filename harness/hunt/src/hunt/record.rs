@@ -27,7 +27,7 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    pub fn set_folder(&mut self, stored: &Stored) {
+    pub(crate) fn set_folder(&mut self, stored: &Stored) {
         let folder = stored.folder.path();
         let name = folder.file_name().unwrap_or_default();
         self.digest.name = name.to_string_lossy().into_owned();
@@ -125,7 +125,7 @@ impl Record {
         self.setup = Some(Setup::new(setup));
     }
 
-    pub fn newest_run(&self) -> Option<&Run> {
+    pub(crate) fn newest_run(&self) -> Option<&Run> {
         self.runs.last()
     }
 

@@ -244,7 +244,7 @@ impl Summary {
     }
 
     /// The conformance cases and the calibration are only preparations.
-    pub fn has_hunted(&self) -> bool {
+    pub(crate) fn has_hunted(&self) -> bool {
         self.drawn_plans > 0
     }
 }

@@ -21,7 +21,7 @@ pub struct Line {
 
 impl Line {
     /// The line in plain words, if it is about a leader, an ISR or a truncation of the run's topic.
-    pub fn as_change(&self) -> Option<Self> {
+    pub(crate) fn as_change(&self) -> Option<Self> {
         let field = |name| self.fields.get(name).map(String::as_str);
         let numbers = |name| {
             let parts = field(name)?.split(|c: char| !c.is_ascii_digit());

@@ -276,7 +276,7 @@ impl Conn {
     }
 
     /// The same for a request that means the same in every version up to the usual one.
-    pub fn version_up_to<R: Request>(&self, usual: i16) -> Result<i16, RequestError> {
+    pub(crate) fn version_up_to<R: Request>(&self, usual: i16) -> Result<i16, RequestError> {
         self.version_within::<R>(0..=usual, usual)
     }
 

@@ -58,7 +58,7 @@ pub use requirements::Requirement;
 pub use settings::{Alteration, ReportedSetting, alter_setting, setting_of};
 pub use topic_shapes::Placement;
 pub use transactions::{TransactionCoordinator, TransactionVersion};
-pub use versions::{RandomVersions, VersionLimits, api_name, unused_versions};
+pub use versions::{RandomVersions, VersionLimits, unused_versions};
 
 /// The `client.id` of this client, unless it is given another.
 pub(crate) const CLIENT_ID: &str = "harness";

@@ -28,7 +28,7 @@ impl VersionSet {
 }
 
 /// Kafka's name of an API.
-pub fn api_name(key: i16) -> String {
+pub(crate) fn api_name(key: i16) -> String {
     ApiKey::try_from(key).map_or(format!("API {key}"), |it| format!("{it:?}"))
 }
 

@@ -54,7 +54,7 @@ impl Message {
     }
 
     /// Checks, without allocating, that every length fits. Another decoder can then trust them.
-    pub fn check_lengths(&self, version: i16, body: &[u8]) -> Result<(), Malformed> {
+    pub(crate) fn check_lengths(&self, version: i16, body: &[u8]) -> Result<(), Malformed> {
         self.decoder(version, body, true)
             .fields(&self.fields)
             .map(drop)

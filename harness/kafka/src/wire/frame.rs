@@ -44,7 +44,7 @@ impl<R: AsyncRead + Unpin> Frames<R> {
     }
 
     /// Returns when the peer disconnects. Bytes received meanwhile are kept for [`Self::next`].
-    pub async fn hung_up(&mut self) {
+    pub(crate) async fn hung_up(&mut self) {
         while self.buffer.len() < ROOM {
             if !matches!(self.from.read_buf(&mut self.buffer).await, Ok(1..)) {
                 return;

@@ -74,7 +74,7 @@ impl KafkaProxy {
     }
 
     /// Changes the broker's address, for new connections.
-    pub fn moves_to(&self, behind: (String, u16)) {
+    pub(crate) fn moves_to(&self, behind: (String, u16)) {
         *lock(&self.behind) = behind;
     }
 }

@@ -8,7 +8,7 @@ use kafka_protocol::messages::{ApiKey, FetchResponse, ProduceRequest, ProduceRes
 use super::frame::RequestHead;
 use super::shapes::{decode, encode};
 
-pub fn response_header(head: RequestHead) -> Option<Vec<u8>> {
+pub(crate) fn response_header(head: RequestHead) -> Option<Vec<u8>> {
     let mut bytes = head.correlation.to_be_bytes().to_vec();
     // An empty list of tagged fields may follow the correlation id.
     bytes.resize(head.response_header_len()?, 0);
@@ -16,7 +16,7 @@ pub fn response_header(head: RequestHead) -> Option<Vec<u8>> {
 }
 
 /// Whether a Produce request gets a response: true unless it decodes with `acks=0`.
-pub fn expects_response(head: RequestHead, frame: &Bytes) -> bool {
+pub(crate) fn expects_response(head: RequestHead, frame: &Bytes) -> bool {
     // Transactional id, then acks: parsed by hand, to avoid decoding the records.
     let acks = || {
         let body = frame.get(head.body_at(frame)?..)?;
@@ -168,7 +168,7 @@ pub fn repeated(head: RequestHead, body: &Bytes) -> Option<Bytes> {
 }
 
 /// A response to ApiVersions without the versions that clients are to avoid, if there are any.
-pub fn with_version_limits(head: RequestHead, response: &Bytes) -> Option<Bytes> {
+pub(crate) fn with_version_limits(head: RequestHead, response: &Bytes) -> Option<Bytes> {
     let at = head
         .response_header_len()
         .filter(|at| head.api() == Some(ApiKey::ApiVersions) && *at <= response.len())?;

@@ -125,7 +125,7 @@ impl ScheduleFile {
     }
 
     /// Like [`ScheduleFile::check`], for a cluster of which more is known than its size.
-    pub fn check_in(&self, limits: &Limits, layout: &Layout) -> Result<(), SourceError> {
+    pub(crate) fn check_in(&self, limits: &Limits, layout: &Layout) -> Result<(), SourceError> {
         chain::check(self.source(), &self.entries, &self.chains, limits)?;
         check::check(self.source(), &self.entries, limits, layout)
     }

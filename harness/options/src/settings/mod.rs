@@ -219,12 +219,12 @@ pub fn schedule_layer(clap: &Command, path: &str) -> Result<Layer, SettingError>
 }
 
 /// Returns a workload's own defaults, the layer with the lowest precedence.
-pub fn workload_layer(workload: Workload) -> Layer {
+pub(crate) fn workload_layer(workload: Workload) -> Layer {
     defaults_layer(workload.defaults(), workload.name())
 }
 
 /// Of two defaults for one flag, the later applies.
-pub fn defaults_layer(defaults: &[(&str, &str)], name: &'static str) -> Layer {
+pub(crate) fn defaults_layer(defaults: &[(&str, &str)], name: &'static str) -> Layer {
     let setting = |(flag, value): &(&str, &str)| {
         let setting = Setting {
             values: vec![(*value).to_owned()],

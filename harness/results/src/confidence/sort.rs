@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value as Json;
 
-pub fn across_builds(sort: &Json) -> Json {
+pub(crate) fn across_builds(sort: &Json) -> Json {
     let mut sort = sort.clone();
     if let Some(fields) = sort.as_object_mut() {
         fields.remove("builds");

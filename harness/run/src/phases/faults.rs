@@ -101,7 +101,7 @@ impl Nemesis {
     }
 
     /// Records that the cluster has not failed over in time, if so.
-    pub fn check_failover(&self, recorder: &Recorder, invoked: u64, acknowledged: u64) {
+    pub(crate) fn check_failover(&self, recorder: &Recorder, invoked: u64, acknowledged: u64) {
         let mut watch = lock(&self.failover);
         if let Some(expired) = watch.check(invoked, acknowledged) {
             recorder.stall(Stall::Failover, expired, json!({}));

@@ -51,14 +51,14 @@ pub(super) struct Missing {
 
 impl Missing {
     /// Adds the right to create `topic`, which only an attempt reveals.
-    pub fn and_create(mut self, topic: &str) -> Self {
+    pub(crate) fn and_create(mut self, topic: &str) -> Self {
         self.require("Create", format!("topic {topic}"));
         self.alternatives.push("--topic NAME needs no Create");
         self
     }
 
     /// Returns the notes, or fails if a required right is missing.
-    pub fn into_notes(self, config: &Config) -> anyhow::Result<Vec<Note>> {
+    pub(crate) fn into_notes(self, config: &Config) -> anyhow::Result<Vec<Note>> {
         if self.required.is_empty() {
             return Ok(self.notes);
         }

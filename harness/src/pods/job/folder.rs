@@ -58,12 +58,12 @@ impl JobFolder {
         jobs.collect()
     }
 
-    pub fn assignment_of(out: &Path, name: &str) -> Option<Assignment> {
+    pub(crate) fn assignment_of(out: &Path, name: &str) -> Option<Assignment> {
         let file = out.join(JOBS).join(name).join(ASSIGNMENT);
         serde_json::from_slice(&fs::read(file).ok()?).ok()
     }
 
-    pub fn has_launcher(out: &Path, name: &str) -> bool {
+    pub(crate) fn has_launcher(out: &Path, name: &str) -> bool {
         let journal = File::open(out.join(JOBS).join(name).join(JOURNAL));
         journal.is_ok_and(|journal| is_locked(&journal))
     }

@@ -142,7 +142,7 @@ impl Job {
     }
 
     /// For an error of the launcher, after which the Job stays.
-    pub fn left_after(&self, error: &anyhow::Error) -> Refusal {
+    pub(crate) fn left_after(&self, error: &anyhow::Error) -> Refusal {
         let why = format!("{error:#}; the Job is left for: {}", self.collect_command());
         (Exit::Infrastructure, why)
     }

@@ -219,7 +219,7 @@ impl Job {
     }
 
     /// Changes the Job's ConfigMap.
-    pub fn patch_settings(&self, change: &Json) -> anyhow::Result<()> {
+    pub(crate) fn patch_settings(&self, change: &Json) -> anyhow::Result<()> {
         let arguments = [
             "patch",
             "configmap",

@@ -176,7 +176,7 @@ impl<'a> Coordinator<'a> {
     }
 
     /// Says which pods have not done their part. Without them the hunt must not pass.
-    pub fn unfinished_pods(&self, endings: &Endings) -> Option<String> {
+    pub(crate) fn unfinished_pods(&self, endings: &Endings) -> Option<String> {
         let mut errors = self.errors.clone();
         if !endings.was_interrupted && !self.has_found_enough {
             for index in 0..self.hunt.pods {

@@ -107,7 +107,7 @@ impl Progress {
     }
 
     /// Shows the findings, variants and suspicions that it has not shown yet.
-    pub fn show_news(&mut self, merger: &Merger, out: &Path) {
+    pub(crate) fn show_news(&mut self, merger: &Merger, out: &Path) {
         let findings = merger.findings();
         for (number, finding) in (1..).zip(&findings) {
             self.show_failure(&format!("finding {number}"), finding.first(), out);
@@ -141,7 +141,7 @@ impl Progress {
         }
     }
 
-    pub fn show_totals(&mut self, merger: &Merger, working: usize) {
+    pub(crate) fn show_totals(&mut self, merger: &Merger, working: usize) {
         if Instant::now() < self.next_totals {
             return;
         }

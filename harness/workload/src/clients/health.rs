@@ -123,7 +123,7 @@ impl Health {
     }
 
     /// A verifiable producer has reported a success for the message with this number.
-    pub fn reported_success(&mut self, number: i64) {
+    pub(crate) fn reported_success(&mut self, number: i64) {
         let recovery = self.recovery.as_mut();
         let unfinished = recovery.filter(|recovery| !recovery.has_succeeded);
         let streak = unfinished.map(|recovery| recovery.streaks.add(number, Instant::now()));
@@ -133,7 +133,7 @@ impl Health {
     }
 
     /// A verifiable producer that ends after a few messages has no time for a long streak.
-    pub fn reported_shutdown(&mut self) {
+    pub(crate) fn reported_shutdown(&mut self) {
         let recovery = self.recovery.as_mut();
         let streaks = recovery.map(|recovery| std::mem::take(&mut recovery.streaks));
         if streaks.is_some_and(|streaks| streaks.count() == 1) {
@@ -142,7 +142,7 @@ impl Health {
     }
 
     /// An assignment shows that a verifiable consumer has started, but not that it has recovered.
-    pub fn reported_assignment(&mut self) {
+    pub(crate) fn reported_assignment(&mut self) {
         if !self.owes_record() {
             self.succeeded();
         }
@@ -233,7 +233,7 @@ impl Health {
         }
     }
 
-    pub fn committed_offsets(&mut self, is_success: bool) {
+    pub(crate) fn committed_offsets(&mut self, is_success: bool) {
         self.commit_failed_at = (!is_success).then(Instant::now);
     }
 
@@ -241,12 +241,12 @@ impl Health {
         self.last_success.is_some()
     }
 
-    pub fn errors_in_a_row(&self) -> u32 {
+    pub(crate) fn errors_in_a_row(&self) -> u32 {
         self.errors
     }
 
     /// From now on it owes a success, and a consumer owes a record beyond each of these offsets.
-    pub fn faults_ended(&mut self, ends: Vec<i64>) {
+    pub(crate) fn faults_ended(&mut self, ends: Vec<i64>) {
         self.recovery = Some(Recovery {
             ends,
             counted_from: Instant::now(),
@@ -258,7 +258,7 @@ impl Health {
         });
     }
 
-    pub fn owes_success(&self) -> bool {
+    pub(crate) fn owes_success(&self) -> bool {
         let recovery = self.recovery.as_ref();
         recovery
             .is_some_and(|recovery| !recovery.has_succeeded || self.lagging_partition().is_some())
@@ -286,7 +286,7 @@ impl Health {
     }
 
     /// For how long it has tried in vain since the faults. The workload's own pauses do not count.
-    pub fn time_without_progress(&self) -> Duration {
+    pub(crate) fn time_without_progress(&self) -> Duration {
         let is_in_time = |launch: &Launch| !launch.wait.is_over();
         if self.launch.as_ref().is_some_and(is_in_time) {
             return Duration::ZERO;
@@ -298,7 +298,7 @@ impl Health {
     }
 
     /// The time since it last worked.
-    pub fn time_since_success(&self) -> Option<Duration> {
+    pub(crate) fn time_since_success(&self) -> Option<Duration> {
         self.last_success.map(|success| success.elapsed())
     }
 

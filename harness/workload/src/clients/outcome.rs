@@ -48,7 +48,7 @@ impl ErrorSummary {
     }
 
     /// Counts messages that were in flight when their client was killed.
-    pub fn add_crash(&mut self, messages: usize) {
+    pub(crate) fn add_crash(&mut self, messages: usize) {
         let why = "the client's process was killed".to_owned();
         let entry = self
             .counts

@@ -153,7 +153,7 @@ impl Reports {
     }
 
     /// Waits up to `within` until more than `known` reports are pending.
-    pub fn await_more(&self, known: usize, within: Duration) {
+    pub(crate) fn await_more(&self, known: usize, within: Duration) {
         let more = self
             .news
             .wait_timeout_while(self.pending(), within, |pending| {
@@ -166,11 +166,11 @@ impl Reports {
         std::mem::take(&mut self.pending().reports)
     }
 
-    pub fn take_caveats(&self) -> Caveats {
+    pub(crate) fn take_caveats(&self) -> Caveats {
         std::mem::take(&mut self.pending().caveats)
     }
 
-    pub fn take_responders(&self) -> Responders {
+    pub(crate) fn take_responders(&self) -> Responders {
         std::mem::take(&mut self.pending().acknowledged_by)
     }
 
@@ -180,7 +180,7 @@ impl Reports {
     }
 
     /// Replaces the error of a purged message by the broker's error that led to the purge.
-    pub fn with_cause(&self, mut delivery: DeliveryOutcome) -> DeliveryOutcome {
+    pub(crate) fn with_cause(&self, mut delivery: DeliveryOutcome) -> DeliveryOutcome {
         if let DeliveryOutcome::NotPersisted(code) | DeliveryOutcome::Unknown(code) = &mut delivery
             && matches!(code, Code::PurgeQueue | Code::PurgeInflight | Code::State)
         {
@@ -190,7 +190,7 @@ impl Reports {
     }
 
     /// See [`TransactionLog::take_unanswered`].
-    pub fn take_unanswered(&self, is_discarded: bool) -> Vec<String> {
+    pub(crate) fn take_unanswered(&self, is_discarded: bool) -> Vec<String> {
         // A retry that is read from the log too late would count for the next transaction.
         let lags = |it: &mut Pending| !is_discarded && it.transactions.is_ending();
         drop(

@@ -32,7 +32,7 @@ pub struct PlanSpec {
 
 impl PlanSpec {
     /// The hot partition: the same for all writers of a run.
-    pub fn hot_partition(&self) -> i32 {
+    pub(crate) fn hot_partition(&self) -> i32 {
         let mut rng = seed::stream(self.seed, Use::Hot, 0);
         rng.random_range(0..self.partitions)
     }
@@ -72,7 +72,7 @@ impl Plan {
     }
 
     /// The same plan, but all of its batches go to one partition.
-    pub fn bound_to(mut self, partition: i32) -> Self {
+    pub(crate) fn bound_to(mut self, partition: i32) -> Self {
         assert!((0..self.spec.partitions).contains(&partition), "it exists");
         self.home = Some(partition);
         self

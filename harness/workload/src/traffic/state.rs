@@ -390,7 +390,7 @@ impl Clients {
     }
 
     /// Records that a client crashed between two operations; its process number is retired.
-    pub fn record_crash(&self, process: Process) {
+    pub(crate) fn record_crash(&self, process: Process) {
         for kind in [Kind::Invoke, Kind::Info] {
             self.record(process, kind, "crash", Value::Json(Json::Null));
         }
@@ -456,7 +456,7 @@ impl Clients {
     }
 
     /// Notes that `offset` of `partition` was acknowledged.
-    pub fn note_acknowledged(&self, partition: i32, offset: i64) {
+    pub(crate) fn note_acknowledged(&self, partition: i32, offset: i64) {
         advance(&self.acknowledged_to, partition, offset);
     }
 
@@ -505,7 +505,7 @@ impl Clients {
     }
 
     /// Notes that `offset` of `partition` was read; counts it if it is new.
-    pub fn note_polled(&self, partition: i32, offset: i64) {
+    pub(crate) fn note_polled(&self, partition: i32, offset: i64) {
         if advance(&self.seen_to, partition, offset).is_some_and(|seen_to| seen_to <= offset) {
             self.stats.polled.fetch_add(1, Ordering::Relaxed);
         }

@@ -172,22 +172,22 @@ impl Transaction<'_> {
     }
 
     /// States why a failure from now on is the workload's own doing.
-    pub fn expect_failure(&mut self, purpose: &'static str) {
+    pub(crate) fn expect_failure(&mut self, purpose: &'static str) {
         if self.error.is_none() {
             self.purpose = Some(purpose);
         }
     }
 
     /// Leaves the messages that were not sent yet out of the transaction.
-    pub fn send_no_more(&mut self) {
+    pub(crate) fn send_no_more(&mut self) {
         self.batch.truncate(self.outcomes.len());
     }
 
-    pub async fn send_half(&mut self) {
+    pub(crate) async fn send_half(&mut self) {
         self.send_to(self.batch.len().div_ceil(2)).await;
     }
 
-    pub async fn send_rest(&mut self) {
+    pub(crate) async fn send_rest(&mut self) {
         self.send_to(self.batch.len()).await;
     }
 
@@ -215,7 +215,7 @@ impl Transaction<'_> {
     }
 
     /// Sends the batch, and aborts the transaction `after` that began.
-    pub async fn abort_in_flight(&mut self, after: Duration) {
+    pub(crate) async fn abort_in_flight(&mut self, after: Duration) {
         self.expect_failure("with sends in flight");
         let batch = self.batch.clone();
         let Some(producer) = self.producer() else {
@@ -229,7 +229,7 @@ impl Transaction<'_> {
     }
 
     /// Adds the next offsets of a member of `input`'s group.
-    pub async fn send_offsets(
+    pub(crate) async fn send_offsets(
         &mut self,
         input: &Clients,
         member: &mut Member,
@@ -296,7 +296,7 @@ impl Transaction<'_> {
     }
 
     /// Records the completion with the fields that `amend` adds. Discards an unusable producer.
-    pub fn complete_as(mut self, amend: impl FnOnce(Event) -> Event) -> Completed {
+    pub(crate) fn complete_as(mut self, amend: impl FnOnce(Event) -> Event) -> Completed {
         self.count();
         let (kind, session) = (self.kind, self.session);
         let clients = &session.clients;

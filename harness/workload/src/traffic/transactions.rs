@@ -93,7 +93,7 @@ impl Writer {
     }
 
     /// The next batch, and whether its transaction is to be aborted.
-    pub fn next_transaction(&mut self) -> (Vec<Outgoing>, bool) {
+    pub(crate) fn next_transaction(&mut self) -> (Vec<Outgoing>, bool) {
         self.next += 1;
         let batch = self.plan.next_batch();
         (batch, self.aborts.random_ratio(1, ABORTED))

@@ -99,7 +99,7 @@ impl Content {
     }
 
     /// Up to here, a write needs no further space.
-    pub fn allocated(&self) -> u64 {
+    pub(crate) fn allocated(&self) -> u64 {
         self.len.max(self.reserved)
     }
 
@@ -130,7 +130,7 @@ impl Content {
     }
 
     /// The position after the last byte that is not zero.
-    pub fn end_of_data(&self) -> io::Result<u64> {
+    pub(crate) fn end_of_data(&self) -> io::Result<u64> {
         for number in (0..self.len.div_ceil(BLOCK)).rev() {
             let block = without_trailing_zeros(self.read(number * BLOCK, BLOCK)?);
             if !block.is_empty() {
@@ -217,7 +217,7 @@ impl Content {
 
     /// Completes the synchronous write just before `mark`. As on ext4 and XFS, earlier writes to
     /// other sectors stay at risk.
-    pub fn write_synced(&mut self, mark: Mark) {
+    pub(crate) fn write_synced(&mut self, mark: Mark) {
         if let Some(position) = self.count_before(mark).checked_sub(1) {
             self.changes[position].kind = ChangeKind::SyncedWrite;
             self.commit_lengths(mark);
@@ -226,7 +226,7 @@ impl Content {
 
     /// Makes the truncations before `mark` durable, as the commit of a journal does. An extension
     /// becomes durable too, unless it follows a write that is not.
-    pub fn commit_lengths(&mut self, mark: Mark) {
+    pub(crate) fn commit_lengths(&mut self, mark: Mark) {
         let count = self.count_before(mark);
         let mut shortest = u64::MAX;
         for change in self.changes[..count].iter_mut().rev() {
@@ -243,7 +243,7 @@ impl Content {
     }
 
     /// Whether a truncation from before that time is still not durable.
-    pub fn has_truncation_before(&self, time: Instant) -> bool {
+    pub(crate) fn has_truncation_before(&self, time: Instant) -> bool {
         self.changes.iter().any(|change| {
             change.kind == ChangeKind::Length && change.at < change.old_len && change.made < time
         })
@@ -251,7 +251,7 @@ impl Content {
 
     /// Periodic writeback. As in Linux, the whole file is written once its oldest change is at
     /// least `expire` old.
-    pub fn write_back(&mut self, now: Instant, expire: Duration) {
+    pub(crate) fn write_back(&mut self, now: Instant, expire: Duration) {
         let oldest = self.changes.first().map(|change| change.made);
         if oldest.is_some_and(|made| now.saturating_duration_since(made) >= expire) {
             self.synced(self.mark());

@@ -63,7 +63,7 @@ impl Wait {
         self.ends_at() <= Instant::now()
     }
 
-    pub fn end_within(&self, limit: Duration) {
+    pub(crate) fn end_within(&self, limit: Duration) {
         let mut ends_at = locked(&self.ends_at);
         *ends_at = (Instant::now() + limit).min(*ends_at);
     }

@@ -178,7 +178,7 @@ impl Volume {
     }
 
     /// Completes a write with `O_DSYNC` or `O_SYNC`. For faults it counts as an fsync.
-    pub fn sync_write(&self, content: &Mutex<Content>, mark: Mark) -> Result<(), Errno> {
+    pub(crate) fn sync_write(&self, content: &Mutex<Content>, mark: Mark) -> Result<(), Errno> {
         self.flush_file(content, |content| content.write_synced(mark))
     }
 
@@ -264,7 +264,7 @@ impl Volume {
 
     /// Imitates the kernel's writeback, every [`WRITE_BACK_EVERY`], so that unsynced data does not
     /// stay at risk forever.
-    pub fn write_back(&self, now: Instant) {
+    pub(crate) fn write_back(&self, now: Instant) {
         let mut tree = locked(&self.tree);
         for number in tree.numbers() {
             if let Ok(content) = tree.content(number) {

@@ -222,7 +222,7 @@ pub(crate) struct Context {
 
 impl Context {
     /// The context for the next measurement of a wait for healing.
-    pub fn waiting_since(&self, began: Instant) -> Self {
+    pub(crate) fn waiting_since(&self, began: Instant) -> Self {
         let longest = self.cluster.time_limits().response;
         Self {
             lengthened_timeout: longest.min(began.elapsed() / LENGTHENING),
@@ -237,7 +237,7 @@ impl Context {
     }
 
     /// How long a fault waits for its target or its effect: `short`, or more on a slow cluster.
-    pub fn effect_timeout(&self, short: Duration) -> Duration {
+    pub(crate) fn effect_timeout(&self, short: Duration) -> Duration {
         short.max(self.cluster.time_limits().effect)
     }
 
@@ -250,7 +250,7 @@ impl Context {
 
     /// Skips the rest of a fault if the run is ending. Call it before a step that cannot be undone,
     /// with nothing to await in between. The executor does so before [`Effect::apply`].
-    pub fn skip_if_halted(&self) -> Result<(), Failure> {
+    pub(crate) fn skip_if_halted(&self) -> Result<(), Failure> {
         if self.halt.now() {
             return Err(Failure::NoTarget("the run is ending".to_owned()));
         }
@@ -268,7 +268,7 @@ impl Context {
     }
 
     /// Like [`Context::command`], for one that may also wait for the node's process for `time`.
-    pub async fn long_command<T>(
+    pub(crate) async fn long_command<T>(
         &self,
         node: NodeId,
         what: &str,
@@ -348,7 +348,7 @@ impl Context {
     /// Like [`Context::until_healed`], for a fault that was healed during another one. The outer
     /// fault may have made a restarted broker exit, as Kafka does without ZooKeeper, so it is
     /// started once more.
-    pub async fn until_healed_nested(&self, effect: &dyn Effect) -> Measured {
+    pub(crate) async fn until_healed_nested(&self, effect: &dyn Effect) -> Measured {
         let began = Instant::now();
         // Without an exit code, a broker that is down looks like one that is starting.
         let surely_down = began + self.cluster.healing_limit() / 2;
@@ -376,7 +376,7 @@ impl Context {
     }
 
     /// Repeats the measurement until the fault is gone or the healing limit has passed.
-    pub async fn until_healed(&self, effect: &dyn Effect) -> Measured {
+    pub(crate) async fn until_healed(&self, effect: &dyn Effect) -> Measured {
         let limit = self.cluster.healing_limit() + effect.extra_healing_time(self);
         let began = Instant::now();
         let measure = || async move {
@@ -387,7 +387,7 @@ impl Context {
     }
 
     /// Repeats a measurement until it succeeds or the healing limit has passed.
-    pub async fn until_measured<F>(&self, measure: impl Fn() -> F) -> Measured
+    pub(crate) async fn until_measured<F>(&self, measure: impl Fn() -> F) -> Measured
     where
         F: Future<Output = Measured>,
     {

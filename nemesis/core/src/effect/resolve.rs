@@ -38,7 +38,7 @@ impl Resolution<'_> {
 
 impl Context {
     /// Returns the node that has the role now, and records the role in `about`.
-    pub async fn resolve_target(
+    pub(crate) async fn resolve_target(
         &self,
         fault_id: u32,
         target: &Target,

@@ -24,7 +24,7 @@ impl Context {
         self.service(node).is_some()
     }
 
-    pub fn service_nodes(&self) -> Vec<NodeId> {
+    pub(crate) fn service_nodes(&self) -> Vec<NodeId> {
         let services = self.cluster.services();
         services.iter().map(|service| service.node).collect()
     }
@@ -52,7 +52,7 @@ impl Context {
     }
 
     /// Replaces the node numbers of services in a message by their names.
-    pub fn with_names(&self, text: &str) -> String {
+    pub(crate) fn with_names(&self, text: &str) -> String {
         let rename = |text: String, node: NodeId| match self.service_name(node) {
             Some(name) => {
                 let text = text.replace(&format!("{node:#}"), &name);
@@ -89,7 +89,12 @@ impl Context {
 
     /// Whether one of `others` has the port of `listener` on this node, so that rules can tell
     /// their traffic apart only by the peer's address.
-    pub fn shares_port(&self, node: NodeId, listener: Listener, others: &[Listener]) -> bool {
+    pub(crate) fn shares_port(
+        &self,
+        node: NodeId,
+        listener: Listener,
+        others: &[Listener],
+    ) -> bool {
         let port = |listener| self.endpoint(node, listener).ok().map(|it| it.port());
         let own = port(listener);
         own.is_some() && others.iter().any(|other| port(*other) == own)
@@ -102,7 +107,7 @@ impl Context {
     }
 
     /// The addresses of all other brokers and services.
-    pub fn other_addresses(&self, node: NodeId) -> Result<Vec<Ipv4Addr>, Failure> {
+    pub(crate) fn other_addresses(&self, node: NodeId) -> Result<Vec<Ipv4Addr>, Failure> {
         let addresses = self.others(node).map(|other| self.cluster.address(other));
         Ok(addresses.collect::<Result<_, _>>()?)
     }

@@ -32,7 +32,7 @@ impl Recovery {
     }
 
     /// Returns false if the time is up or the run is ending.
-    pub async fn until_isrs_are_complete(&self, context: &Context) -> bool {
+    pub(crate) async fn until_isrs_are_complete(&self, context: &Context) -> bool {
         let healing_limit = context.cluster.healing_limit();
         let mut limit = healing_limit.min(self.longest_wait.unwrap_or(Duration::MAX));
         if self.was_last_wait_in_vain.load(Ordering::Relaxed) {

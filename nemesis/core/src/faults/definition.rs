@@ -62,7 +62,7 @@ impl Definition {
         draw: |_| unreachable!("each kind says how it is drawn"),
     };
     /// A fault that makes one process unavailable. It needs some [`Capability::Commands`].
-    pub const ONE_PROCESS: Self = Self {
+    pub(crate) const ONE_PROCESS: Self = Self {
         outage: Outage::OneProcess,
         nesting: Nesting::Inner,
         can_be_chained: true,

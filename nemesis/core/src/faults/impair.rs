@@ -139,7 +139,7 @@ pub enum Impairment {
 }
 
 /// A limit up to this, in KiB per second, counts as `trickle` rather than `bandwidth`.
-pub const TRICKLE_KIB: u32 = 8;
+pub(crate) const TRICKLE_KIB: u32 = 8;
 
 impl Impairment {
     /// Returns the fault kind.

@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 
 use self::definition::Listed;
 pub(crate) use self::definition::{Behavior, Definition, InAll, InHunts, Nesting, Outage};
-pub use self::impair::{Impairment, TRICKLE_KIB};
+pub use self::impair::Impairment;
 use self::register::{Parameter, register};
 use crate::clients::Client;
 use crate::clock::Skew;

@@ -134,7 +134,7 @@ impl Points {
     }
 
     /// Sends a request for each node. A failure of one does not keep it from the others.
-    pub async fn send_to_all(
+    pub(crate) async fn send_to_all(
         &self,
         context: &Context,
         request: &PointRequest,
@@ -158,7 +158,10 @@ impl Points {
 
     /// If none of the points has occurred on any broker since the disks were mounted, says so,
     /// and lists the nearest that have.
-    pub async fn why_they_never_occur(&self, context: &Context) -> Result<Option<String>, Failure> {
+    pub(crate) async fn why_they_never_occur(
+        &self,
+        context: &Context,
+    ) -> Result<Option<String>, Failure> {
         let mut seen = BTreeSet::new();
         let nodes = context.cluster.nodes().into_iter();
         for node in BTreeSet::from_iter(nodes.chain(self.nodes.iter().copied())) {

@@ -134,7 +134,7 @@ impl<'h> Input<'h> {
     }
 
     /// The observation which shows that the application is done with it.
-    pub fn done_at(&self) -> Option<OpId> {
+    pub(crate) fn done_at(&self) -> Option<OpId> {
         self.outputs
             .first()
             .map(|output| output.op)
@@ -279,7 +279,7 @@ impl<'h> Pipeline<'h> {
     }
 
     /// The outputs that have a key, by topic and key, in the order in which they were read.
-    pub fn outputs_by_key(&self) -> BTreeMap<(&'h str, &'h str), Vec<Output<'h>>> {
+    pub(crate) fn outputs_by_key(&self) -> BTreeMap<(&'h str, &'h str), Vec<Output<'h>>> {
         let mut by_key = BTreeMap::<_, Vec<_>>::new();
         for output in self.history.outputs() {
             if let Some(key) = output.key.filter(|_| output.destination == self.position()) {

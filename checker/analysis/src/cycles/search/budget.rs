@@ -14,16 +14,16 @@ impl Budget {
         Budget::of(usize::MAX)
     }
 
-    pub fn spend(&mut self, steps: usize) {
+    pub(crate) fn spend(&mut self, steps: usize) {
         self.left = self.left.saturating_sub(steps);
     }
 
-    pub fn is_spent(&self) -> bool {
+    pub(crate) fn is_spent(&self) -> bool {
         self.left == 0
     }
 
     /// Lets `work` use at most `steps` of this budget.
-    pub fn lend<T>(&mut self, steps: usize, work: impl FnOnce(&mut Budget) -> T) -> T {
+    pub(crate) fn lend<T>(&mut self, steps: usize, work: impl FnOnce(&mut Budget) -> T) -> T {
         let lent = steps.min(self.left);
         let mut share = Budget::of(lent);
         let result = work(&mut share);

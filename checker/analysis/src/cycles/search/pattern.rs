@@ -112,7 +112,7 @@ impl Pattern {
     }
 
     /// No cycle of the class has fewer operations than this.
-    pub fn least_length(&self) -> usize {
+    pub(crate) fn least_length(&self) -> usize {
         let needs_other_edge = !self.class.has_required(Rels::RW);
         match self.class.turns {
             Turns::None | Turns::Single => 2,

@@ -46,7 +46,7 @@ impl Clocks {
     }
 
     /// The time in ns for which a tombstone stays on the fastest broker.
-    pub fn tombstones_stay(&self) -> Option<i64> {
+    pub(crate) fn tombstones_stay(&self) -> Option<i64> {
         Some((self.retention? / self.fastest) as i64)
     }
 

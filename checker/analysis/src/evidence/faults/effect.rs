@@ -58,7 +58,7 @@ const SEVERITIES: [(Effect, &[FaultEffect]); 10] = [
 ];
 
 impl Effect {
-    pub fn worst_of(effects: FaultEffects) -> Effect {
+    pub(crate) fn worst_of(effects: FaultEffects) -> Effect {
         let row = SEVERITIES.iter().find(|(_, any)| effects.has_any(any));
         row.map_or(Effect::None, |(effect, _)| *effect)
     }

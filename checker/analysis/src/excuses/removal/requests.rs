@@ -44,7 +44,7 @@ impl Requests {
     }
 
     /// The highest offset of a request that had been acknowledged by an event; 0 without any.
-    pub fn acknowledged_below(&self, event: u32) -> i64 {
+    pub(crate) fn acknowledged_below(&self, event: u32) -> i64 {
         let done = (self.acknowledged).partition_point(|&(completed, _)| completed <= event);
         let last = self.acknowledged[..done].last();
         last.map_or(0, |&(_, before)| before)
@@ -52,7 +52,7 @@ impl Requests {
 
     /// Whether a request or a response shows that a log may have started at one of these offsets by
     /// an event.
-    pub fn may_start_within(&self, offsets: RangeInclusive<i64>, event: u32) -> bool {
+    pub(crate) fn may_start_within(&self, offsets: RangeInclusive<i64>, event: u32) -> bool {
         let mut starts = self.log_starts.range(offsets);
         starts.any(|(_, &possible_after)| possible_after < event)
     }

@@ -479,7 +479,7 @@ fn log(broker: i64, faults: &[Fault]) -> String {
         };
         let _ = writeln!(
             text,
-            "2026-01-02T03:{:02}:{:02}.500Z  {level} broker_replica: {what} batch-{} \u{1b}[31m<i>",
+            "2026-01-02T03:{:02}:{:02}.500Z  {level} broker::replica: {what} batch-{} \u{1b}[31m<i>",
             4 + second / 60,
             second % 60,
             fault.partition

@@ -104,7 +104,7 @@ pub(super) struct Circumstances<'a> {
 }
 
 impl<'a> Circumstances<'a> {
-    pub fn diagnose(&self) -> Diagnosis {
+    pub(crate) fn diagnose(&self) -> Diagnosis {
         let of_symptoms = self.diagnose_by(rules::OF_SYMPTOMS.into_iter().flatten());
         let superseding = self.diagnose_by(rules::SUPERSEDING.into_iter().flatten());
         // The conditions of a published bug have their own evidence, such as a delayed request.

@@ -69,7 +69,7 @@ impl<'a> Coordinator<'a> {
         &self.changes[start..end.max(start + 1)]
     }
 
-    pub fn epoch_at(&self, event: Moment) -> Option<i64> {
+    pub(crate) fn epoch_at(&self, event: Moment) -> Option<i64> {
         let mut known = self.changes.iter();
         Some(known.rfind(|(at, _)| at.seq <= event.seq)?.1.epoch)
     }
@@ -120,13 +120,13 @@ impl<'a> Coordinator<'a> {
         leader.is_some_and(|leader| leader != broker)
     }
 
-    pub fn last_move_before(&self, event: Moment) -> Option<Moment> {
+    pub(crate) fn last_move_before(&self, event: Moment) -> Option<Moment> {
         let beginning = Moment { seq: 0, time: 0 };
         Some(self.moves((beginning, event)).pop()?.seen)
     }
 
     /// A leader that was replaced between two samples shows only in the leader epoch.
-    pub fn has_moved_twice(&self, span: (Moment, Moment)) -> bool {
+    pub(crate) fn has_moved_twice(&self, span: (Moment, Moment)) -> bool {
         let epochs = self.during(span).iter().map(|(_, change)| change.epoch);
         let mut steps = epochs.clone().zip(epochs.skip(1));
         let skips_epoch = steps.any(|(earlier, later)| later > earlier.saturating_add(1));
@@ -155,7 +155,7 @@ impl<'a> Coordinator<'a> {
     }
 
     /// Whether one of several replicas was the whole ISR at that event.
-    pub fn is_alone_at(&self, event: Moment) -> bool {
+    pub(crate) fn is_alone_at(&self, event: Moment) -> bool {
         let last = self.changes.iter().rfind(|(at, _)| at.seq <= event.seq);
         last.is_some_and(|(_, change)| change.isr.len() == 1 && change.replicas.len() > 1)
     }

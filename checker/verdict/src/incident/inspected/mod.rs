@@ -80,7 +80,7 @@ impl<'a> Inspected<'a> {
     }
 
     /// The first supporting service that was not running when a stall showed.
-    pub fn stopped_service(&self) -> Option<&'a str> {
+    pub(crate) fn stopped_service(&self) -> Option<&'a str> {
         let services = &self.reported.as_ref()?.state.stopped_services;
         services.first().map(String::as_str)
     }

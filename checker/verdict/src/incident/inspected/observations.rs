@@ -99,7 +99,7 @@ pub struct Log {
 }
 
 impl Log {
-    pub fn transactional_batch_at(&self, offset: i64) -> Option<&Batch> {
+    pub(crate) fn transactional_batch_at(&self, offset: i64) -> Option<&Batch> {
         let position = self.batches.partition_point(|it| it.offsets.last < offset);
         let batch = self.batches.get(position)?;
         (batch.offsets.first <= offset && batch.kind == BatchKind::Transactional).then_some(batch)
@@ -207,7 +207,7 @@ impl TransactionState {
 }
 
 impl Batch {
-    pub fn is_marker(&self) -> bool {
+    pub(crate) fn is_marker(&self) -> bool {
         !matches!(self.kind, BatchKind::Idempotent | BatchKind::Transactional)
     }
 
@@ -229,7 +229,7 @@ impl Inspection {
     }
 
     /// The producer id and epoch of the transactional batch that a partition has at an offset.
-    pub fn transactional_producer_at(&self, key: &str, offset: i64) -> Option<(i64, i64)> {
+    pub(crate) fn transactional_producer_at(&self, key: &str, offset: i64) -> Option<(i64, i64)> {
         let batch = self.logs.get(key)?.transactional_batch_at(offset)?;
         Some((batch.producer.id, batch.producer.epoch))
     }

@@ -70,7 +70,7 @@ impl<'a> Reported<'a> {
 
     /// Whether a partition has a marker with the epoch that the coordinator reports, and then
     /// records with that epoch.
-    pub fn has_records_after_marker(&self, inspection: &Inspection) -> bool {
+    pub(crate) fn has_records_after_marker(&self, inspection: &Inspection) -> bool {
         let Some(transaction) = self.transaction else {
             return false;
         };
@@ -85,7 +85,7 @@ impl<'a> Reported<'a> {
     }
 
     /// The log end offsets of the leader, and of the first replica outside the ISR that told one.
-    pub fn leader_and_outsider(&self) -> Option<(LogEnd, LogEnd)> {
+    pub(crate) fn leader_and_outsider(&self) -> Option<(LogEnd, LogEnd)> {
         let partition = self.partition?;
         let ends = || partition.log_ends.iter().copied();
         let leader = ends().find(|end| Some(end.broker) == partition.leader);

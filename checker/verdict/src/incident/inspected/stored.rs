@@ -105,14 +105,14 @@ impl<'a> Stored<'a> {
         Self::Transaction(Transaction { endings, logged })
     }
 
-    pub fn of_fenced(sources: &Sources<'a>, transaction: OpId) -> Self {
+    pub(crate) fn of_fenced(sources: &Sources<'a>, transaction: OpId) -> Self {
         match FencedProducer::of(sources, transaction) {
             Some(producer) => Self::Fenced(producer),
             None => Self::of_transaction(sources, transaction),
         }
     }
 
-    pub fn of_refused_batch(sources: &Sources<'a>, group: &Group) -> Self {
+    pub(crate) fn of_refused_batch(sources: &Sources<'a>, group: &Group) -> Self {
         refused_batch(sources, group).map_or(Self::Unknown, Self::RefusedBatch)
     }
 

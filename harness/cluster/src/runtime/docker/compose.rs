@@ -107,7 +107,10 @@ impl ComposeDriver {
     }
 
     /// [`Self::find`] with optional TLS and SASL.
-    pub async fn find_secured(file: &Path, connector: Option<&Connector>) -> Result<Self, String> {
+    pub(crate) async fn find_secured(
+        file: &Path,
+        connector: Option<&Connector>,
+    ) -> Result<Self, String> {
         let name = selection::project_name(file, None)?;
         let (file, engine, containers) = running(file, name.as_deref()).await?;
         if containers.is_empty() {
@@ -135,7 +138,7 @@ impl ComposeDriver {
     }
 
     /// [`Self::open`] with the value of `--compose-project`.
-    pub async fn open_project(
+    pub(crate) async fn open_project(
         project: (&Path, Option<&str>),
         connector: Option<Arc<Connector>>,
         harness: &Executable,
@@ -145,7 +148,7 @@ impl ComposeDriver {
     }
 
     /// [`Self::open_project`] within the user's limits.
-    pub async fn open_within(
+    pub(crate) async fn open_within(
         project: (&Path, Option<&str>),
         connector: Option<Arc<Connector>>,
         harness: &Executable,

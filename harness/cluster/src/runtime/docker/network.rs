@@ -56,7 +56,7 @@ impl Access {
     }
 
     /// Whether clients connect to the nodes' own addresses.
-    pub fn is_direct(self) -> bool {
+    pub(crate) fn is_direct(self) -> bool {
         matches!(self, Self::Direct | Self::Joined)
     }
 

@@ -25,11 +25,11 @@ fn parse(text: &str) -> Parsed<DriverFile> {
     DriverFile::parse(Path::new("driver.toml"), text.to_owned())
 }
 
-/// The valid file with one part replaced.
+/// The first line of the error for the valid file with one part replaced.
 fn wrong(from: &str, to: &str) -> String {
     assert!(WHOLE.contains(from), "{from}");
     let error = parse(&WHOLE.replacen(from, to, 1)).expect_err("it is refused");
-    error.to_string()
+    error.to_string().lines().take(1).collect()
 }
 
 #[test]
@@ -80,7 +80,11 @@ fn every_mistake_is_reported_with_its_position_and_its_fix() {
             "id = 3",
             "driver.toml:16:6: a second node with id 3",
         ),
-        ("id = 0", "id = \"x\"", "driver.toml:16:6: invalid type"),
+        (
+            "id = 0",
+            "id = \"x\"",
+            "driver.toml:16:6: expected a whole number",
+        ),
         (
             "broker-0.example:9092",
             "broker-0.example",
@@ -111,7 +115,9 @@ fn every_mistake_is_reported_with_its_position_and_its_fix() {
 fn a_cut_comes_with_its_healing_and_its_measurement() {
     let read = |more: &str| {
         let text = format!("\u{feff}[commands]\naddresses = 'a'\ncut = '''b\nc'''\n{more}");
-        DriverFile::parse(Path::new("driver.toml"), text.replace('\n', "\r\n"))
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&file, text.replace('\n', "\r\n")).expect("it is written");
+        DriverFile::read(file.path())
     };
     let whole = "heal = 'd'\nreaches = 'e'\n[variables]\nA_B = 'f'\n";
     let file = read(whole).expect("it is whole");
@@ -174,7 +180,7 @@ fn mistakes_in_the_keys_of_exec_have_a_position() {
             "replicaton",
             ":3:1: unknown key `replicaton`; did",
         ),
-        ("9093", "0", ":3:15: invalid value"),
+        ("9093", "0", ":3:15: expected a port"),
         (
             "10.0.0.2",
             "10.0.0.2:9093",

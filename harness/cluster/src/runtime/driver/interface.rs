@@ -57,7 +57,7 @@ impl DriverRun {
     }
 
     /// Whether a scheduled fault needs an agent on the nodes.
-    pub fn needs_agents(&self) -> bool {
+    pub(crate) fn needs_agents(&self) -> bool {
         self.kinds.iter().any(|kind| kind.needs_agent())
     }
 }

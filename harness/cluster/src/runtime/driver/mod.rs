@@ -393,12 +393,6 @@ impl Driven {
         }
     }
 
-    /// Raises the time that a broker may take to respond again after a fault.
-    pub fn allow_for_a_start(&self, limit: Duration) {
-        let longer = limit.max(self.limits.start().time());
-        self.limits.allow_for_start(longer);
-    }
-
     /// Lets request faults act on the proxies that the clients go through.
     pub fn use_proxies(&self, proxies: Arc<Addresses>) {
         self.proxies.get_or_init(|| proxies);

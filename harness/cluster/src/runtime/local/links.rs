@@ -368,7 +368,12 @@ impl Links {
     }
 
     /// The ids of the open connections from `peers` to these ports of a node.
-    pub fn open_connections(&self, at: NodeId, ports: &[u16], peers: &[End]) -> BTreeSet<u64> {
+    pub(crate) fn open_connections(
+        &self,
+        at: NodeId,
+        ports: &[u16],
+        peers: &[End],
+    ) -> BTreeSet<u64> {
         let state = self.state();
         let hit = |(route, _): &&(Route, Arc<Notify>)| {
             route.called == at && ports.contains(&route.port) && peers.contains(&route.caller)

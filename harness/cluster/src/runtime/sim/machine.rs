@@ -125,12 +125,12 @@ impl Machine {
     }
 
     /// Moves the replication listener, but not its advertised address.
-    pub fn listen_for_followers_at(&mut self, address: SocketAddr) {
+    pub(crate) fn listen_for_followers_at(&mut self, address: SocketAddr) {
         self.config.replication_listen = address;
     }
 
     /// Makes the disk report its points from the broker's next start.
-    pub fn watch_points(&mut self, points: Arc<Mutex<Points>>) {
+    pub(crate) fn watch_points(&mut self, points: Arc<Mutex<Points>>) {
         self.points = Some(points);
     }
 
@@ -224,7 +224,7 @@ impl Machine {
     /// Makes the disk die between the next write and its fdatasync, and returns how long that may
     /// take. In fsync mode nothing else is ever unsynced, because a simulated commit is not
     /// preempted.
-    pub fn interrupt_next_commit(&mut self) -> Option<Duration> {
+    pub(crate) fn interrupt_next_commit(&mut self) -> Option<Duration> {
         let is_running = matches!(self.state(), NodeState::Running);
         (is_running && self.config.durability == Durability::Fsync).then(|| {
             self.may_end.store(true, Ordering::Relaxed);
@@ -234,7 +234,7 @@ impl Machine {
         })
     }
 
-    pub fn disk_order(&mut self, order: DiskOrder) {
+    pub(crate) fn disk_order(&mut self, order: DiskOrder) {
         match order {
             DiskOrder::LosePower { torn: false } => self.crash(Crash::PowerLoss),
             DiskOrder::LosePower { torn: true } => self.crash(Crash::TornWrites),

@@ -1,5 +1,5 @@
-//! A cluster inside this process: complete brokers on simulated machines (`broker_runtime::sim`), each with
-//! an in-memory disk that can lose, tear and refuse writes.
+//! A cluster inside this process: complete brokers on simulated machines, each with an
+//! in-memory disk that can lose, tear and refuse writes.
 //!
 //! It implements [`Cluster`] like the other runtimes, so schedules, executor, measurements and
 //! broker are the same. It needs no teardown.

@@ -55,7 +55,7 @@ impl Counts {
         }
     }
 
-    pub fn add_to(self, summary: &mut Summary) {
+    pub(crate) fn add_to(self, summary: &mut Summary) {
         summary.runs += self.runs;
         summary.run_seconds += self.run_seconds;
         summary.accepted_runs += self.accepted_runs;
@@ -69,7 +69,7 @@ impl Counts {
     }
 
     /// Adds only the names, because a summary also lists what has never happened.
-    pub fn add_names_to(self, summary: &mut Summary) {
+    pub(crate) fn add_names_to(self, summary: &mut Summary) {
         for name in self.situations.into_keys() {
             summary.situations.entry(name).or_default();
         }

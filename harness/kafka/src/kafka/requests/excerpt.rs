@@ -12,7 +12,7 @@ pub(super) struct Excerpt<T> {
 }
 
 impl<T> Excerpt<T> {
-    pub fn of_at_most(items: usize) -> Self {
+    pub(crate) fn of_at_most(items: usize) -> Self {
         Self {
             first: Vec::new(),
             last: VecDeque::new(),

@@ -34,7 +34,7 @@ impl Names {
         metadata.visit(version, body, &mut learner).ok()
     }
 
-    pub fn broker_at(&self, address: &str) -> Option<i32> {
+    pub(crate) fn broker_at(&self, address: &str) -> Option<i32> {
         self.brokers.get(address).copied()
     }
 

@@ -120,7 +120,7 @@ impl Summary {
         all.find(|own| own.number == other.number && own.topic == other.topic)
     }
 
-    pub fn fields_of(&self, other: &Partition) -> &Fields {
+    pub(crate) fn fields_of(&self, other: &Partition) -> &Fields {
         self.partition(other).map_or(&self.whole, |own| &own.fields)
     }
 }

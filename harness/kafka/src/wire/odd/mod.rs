@@ -169,7 +169,7 @@ impl Odd {
     }
 
     /// A filler request to send before this one. Its response is discarded.
-    pub fn goes_before(&self, head: RequestHead, frame: &Bytes) -> Option<Bytes> {
+    pub(crate) fn goes_before(&self, head: RequestHead, frame: &Bytes) -> Option<Bytes> {
         let wanted = self.is(Oddity::Gaps) && head.api() == Some(ApiKey::Produce);
         if !wanted || !self.state().rng.random_ratio(1, 6) {
             return None;
@@ -178,7 +178,7 @@ impl Odd {
     }
 
     /// Extracts from a request what [`Odd::on_response`] will need.
-    pub fn on_request(&self, head: RequestHead, frame: &Bytes) -> Option<RequestInfo> {
+    pub(crate) fn on_request(&self, head: RequestHead, frame: &Bytes) -> Option<RequestInfo> {
         match head.api()? {
             ApiKey::ListOffsets if self.is(Oddity::LaggingEnds) || self.is(Oddity::MovingStart) => {
                 Some(match ends::timestamps(head, frame)? {

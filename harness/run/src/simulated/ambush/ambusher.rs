@@ -96,7 +96,7 @@ impl Ambusher {
     }
 
     /// Delays outbound packets of the replication port of `node`.
-    pub fn hold_back(&self, node: NodeId, millis: u64) {
+    pub(crate) fn hold_back(&self, node: NodeId, millis: u64) {
         let delay = Delay {
             tag: TAG.to_owned(),
             ports: vec![Ports::REFERENCE.of(REPLICATION)],
@@ -108,7 +108,7 @@ impl Ambusher {
     }
 
     /// Removes every cut and delay of a node.
-    pub fn heal_node(&self, node: NodeId) {
+    pub(crate) fn heal_node(&self, node: NodeId) {
         heal_node(self.world(), node);
     }
 
@@ -132,7 +132,7 @@ impl Ambusher {
         self.cluster.crash(node, how);
     }
 
-    pub fn heal_port(&self, node: NodeId, port: Listener) {
+    pub(crate) fn heal_port(&self, node: NodeId, port: Listener) {
         self.world().heal(address_of(node), Some(&tag_of(port)));
     }
 
@@ -140,7 +140,7 @@ impl Ambusher {
         self.cluster.start_one(node);
     }
 
-    pub fn all_but(&self, these: &[NodeId]) -> Vec<NodeId> {
+    pub(crate) fn all_but(&self, these: &[NodeId]) -> Vec<NodeId> {
         let nodes = self.cluster.nodes().into_iter();
         nodes.filter(|node| !these.contains(node)).collect()
     }

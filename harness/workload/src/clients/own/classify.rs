@@ -52,7 +52,7 @@ pub fn produce_error(code: Code) -> Meaning {
 }
 
 /// There was no response: the connection broke or timed out.
-pub const NO_RESPONSE: Meaning = Meaning {
+pub(crate) const NO_RESPONSE: Meaning = Meaning {
     next: Next::Retry,
     possibly_stored: true,
 };

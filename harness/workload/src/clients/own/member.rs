@@ -191,7 +191,7 @@ impl OwnMember {
     }
 
     /// Whether it reads nothing until [`OwnMember::resume`] is called.
-    pub fn needs_offsets(&self) -> bool {
+    pub(crate) fn needs_offsets(&self) -> bool {
         matches!(self.state, State::Assigned)
     }
 

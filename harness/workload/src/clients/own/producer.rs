@@ -111,7 +111,7 @@ impl OwnProducer {
     }
 
     /// Obtains a producer id without sending anything. Returns whether that succeeded.
-    pub async fn introduce(&mut self, topic: &str) -> bool {
+    pub(crate) async fn introduce(&mut self, topic: &str) -> bool {
         let deadline = Instant::now() + self.settings.delivery_timeout;
         let mut metadata = ClusterMetadata::new(&self.settings, topic);
         let granted = self.granted(&mut metadata, deadline, &|| false).await;

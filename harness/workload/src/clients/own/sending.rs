@@ -110,7 +110,7 @@ impl Sending {
     }
 
     /// Unmarks chunks that could not be sent.
-    pub fn not_sent(&mut self, layers: &[Layer]) {
+    pub(crate) fn not_sent(&mut self, layers: &[Layer]) {
         for (partition, _) in layers.iter().flatten() {
             for chunk in self.queues.get_mut(partition).into_iter().flatten() {
                 chunk.in_flight = false;

@@ -113,14 +113,14 @@ impl Connection {
         })
     }
 
-    pub fn to_adapter(program: &Program) -> io::Result<Self> {
+    pub(crate) fn to_adapter(program: &Program) -> io::Result<Self> {
         let (instance, input, output) = program.start_with_input(&[])?;
         let connection = Self::new(instance.process.clone(), input, output)?;
         *lock(&connection.instance) = Some(instance);
         Ok(connection)
     }
 
-    pub fn to_own_client(
+    pub(crate) fn to_own_client(
         process: Process,
         input: ChildStdin,
         output: ChildStdout,
@@ -140,7 +140,7 @@ impl Connection {
     }
 
     /// Reads the first line. The error says what the process did instead.
-    pub fn await_announcement(&self, wait: &Wait<'_>) -> Result<Announced, String> {
+    pub(crate) fn await_announcement(&self, wait: &Wait<'_>) -> Result<Announced, String> {
         let mut notice = StartNotice::default();
         let line = self.next_line(|| {
             notice.print_if_due(

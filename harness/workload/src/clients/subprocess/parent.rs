@@ -245,11 +245,6 @@ impl SubprocessClient {
         self.call(&command, &|| false)?.unanswered
     }
 
-    /// See [`crate::clients::BatchProducer::begin`].
-    pub fn begin_transaction(&mut self) -> Result<(), String> {
-        self.begin().map_err(|error| error.to_string())
-    }
-
     /// See [`crate::clients::BatchProducer::abort`].
     pub fn abort(&mut self) -> Result<(), String> {
         self.abort_transaction().map_err(|error| error.to_string())

@@ -114,7 +114,7 @@ pub enum Command {
 
 impl Command {
     /// Whether client faults aim at it.
-    pub fn is_operation(&self) -> bool {
+    pub(crate) fn is_operation(&self) -> bool {
         match self {
             Self::Send(batch) => batch.abort_after_us.is_none(),
             Self::CommitTransaction | Self::Poll { .. } | Self::CommitOffsets { .. } => true,

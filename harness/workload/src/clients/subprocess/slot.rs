@@ -119,7 +119,7 @@ impl ClientSlot {
     }
 
     /// Waits until the slot is vacant, and occupies it; `None` if the slot is closed.
-    pub fn next_occupant(self: &Arc<Self>) -> Option<SlotOccupant> {
+    pub(crate) fn next_occupant(self: &Arc<Self>) -> Option<SlotOccupant> {
         let waiting = |state: &mut SlotState| !state.vacant && !state.closed;
         let mut state = self
             .changed

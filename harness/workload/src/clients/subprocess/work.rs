@@ -39,7 +39,7 @@ impl Work {
         signals::send(&self.process, Signal::SIGKILL)
     }
 
-    pub fn was_killed(&self) -> bool {
+    pub(crate) fn was_killed(&self) -> bool {
         self.progress().was_killed
     }
 

@@ -82,7 +82,7 @@ pub(super) struct Command {
 
 impl Command {
     /// Says how it has ended, with the last line of its errors.
-    pub fn describe_exit(&self, code: Option<i32>) -> String {
+    pub(crate) fn describe_exit(&self, code: Option<i32>) -> String {
         let how = code.map_or("was killed".to_owned(), |code| {
             format!("exited with code {code}")
         });
@@ -185,7 +185,7 @@ impl Command {
 
     /// Repeats it until it succeeds, within `limit` and until `is_pointless`. A store may
     /// be locked for a moment, or may not have been created yet.
-    pub async fn run_patiently(
+    pub(crate) async fn run_patiently(
         &self,
         limit: Limit,
         is_pointless: impl Fn() -> bool,

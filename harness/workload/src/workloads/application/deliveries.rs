@@ -49,13 +49,13 @@ impl Deliveries {
     }
 
     /// Whether each partition that needs an output has had one.
-    pub fn is_everywhere(&self) -> bool {
+    pub(crate) fn is_everywhere(&self) -> bool {
         let mut partitions = self.partitions.values();
         partitions.all(|partition| partition.last.is_none() || !partition.done.is_empty())
     }
 
     /// Whether the last input of each partition has an output.
-    pub fn has_reached_the_end(&self) -> bool {
+    pub(crate) fn has_reached_the_end(&self) -> bool {
         let mut partitions = self.partitions.values();
         partitions.all(|partition| {
             partition

@@ -110,7 +110,7 @@ impl Follower {
         Ok(false)
     }
 
-    pub fn is_flooded(&self) -> bool {
+    pub(crate) fn is_flooded(&self) -> bool {
         lock(&self.progress).is_flooded()
     }
 

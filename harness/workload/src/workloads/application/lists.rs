@@ -91,7 +91,7 @@ impl Sink {
     }
 
     /// The ids that it had at first, or the keys that had totals.
-    pub fn earlier_ids(&self) -> Vec<String> {
+    pub(crate) fn earlier_ids(&self) -> Vec<String> {
         let lines = self.before.iter();
         if let Some(aggregation) = &self.output().aggregation {
             let totals = lines.filter_map(|line| aggregation.total_in_line(line));
@@ -252,7 +252,10 @@ pub(super) struct Lists {
 impl Lists {
     /// Takes what a source lists as the inputs. A command that fails is repeated, for the recovery
     /// limit or until `is_pointless`.
-    pub async fn update_source(&self, is_pointless: impl Fn() -> bool) -> Result<(), String> {
+    pub(crate) async fn update_source(
+        &self,
+        is_pointless: impl Fn() -> bool,
+    ) -> Result<(), String> {
         let Some(command) = &self.source else {
             return Ok(());
         };
@@ -286,7 +289,10 @@ impl Lists {
 
     /// Takes what the sinks list as their outputs, with the same patience. Before the first output
     /// they have the start limit, since the application may have yet to create its store.
-    pub async fn update_sinks(&self, is_pointless: impl Fn() -> bool + Sync) -> Result<(), String> {
+    pub(crate) async fn update_sinks(
+        &self,
+        is_pointless: impl Fn() -> bool + Sync,
+    ) -> Result<(), String> {
         let sent = lock(&self.progress).sent;
         let has_begun = lock(&self.progress).has_begun();
         for sink in &self.sinks {
@@ -311,7 +317,7 @@ impl Lists {
 
     /// Lists each sink after its shutdown, in which it may have stored or harmed anything, and
     /// records its outputs. If that list fails or proves nothing, the run cannot be valid.
-    pub async fn record_final_lists(
+    pub(crate) async fn record_final_lists(
         &self,
         recorder: &Recorder,
         is_pointless: impl Fn() -> bool + Sync,
@@ -343,7 +349,7 @@ impl Lists {
     }
 
     /// Whether the output at this position is a sink whose last list lacks earlier outputs.
-    pub fn has_removed_outputs(&self, position: usize) -> bool {
+    pub(crate) fn has_removed_outputs(&self, position: usize) -> bool {
         let progress = lock(&self.progress);
         let sink = self.sinks.iter().find(|sink| sink.position == position);
         sink.is_some_and(|sink| !sink.removed_outputs(&progress).is_empty())
@@ -351,7 +357,7 @@ impl Lists {
 
     /// In the list of a sink that promises order, the first input that follows a later one of its
     /// partition. `in_order` is the promise of the run.
-    pub fn first_out_of_order(&self, in_order: bool) -> Option<i64> {
+    pub(crate) fn first_out_of_order(&self, in_order: bool) -> Option<i64> {
         let progress = lock(&self.progress);
         let promises_order = |sink: &&Sink| sink.output().destination.in_order.unwrap_or(in_order);
         self.sinks.iter().filter(promises_order).find_map(|sink| {

@@ -538,7 +538,7 @@ impl Pipeline {
     }
 
     /// A final read of the input topic.
-    pub async fn read_input_back(&self, context: &Context) {
+    pub(crate) async fn read_input_back(&self, context: &Context) {
         let Some(input) = self.input.as_ref().map(Clients::group) else {
             return;
         };

@@ -298,7 +298,7 @@ impl Application {
         }
     }
 
-    pub fn keeps_exiting(&self) -> bool {
+    pub(crate) fn keeps_exiting(&self) -> bool {
         self.restart_count.load(Ordering::Acquire) >= RESTARTS_AT_START
     }
 
@@ -307,18 +307,18 @@ impl Application {
     }
 
     /// How it has failed during its trial, if it has.
-    pub fn early_exit(&self) -> Option<String> {
+    pub(crate) fn early_exit(&self) -> Option<String> {
         lock(&self.trial).clone().flatten()
     }
 
     /// From now on a failure is a finding.
-    pub fn end_trial(&self) {
+    pub(crate) fn end_trial(&self) {
         if let Some(what) = lock(&self.trial).take().flatten() {
             self.recorder.observe(APPLICATION_FAILED, what);
         }
     }
 
-    pub fn quote_log(&self) -> String {
+    pub(crate) fn quote_log(&self) -> String {
         self.launch.log().quote(LINES_SHOWN)
     }
 
@@ -335,7 +335,7 @@ impl Application {
     }
 
     /// Records a stall as its result, unless it has one.
-    pub fn report_stall(&self, expired: Expired, hint: &str) {
+    pub(crate) fn report_stall(&self, expired: Expired, hint: &str) {
         if !self.has_ended.swap(true, Ordering::AcqRel) {
             notice!("{} ({hint}); {}", expired.last(), self.quote_log());
             self.recorder.stall(Stall::Application, expired, json!({}));
@@ -346,7 +346,7 @@ impl Application {
         self.has_ended.load(Ordering::Acquire)
     }
 
-    pub fn note_waited(&self, to_the_end: bool) {
+    pub(crate) fn note_waited(&self, to_the_end: bool) {
         self.was_awaited.store(to_the_end, Ordering::Release);
     }
 

@@ -302,7 +302,7 @@ impl Progress {
     }
 
     /// Takes what a source lists as the inputs.
-    pub fn list_as_sent(&mut self, ids: Vec<String>) {
+    pub(crate) fn list_as_sent(&mut self, ids: Vec<String>) {
         let mut seen = BTreeSet::new();
         self.listed.clear();
         for id in ids {
@@ -319,7 +319,7 @@ impl Progress {
     }
 
     /// An id that a source lists, and that is unlike those of its outputs.
-    pub fn unlike_its_outputs(&self) -> Option<&str> {
+    pub(crate) fn unlike_its_outputs(&self) -> Option<&str> {
         let is_number = |id: &str| id.bytes().all(|byte| byte.is_ascii_digit());
         let mut of_outputs = self
             .numbers
@@ -341,7 +341,7 @@ impl Progress {
         }
     }
 
-    pub fn has_output(&self) -> bool {
+    pub(crate) fn has_output(&self) -> bool {
         self.records > 0
     }
 
@@ -355,7 +355,7 @@ impl Progress {
         of_totals.chain(of_latest).sum()
     }
 
-    pub fn awaits_only_final_values(&self) -> bool {
+    pub(crate) fn awaits_only_final_values(&self) -> bool {
         let has_final_values = !self.totals.is_empty() || !self.latest.is_empty();
         has_final_values && self.pending().next().is_none()
     }
@@ -369,7 +369,7 @@ impl Progress {
     }
 
     /// Whether the last input of each partition has arrived everywhere.
-    pub fn has_reached_the_end(&self) -> bool {
+    pub(crate) fn has_reached_the_end(&self) -> bool {
         self.deliveries
             .values()
             .all(Deliveries::has_reached_the_end)
@@ -386,7 +386,7 @@ impl Progress {
     }
 
     /// Whether each input partition that has ever had outputs has had a new one since then.
-    pub fn has_worked_since(&self, moment: Instant) -> bool {
+    pub(crate) fn has_worked_since(&self, moment: Instant) -> bool {
         self.worked_at.values().all(|last| *last > moment)
     }
 
@@ -426,7 +426,7 @@ impl Progress {
         Some((number, self.inputs.as_ref()?.quote(Some(number))))
     }
 
-    pub fn is_flooded(&self) -> bool {
+    pub(crate) fn is_flooded(&self) -> bool {
         let inputs = self.sent.max(self.numbers.len());
         let topics: usize = (0..self.file.outputs.len())
             .map(|output| self.topics_of(output))
@@ -461,7 +461,7 @@ impl Progress {
     }
 
     /// Stops waiting for what was sent before the application's consumer began, and returns that.
-    pub fn forget_early(&mut self) -> BTreeSet<i64> {
+    pub(crate) fn forget_early(&mut self) -> BTreeSet<i64> {
         let early = self.early();
         for deliveries in self.deliveries.values_mut() {
             for partition in deliveries.partitions.values_mut() {

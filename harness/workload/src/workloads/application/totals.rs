@@ -95,12 +95,12 @@ impl Totals {
     }
 
     /// Whether a result may stem from any of several input partitions.
-    pub fn mixes_partitions(&self) -> bool {
+    pub(crate) fn mixes_partitions(&self) -> bool {
         self.keys.values().any(|key| key.partitions.len() > 1)
     }
 
     /// The number of keys whose totals have not got to their final values.
-    pub fn keys_behind(&self) -> usize {
+    pub(crate) fn keys_behind(&self) -> usize {
         self.keys
             .values()
             .filter(|key| key.outstanding() > 0.0)
@@ -109,7 +109,7 @@ impl Totals {
 
     /// How long the totals must stay unchanged to be final. A total that is about to get too high
     /// passes through the right value, and stays there while the application holds results back.
-    pub fn required_rest(&self) -> Duration {
+    pub(crate) fn required_rest(&self) -> Duration {
         let has_excess = self.keys.values().any(|key| key.excess() > 0.0);
         let margin = if has_excess {
             MARGIN_AFTER_EXCESS

@@ -6,11 +6,10 @@ use std::ops::Range;
 use checker_history::application::{AT_LEAST_ONCE, EXACTLY_ONCE};
 use harness_base::source::{self, OneOrMany, Parsed, Scalar, Text, Within};
 use harness_base::template::Template;
-use regex_lite::Regex;
 use serde::Deserialize;
 use toml::Spanned;
 
-use super::ids::{IdPlace, Part};
+use super::ids::IdPlace;
 
 /// The variables of commands and of `[env]`.
 pub(super) const OF_RUN: [&str; 6] = ["bootstrap", "group", "dir", "here", "env", "instance"];
@@ -124,48 +123,6 @@ impl TryFrom<String> for Topic {
             return Err("a topic's name has 1 to 249 letters, digits, `.`, `_` and `-`");
         }
         Ok(Self(name))
-    }
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-#[serde(
-    expecting = r#"a table such as { json = "/order" }, { key = true } or { header = "NAME" }"#
-)]
-pub(super) struct PlaceTable {
-    json: Option<String>,
-    #[serde(default)]
-    key: bool,
-    header: Option<String>,
-    pattern: Option<String>,
-}
-
-impl TryFrom<PlaceTable> for IdPlace {
-    type Error = String;
-
-    fn try_from(table: PlaceTable) -> Result<Self, String> {
-        let part = match (table.key, table.header) {
-            (true, Some(_)) => {
-                return Err("this names both the key and a header; remove one".into());
-            }
-            (true, None) => Part::Key,
-            (false, name) => name.map_or(Part::Value, Part::Header),
-        };
-        if let Some(path) = &table.json
-            && !path.is_empty()
-            && !path.starts_with('/')
-        {
-            let meant = path.trim_start_matches(['$', '.']).replace('.', "/");
-            return Err(format!(
-                "a JSON pointer begins with `/`; did you mean `/{meant}`?"
-            ));
-        }
-        let pattern = table.pattern.as_deref().map(Regex::new).transpose();
-        Ok(Self {
-            part,
-            pointer: table.json,
-            pattern: pattern.map_err(|error| format!("invalid regular expression: {error}"))?,
-        })
     }
 }
 

@@ -133,7 +133,7 @@ fn a_mistake_has_its_line_and_a_suggestion() {
             "invalid regular expression",
         ),
         ("[output]\ntopic = 'a b'", 2, "letters, digits"),
-        ("[output]\nlist = ['ls']", 2, "a shell command"),
+        ("[output]\nlist = ['ls']", 2, "a string in quotes"),
         (
             "input.topic = 'a'\noutput.topic = ['b', 'a']",
             2,

@@ -26,11 +26,53 @@ pub(in crate::workloads) enum Part {
 
 /// A part of a record, then optionally a JSON pointer into that, and then a pattern.
 #[derive(Clone, Debug, Default, serde::Deserialize)]
-#[serde(try_from = "super::document::PlaceTable")]
+#[serde(try_from = "PlaceTable")]
 pub(in crate::workloads) struct IdPlace {
     pub part: Part,
     pub pointer: Option<String>,
     pub pattern: Option<Regex>,
+}
+
+#[derive(serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+#[serde(
+    expecting = r#"a table such as { json = "/order" }, { key = true } or { header = "NAME" }"#
+)]
+struct PlaceTable {
+    json: Option<String>,
+    #[serde(default)]
+    key: bool,
+    header: Option<String>,
+    pattern: Option<String>,
+}
+
+impl TryFrom<PlaceTable> for IdPlace {
+    type Error = String;
+
+    fn try_from(table: PlaceTable) -> Result<Self, String> {
+        let part = match (table.key, table.header) {
+            (true, Some(_)) => {
+                return Err("this names both the key and a header; remove one".into());
+            }
+            (true, None) => Part::Key,
+            (false, name) => name.map_or(Part::Value, Part::Header),
+        };
+        if let Some(path) = &table.json
+            && !path.is_empty()
+            && !path.starts_with('/')
+        {
+            let meant = path.trim_start_matches(['$', '.']).replace('.', "/");
+            return Err(format!(
+                "a JSON pointer begins with `/`; did you mean `/{meant}`?"
+            ));
+        }
+        let pattern = table.pattern.as_deref().map(Regex::new).transpose();
+        Ok(Self {
+            part,
+            pointer: table.json,
+            pattern: pattern.map_err(|error| format!("invalid regular expression: {error}"))?,
+        })
+    }
 }
 
 impl IdPlace {

@@ -177,7 +177,7 @@ impl Output {
     }
 
     /// Whether it is a sink that keeps only each key's latest value.
-    pub fn keeps_latest(&self) -> bool {
+    pub(crate) fn keeps_latest(&self) -> bool {
         self.destination.aggregate == Some(Aggregate::Latest)
     }
 

@@ -69,7 +69,7 @@ pub(super) struct Report {
 
 impl Report {
     /// The number of the message that a producer's report is about.
-    pub fn sent_number(&self) -> Option<i64> {
+    pub(crate) fn sent_number(&self) -> Option<i64> {
         payload::decode(self.value.as_ref()?.as_bytes(), VERIFIABLE, 0).ok()
     }
 }
@@ -337,7 +337,7 @@ impl Reports {
     }
 
     /// Tells the nemesis that an operation is in flight.
-    pub fn begin_operation(&self) {
+    pub(crate) fn begin_operation(&self) {
         // A fault would prove nothing while the program is starting.
         if let Some((_, work)) = self.slot.as_ref().filter(|_| self.has_reported) {
             work.begin();
@@ -345,7 +345,7 @@ impl Reports {
     }
 
     /// Tells the nemesis that it has completed.
-    pub fn end_operation(&self, is_success: bool) {
+    pub(crate) fn end_operation(&self, is_success: bool) {
         if let Some((slot, work)) = &self.slot {
             work.end();
             if is_success {

@@ -147,7 +147,7 @@ impl Excerpt {
     }
 
     /// The services, without the jobs.
-    pub fn lasting_services(&self) -> Vec<String> {
+    pub(crate) fn lasting_services(&self) -> Vec<String> {
         let config = &self.definition.config;
         let names = document::services(config).map(|(name, _)| name.clone());
         names
@@ -155,7 +155,7 @@ impl Excerpt {
             .collect()
     }
 
-    pub fn has_fixed_subnet(&self, network: &str) -> bool {
+    pub(crate) fn has_fixed_subnet(&self, network: &str) -> bool {
         self.definition.config["networks"][network]["ipam"]["config"].is_array()
     }
 

@@ -89,7 +89,7 @@ impl Services {
     }
 
     /// Starts a container under the network faults that are in effect.
-    pub async fn start_container(&self, name: &str) -> Result<(), String> {
+    pub(crate) async fn start_container(&self, name: &str) -> Result<(), String> {
         match self.nodes.iter().find(|node| node.container == name) {
             Some(node) => self.agents.start(node.service.node, name).await,
             None => containers::act(&self.docker, name, ProcessCommand::Start).await,

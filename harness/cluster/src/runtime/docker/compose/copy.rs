@@ -160,7 +160,11 @@ impl Definition {
     }
 
     /// Why a broker may not start on an empty disk.
-    pub fn why_no_new_disk(&self, original: &Project, data_dirs: &DataDirs) -> Option<String> {
+    pub(crate) fn why_no_new_disk(
+        &self,
+        original: &Project,
+        data_dirs: &DataDirs,
+    ) -> Option<String> {
         data_dirs.iter().find_map(|(node, dirs)| {
             let broker = &original.containers[original.index(*node)?].service;
             dirs.iter().find_map(|dir| {

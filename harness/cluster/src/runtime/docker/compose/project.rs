@@ -44,7 +44,7 @@ impl Project {
         !self.is_broker(container) && proxies.any(|name| *name == container.name)
     }
 
-    pub fn is_supporting(&self, container: &Container) -> bool {
+    pub(crate) fn is_supporting(&self, container: &Container) -> bool {
         let roles = self.roles.as_ref();
         roles.is_some_and(|it| it.supporting.contains(&container.service))
     }
@@ -92,7 +92,7 @@ impl Project {
     }
 
     /// The name of a node's container.
-    pub fn container_of(&self, node: NodeId) -> Result<&str, String> {
+    pub(crate) fn container_of(&self, node: NodeId) -> Result<&str, String> {
         let member = self.members.iter().find(|it| it.id == node.0);
         let service = || Some(&self.containers[self.index(node)?].name);
         let name = member.map(|it| &it.container).or_else(service);
@@ -129,7 +129,7 @@ impl Project {
     }
 
     /// The port inside a container that a broker's advertised address leads to.
-    pub fn published_target(&self, member: &Member) -> Option<u16> {
+    pub(crate) fn published_target(&self, member: &Member) -> Option<u16> {
         let publisher = member.proxy.as_ref().unwrap_or(&member.container);
         let ports = &self.containers[self.index_of(publisher)?].ports;
         let port = member.port()?;
@@ -137,7 +137,7 @@ impl Project {
     }
 
     /// Why the brokers cannot have an agent each.
-    pub fn check_networks(&self) -> Result<(), String> {
+    pub(crate) fn check_networks(&self) -> Result<(), String> {
         for container in self.containers.iter().filter(|it| self.is_broker(it)) {
             let why = if container.addresses.is_empty() {
                 "has no network of its own; remove its `network_mode`"

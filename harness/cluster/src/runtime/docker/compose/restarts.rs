@@ -167,7 +167,7 @@ impl Restarts {
     }
 
     /// The exits of brokers that nothing excuses, since the last call.
-    pub fn take_crashes(&self) -> Vec<NodeEvent> {
+    pub(crate) fn take_crashes(&self) -> Vec<NodeEvent> {
         let crashes = std::mem::take(&mut lock(&self.of_run).crashes);
         let event = |(node, what)| NodeEvent::Exit { node, what };
         crashes.into_iter().map(event).collect()
@@ -183,7 +183,7 @@ impl Restarts {
         self.watched.lock().await.remove(&node);
     }
 
-    pub async fn forget_all(&self) {
+    pub(crate) async fn forget_all(&self) {
         self.watched.lock().await.clear();
     }
 

@@ -103,7 +103,10 @@ impl Session {
         self.send_arguments(request.arguments()).await
     }
 
-    pub async fn send_arguments(&self, arguments: Vec<String>) -> Result<AgentReply, String> {
+    pub(crate) async fn send_arguments(
+        &self,
+        arguments: Vec<String>,
+    ) -> Result<AgentReply, String> {
         let (respond, response) = oneshot::channel();
         // If the session has ended, this drops `respond`.
         let _ = (self.messages).send(Message::Request(arguments, respond));

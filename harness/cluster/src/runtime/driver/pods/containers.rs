@@ -357,7 +357,7 @@ impl Launcher {
     }
 
     /// Tries whether an agent can change the packet filter of a pod.
-    pub async fn try_network(&self, pod: &Pod) -> Result<(), String> {
+    pub(crate) async fn try_network(&self, pod: &Pod) -> Result<(), String> {
         if let Some(why) = &self.restriction {
             return Err(why.clone());
         }

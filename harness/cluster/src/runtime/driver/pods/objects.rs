@@ -141,11 +141,11 @@ pub struct Workload {
 }
 
 impl Workload {
-    pub const STATEFUL_SET: &str = "StatefulSet";
-    pub const STRIMZI: &str = "StrimziPodSet";
+    pub(crate) const STATEFUL_SET: &str = "StatefulSet";
+    pub(crate) const STRIMZI: &str = "StrimziPodSet";
 
     /// Whether the successor of a pod has its name.
-    pub fn keeps_names(&self) -> bool {
+    pub(crate) fn keeps_names(&self) -> bool {
         [Self::STATEFUL_SET, Self::STRIMZI].contains(&self.kind.as_str())
     }
 }
@@ -165,7 +165,7 @@ impl Pod {
     }
 
     /// Whether it has a lasting name or a claim, as controllers and stores do.
-    pub fn has_state(&self) -> bool {
+    pub(crate) fn has_state(&self) -> bool {
         self.workload().is_some_and(Workload::keeps_names) || !self.claims().is_empty()
     }
 
@@ -181,7 +181,7 @@ impl Pod {
     }
 
     /// Whether a mount's files outlive the pod.
-    pub fn is_persistent(&self, mount: &Mount) -> bool {
+    pub(crate) fn is_persistent(&self, mount: &Mount) -> bool {
         let volume = self.volume(mount);
         volume.is_some_and(|volume| {
             volume.persistent_volume_claim.is_some() || volume.other_source.contains_key("nfs")
@@ -215,7 +215,7 @@ impl Pod {
     }
 
     /// The status of an ordinary or an ephemeral container.
-    pub fn status_of(&self, container: &str) -> Option<&ContainerStatus> {
+    pub(crate) fn status_of(&self, container: &str) -> Option<&ContainerStatus> {
         let ordinary = self.status.container_statuses.iter();
         let mut all = ordinary.chain(&self.status.ephemeral_container_statuses);
         all.find(|status| status.name == container)
@@ -229,7 +229,7 @@ impl Pod {
     }
 
     /// A sentence on why it is not ready.
-    pub fn why_not_ready(&self) -> String {
+    pub(crate) fn why_not_ready(&self) -> String {
         let name = self.name();
         if let Some(condition) = self.condition("PodScheduled", "False") {
             let reason = condition.message.split(". ").next().unwrap_or_default();
@@ -261,13 +261,13 @@ impl StateDetails {
 
 impl Container {
     /// The declared port whose name contains the earliest of these words.
-    pub fn port_named(&self, words: &[&str]) -> Option<u16> {
+    pub(crate) fn port_named(&self, words: &[&str]) -> Option<u16> {
         let named = |word: &&str| self.ports.iter().find(|port| port.name.contains(word));
         words.iter().find_map(named).map(|port| port.container_port)
     }
 
     /// The port to which the kubelet connects for the liveness probe.
-    pub fn liveness_port(&self) -> Option<u16> {
+    pub(crate) fn liveness_port(&self) -> Option<u16> {
         let port = &self.liveness_probe.as_ref()?.tcp_socket.as_ref()?["port"];
         match self.ports.iter().find(|declared| *port == declared.name) {
             Some(declared) => Some(declared.container_port),
@@ -276,7 +276,7 @@ impl Container {
     }
 
     /// The shortest silence after which the liveness probe restarts it.
-    pub fn liveness_limit(&self) -> Option<Duration> {
+    pub(crate) fn liveness_limit(&self) -> Option<Duration> {
         let probe = self.liveness_probe.as_ref()?;
         let until_last = probe.failure_threshold.saturating_sub(1) * probe.period_seconds;
         Some(Duration::from_secs(until_last + probe.timeout_seconds))
