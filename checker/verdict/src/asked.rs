@@ -58,7 +58,7 @@ fn missed_requests(history: &History, faults: &[Fault]) -> Vec<String> {
     let effective = faults.iter().filter(|fault| fault.effective.is_some());
     let steps = effective.flat_map(|fault| fault.steps(history));
     let affected: Vec<&str> = steps
-        .filter_map(|step| step.value["wire"]["request"].as_str())
+        .filter_map(|step| request_of(&step.value["wire"]))
         .collect();
     let asked = history.asked().unwrap_or_default().requests;
     asked
@@ -69,6 +69,16 @@ fn missed_requests(history: &History, faults: &[Fault]) -> Vec<String> {
             format!("no fault affected {request} requests, which may need a longer run (--time)")
         })
         .collect()
+}
+
+/// The type of request that a fault of the wire affects. Three kinds need not name theirs.
+fn request_of(wire: &serde_json::Value) -> Option<&str> {
+    let implied = match wire["wire"].as_str()? {
+        "duplicate-request" | "delay-request" => Some("produce"),
+        "stale-metadata" => Some("metadata"),
+        _ => None,
+    };
+    wire["request"].as_str().or(implied)
 }
 
 /// A chain goes on after its timeout, but its fault then hits another moment than was asked for.

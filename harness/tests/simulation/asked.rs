@@ -32,6 +32,9 @@ fn each_named_request_must_be_affected() {
     assert_ends(&simulate(flags), Exit::Valid, "Valid");
     let unsent = simulate(&format!("{flags},offset-commit"));
     assert_ends(&unsent, Exit::Vacuous, "no fault affected offset-commit");
+    // Its steps do not name the request.
+    let implied = simulate("--members 0 --nemesis duplicate-request --requests produce");
+    assert_ends(&implied, Exit::Valid, "Valid");
 }
 
 #[test]
