@@ -172,7 +172,10 @@ pub(super) fn assigned(text: &str) -> impl Iterator<Item = Found<'_>> {
             if is_space && text[..at].ends_with(' ') {
                 return None;
             }
-            let name = last_name(&text[..at]);
+            let name = match text[..at].ends_with("sshpass -p") {
+                true => "--password",
+                false => last_name(&text[..at]),
+            };
             if !is_secret(name) || is_space && !name.starts_with('-') {
                 return None;
             }

@@ -37,6 +37,10 @@ fn secrets_are_found_in_commands() {
     let found: Vec<&str> = find(text).into_iter().map(|at| &text[at.place]).collect();
     assert_eq!(found, ["one", "t w o", "four", "three"]);
     assert_eq!(
+        masked("sshpass -p Zq4abCD ssh -p 22 a"),
+        "sshpass -p [hidden] ssh -p 22 a"
+    );
+    assert_eq!(
         masked("a\n\"ssl.key.password\" = \"x y\nb=1"),
         "a\n\"ssl.key.password\" = \"[hidden]\nb=1"
     );
