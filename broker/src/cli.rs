@@ -6,6 +6,10 @@ use std::path::{Path, PathBuf};
 
 use broker_config::security::InterBrokerTlsConfig;
 use clap::{Arg, ArgMatches, Command};
+use serde::Deserialize as _;
+use serde::de::IntoDeserializer as _;
+use toml::Spanned;
+use toml::de::DeTable;
 
 use crate::admin::elect::{self, Order};
 use crate::build;
@@ -452,16 +456,14 @@ fn read_file(
         error,
     };
     let text = user_file::read_text(path, user_file::SETTINGS_MIB_MAX).map_err(unreadable)?;
-    let table: toml::Table = match text.parse() {
-        Ok(table) => table,
-        Err(error) => {
-            return Err(CliError::Config(vec![format!("{shown}: {error}")]));
-        }
-    };
+    let malformed = |error| CliError::Config(vec![format!("{shown}: {error}")]);
+    let table = DeTable::parse(&text).map_err(malformed)?;
     let mut flat = Vec::new();
-    flatten("", &table, &mut flat);
+    flatten("", table.get_ref(), &mut flat).map_err(malformed)?;
     let mut found = BTreeMap::new();
     for (key, value) in flat {
+        let line = text[..key.span().start].matches('\n').count() + 1;
+        let (shown, key) = (format!("{shown}:{line}"), key.into_inner());
         let Some(setting) = settings::find(&key) else {
             let near = settings::nearest(&key);
             problems.push(format!(
@@ -483,23 +485,24 @@ fn read_file(
 }
 
 /// Flattens TOML's nested tables, so that `a.b.c = 1` becomes one dotted setting name.
-fn flatten(prefix: &str, table: &toml::Table, flat: &mut Vec<(String, String)>) {
+fn flatten(
+    prefix: &str,
+    table: &DeTable<'_>,
+    flat: &mut Vec<(Spanned<String>, String)>,
+) -> Result<(), toml::de::Error> {
     for (key, value) in table {
-        let key = if prefix.is_empty() {
-            key.clone()
-        } else {
-            format!("{prefix}.{key}")
-        };
-        match value {
-            toml::Value::Table(inner) => flatten(&key, inner, flat),
-            toml::Value::String(text) => flat.push((key, text.clone())),
-            toml::Value::Array(items) => {
-                let items: Vec<_> = items.iter().map(plain).collect();
-                flat.push((key, items.join(",")));
-            }
-            other => flat.push((key, plain(other))),
+        let name = format!("{prefix}{}", key.get_ref());
+        if let Some(inner) = value.get_ref().as_table() {
+            flatten(&format!("{name}."), inner, flat)?;
+            continue;
         }
+        let text = match toml::Value::deserialize(value.clone().into_deserializer())? {
+            toml::Value::Array(items) => Vec::from_iter(items.iter().map(plain)).join(","),
+            other => plain(&other),
+        };
+        flat.push((Spanned::new(key.span(), name), text));
     }
+    Ok(())
 }
 
 fn plain(value: &toml::Value) -> String {

@@ -16,7 +16,6 @@ from dead_links import dead_links
 
 HERE = Path(__file__).parent
 INDEX = Path("docs/README.md")
-# The first line of a page that only says where its text is now.
 CHAPTER = re.compile(r"( *)\* \[([^]]+)\]\(([^)#]+)\)")
 LINK = re.compile(r"\]\(([^):\s]+)\)")
 CODE_OR_LINK = re.compile(rf"(?ms)^ *```.*?^ *```$|{LINK.pattern}")

@@ -251,9 +251,12 @@ mod tests {
         ];
         let own = topic::check(&config, own).unwrap();
         let settings = EffectiveConfig::new(&config, &image, &own);
-        let mut expected = Compaction::default();
-        expected.min_cleanable_dirty_ratio = 0.01;
-        (expected.max_lag_ms, expected.delete_retention_ms) = (900, 7);
+        let expected = Compaction {
+            min_cleanable_dirty_ratio: 0.01,
+            max_lag_ms: 900,
+            delete_retention_ms: 7,
+            ..Compaction::default()
+        };
         assert_eq!(settings.compaction_of("t"), Some(expected));
         assert!(settings.retention_of("t").deletes());
         assert_eq!(settings.compaction_of(OFFSETS_TOPIC), None);

@@ -11,7 +11,6 @@ use broker_base::types::{BrokerId, Durability, Offset};
 use broker_config::BrokerConfig;
 use broker_controller::command::Command;
 use broker_meta::handle::MetadataHandle;
-use broker_net;
 use broker_net::{TcpListener, TcpStream};
 use broker_replica::manager::{Found, ReplicaManager};
 use broker_replica::view::PartitionView;

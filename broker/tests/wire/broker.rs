@@ -11,7 +11,6 @@ use broker_base::types::BrokerId;
 use broker_config::BrokerConfig;
 use broker_controller::command::Command;
 use broker_controller::image::{Endpoint, Profile};
-use broker_net;
 use broker_net::ListenerKind;
 use broker_net::connection::{Budget, Limits};
 use broker_net::listener::{Listener, ListenerCounts};

@@ -30,6 +30,10 @@ pub fn decompressed<'r>(mut reader: impl Read + 'r) -> io::Result<Box<dyn Read +
     let mut first = Vec::new();
     reader.by_ref().take(4).read_to_end(&mut first)?;
     let (gzip, zstd) = (first.starts_with(&GZIP), first.starts_with(&ZSTD));
+    if let [1..=127, 0, ..] | [0, 1..=127, ..] = first[..] {
+        let why = "it is not in UTF-8; save it as UTF-8";
+        return Err(io::Error::new(io::ErrorKind::InvalidData, why));
+    }
     let whole = io::Cursor::new(first).chain(reader);
     if !gzip && !zstd {
         // Callers read large blocks, so a buffer would only add a copy.

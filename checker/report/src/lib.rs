@@ -66,7 +66,7 @@ pub struct RenderedFiles {
 /// `metrics.jsonl` or broker log is no error: the report says that it is missing.
 #[derive(Debug, thiserror::Error)]
 pub enum RenderError {
-    /// The folder does not exist, or is not one.
+    /// The folder does not exist, or holds no run.
     #[error("{path} is not a run's folder: give a directory under results/, or results/latest")]
     NotARun {
         /// The given path.

@@ -22,9 +22,17 @@ impl Check {
     }
 }
 
+const FILES_OF_A_RUN: [&str; 3] = ["history.jsonl", "verdict.json", "run.json"];
+
 impl Report {
     /// Renders the report, and returns what is to be printed.
     pub fn run(&self) -> Result<String, RenderError> {
+        // In any other folder, the report would replace files that are not its own.
+        let is_there = |name: &&str| self.dir.join(name).exists();
+        if self.dir.is_dir() && !FILES_OF_A_RUN.iter().any(is_there) {
+            let path = self.dir.clone();
+            return Err(RenderError::NotARun { path });
+        }
         let page = render_within(&self.dir, self.max_size.unwrap_or(view::MOST_BYTES))?.html;
         Ok(match self.json {
             true => format!("{}\n", serde_json::json!({ "report": page })),

@@ -20,8 +20,12 @@ const EXCERPT: usize = 160;
 /// The most characters of an error's message, which may quote a value.
 const MESSAGE_MAX: usize = 2_000;
 /// What serde calls a type, and what a user does.
-const TYPES: [(&str, &str); 10] = [
+const TYPES: [(&str, &str); 11] = [
     ("a sequence", "a list such as [\"a\", \"b\"]"),
+    (
+        "internally tagged enum Target",
+        "a table such as { role = \"controller\" }",
+    ),
     ("a map", "a table"),
     ("struct ", "a table"),
     ("a boolean", "true or false"),
@@ -73,26 +77,37 @@ pub struct SourceError {
     pub column: usize,
     /// The problem, and how to fix it.
     pub what: String,
-    shown: String,
+    /// The line, unless it may hold a secret.
+    shown: Option<String>,
     width: usize,
+}
+
+impl SourceError {
+    /// For a file of commands, whose passwords cannot all be recognised.
+    pub fn without_line(self) -> Self {
+        Self {
+            shown: None,
+            ..self
+        }
+    }
 }
 
 impl fmt::Display for SourceError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (file, line, column) = (&self.file, self.line, self.column);
+        let what = clip_middle(&self.what, MESSAGE_MAX);
+        write!(f, "{file}:{line}:{column}: {what}")?;
+        let Some(shown) = &self.shown else {
+            return Ok(());
+        };
         let gutter = line.to_string().len();
-        writeln!(
-            f,
-            "{file}:{line}:{column}: {}",
-            clip_middle(&self.what, MESSAGE_MAX)
-        )?;
-        writeln!(f, "{:gutter$} |", "")?;
+        writeln!(f, "\n{:gutter$} |", "")?;
         let skipped = if column > EXCERPT {
             column - EXCERPT / 4
         } else {
             0
         };
-        let rest = String::from_iter(self.shown.chars().skip(skipped));
+        let rest = String::from_iter(shown.chars().skip(skipped));
         let cut = if skipped > 0 { "…" } else { "" };
         writeln!(f, "{line} | {cut}{}", clip(&rest, EXCERPT))?;
         let before = " ".repeat(column - 1 - skipped + cut.chars().count());
@@ -151,6 +166,8 @@ impl<'a> Text<'a> {
             return self.unknown(at, "value", name, quoted);
         } else if message.starts_with("missing field") {
             format!("this table needs a `{name}`")
+        } else if let Some(list) = self.header_of_list(&at, message) {
+            format!("this is a list of tables; write [[{list}]] above each")
         } else if let Some((_, expected)) = message.rsplit_once(", expected ") {
             let known = TYPES.iter().find(|(name, _)| expected.starts_with(name));
             format!("expected {}", known.map_or(expected, |(_, words)| words))
@@ -158,6 +175,16 @@ impl<'a> Text<'a> {
             message.to_owned()
         };
         self.error_at(at, what)
+    }
+
+    /// The name in a header `[name]` that stands where a list was expected.
+    fn header_of_list(&self, at: &Range<usize>, message: &str) -> Option<&str> {
+        let (header, _) = self
+            .text
+            .get(at.start..)?
+            .strip_prefix('[')?
+            .split_once(']')?;
+        (message == "invalid type: map, expected a sequence").then_some(header)
     }
 
     /// A string, a number or a switch as text. A fraction keeps its spelling, as in `3.10`.
@@ -184,13 +211,15 @@ impl<'a> Text<'a> {
         let column = before[begins..].chars().count() + 1;
         let marked = self.text.get(start..at.end.min(self.text.len()));
         let marked = marked.and_then(|text| text.lines().next());
+        // In a malformed line, nobody knows where a secret ends.
+        let is_public = secrets::publishable(shown) == shown;
         SourceError {
             file: self.name.to_owned(),
             line: before.matches('\n').count() + 1,
             column,
             what: what.into(),
             // A tab counts as one column.
-            shown: secrets::publishable(shown).replace('\t', " "),
+            shown: is_public.then(|| shown.replace('\t', " ")),
             width: marked.map_or(1, |text| text.chars().count().max(1)),
         }
     }
@@ -282,6 +311,27 @@ mod tests {
         let shown = "harness.toml:3:1: unknown setting `mesages`; did you mean `messages`?\n  \
                      |\n3 | mesages = 5\n  | ^^^^^^^";
         assert_eq!(error.to_string(), shown);
+    }
+
+    #[test]
+    fn a_table_in_place_of_a_list_is_told_its_header() {
+        let text = Text {
+            name: "x",
+            text: "[node]\nid = 1\n",
+        };
+        type Lists = std::collections::BTreeMap<String, Vec<toml::Value>>;
+        let error = text.deserialize::<Lists>().expect_err("it is no list");
+        assert!(error.what.contains("write [[node]]"), "{error}");
+    }
+
+    #[test]
+    fn a_line_with_a_secret_is_not_quoted() {
+        let text = "ADMIN_PASSWORD = \"Hunter2\"Tail9\"";
+        secrets::remember_in(text);
+        let error = Text { name: "x", text }
+            .parse()
+            .expect_err("a quote too many");
+        assert!(!error.to_string().contains("Tail9"), "{error}");
     }
 
     #[test]

@@ -224,10 +224,11 @@ impl Subject {
         let mut config = args.resolve(trial.seed);
         config.cluster.open_driver.clone_from(&self.driver);
         if let Some((at_ms, seed)) = trial.branch {
-            let mut branch = Branch::default();
-            branch.at_ms = at_ms;
-            branch.seed = seed;
-            branch.heals = trial.heals_at_branch;
+            let branch = Branch {
+                at_ms,
+                seed,
+                heals: trial.heals_at_branch,
+            };
             config.branch = Some(branch);
         }
         config

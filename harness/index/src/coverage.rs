@@ -129,10 +129,12 @@ mod tests {
     fn the_index_has_the_lists_of_a_hunt() {
         let out = tempfile::tempdir().expect("a folder");
         std::fs::create_dir(out.path().join(series::FOLDER)).expect("a folder");
-        let mut coverage = Coverage::default();
-        coverage.schema = SCHEMA;
-        coverage.situations = [("a <lost> disk".to_owned(), 0), ("a tie".to_owned(), 2)].into();
-        coverage.unused_versions = [("Fetch".to_owned(), vec![0, 1, 2, 3, 12])].into();
+        let coverage = Coverage {
+            schema: SCHEMA,
+            situations: [("a <lost> disk".to_owned(), 0), ("a tie".to_owned(), 2)].into(),
+            unused_versions: [("Fetch".to_owned(), vec![0, 1, 2, 3, 12])].into(),
+            ..Coverage::default()
+        };
         coverage.write(out.path(), "night").expect("written");
 
         crate::refresh(out.path());

@@ -39,11 +39,12 @@ impl ClientArgs {
     }
 
     pub fn resolve(&self) -> ClientConfig {
-        let mut clients = ClientConfig::default();
-        clients.access = self.access.clone();
-        clients.secure = self.secure;
-        clients.prefix.clone_from(&self.prefix);
-        clients
+        ClientConfig {
+            access: self.access.clone(),
+            secure: self.secure,
+            prefix: self.prefix.clone(),
+            ..ClientConfig::default()
+        }
     }
 
     /// Reads and validates the client settings. `is_external` is true for an external cluster.

@@ -9,12 +9,13 @@ use super::{RunOptions, RuntimeName, Workload, flags};
 impl RunOptions {
     /// As much of the workload as these flags depend on.
     pub fn protocols(&self) -> WorkloadSpec {
-        let mut spec = WorkloadSpec::default();
-        spec.transactions = self.get(&flags::TRANSACTIONS);
-        spec.members = self.members();
-        spec.sub_via = self.get(&flags::SUB_VIA);
-        spec.flags = Flags::new(self.settings.clone(), std::iter::empty());
-        spec
+        WorkloadSpec {
+            transactions: self.get(&flags::TRANSACTIONS),
+            members: self.members(),
+            sub_via: self.get(&flags::SUB_VIA),
+            flags: Flags::new(self.settings.clone(), std::iter::empty()),
+            ..WorkloadSpec::default()
+        }
     }
 
     /// Whether the run's transactions may be of version 1, in which producers add partitions.

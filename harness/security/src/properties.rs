@@ -112,8 +112,8 @@ impl Properties {
     pub fn parse(&mut self, name: &str, text: &str) -> Result<(), SettingError> {
         if text.contains('\0') || text.starts_with("-----BEGIN") {
             return Err(SettingError(format!(
-                "{name} has no KEY=VALUE lines; a store or a certificate is named in such a file, \
-                 by ssl.truststore.location or ssl.keystore.location"
+                "{name} has no KEY=VALUE lines in UTF-8; save it as UTF-8. A store or a certificate \
+                 is named in such a file, by ssl.truststore.location or ssl.keystore.location"
             )));
         }
         let text = text.replace("\r\n", "\n").replace('\r', "\n");

@@ -247,10 +247,18 @@ pub(super) fn main(args: FaultArgs) -> Result<Exit, (Exit, String)> {
             })
         }
         What::DelayRequest(Delayed { requests, delay_ms }) => {
-            requests.order(|request, percent| WireFault::delay_request(request, percent, delay_ms))
+            requests.order(|request, percent| WireFault::DelayRequest {
+                request,
+                percent,
+                delay_ms,
+            })
         }
         What::DuplicateRequest(requests) => {
-            requests.order(|request, percent| WireFault::duplicate_request(request, percent, 0))
+            requests.order(|request, percent| WireFault::DuplicateRequest {
+                request,
+                percent,
+                behind: 0,
+            })
         }
         What::Heal => Order::Heal,
     };

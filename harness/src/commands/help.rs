@@ -18,7 +18,7 @@ These are the common flags. `harness run --help` has all flags and exit codes.
 Exit codes: 0 valid, 1 invalid, 2 unknown, 3 vacuous, 4 stalled, 5 infrastructure.";
 
 /// Each command, and its purpose.
-const EXAMPLES: [(&str, &str); 6] = [
+const EXAMPLES: [(&str, &str); 4] = [
     (
         "harness conform --target my.toml",
         "check your broker's protocol",
@@ -32,14 +32,9 @@ const EXAMPLES: [(&str, &str); 6] = [
         "one run on the reference broker",
     ),
     (
-        "harness --bootstrap 127.0.0.1:9092",
-        "one run on an external cluster",
-    ),
-    (
         "harness explain results/latest",
         "what went wrong in the last run",
     ),
-    ("harness bundle results/latest", "pack it for a bug report"),
 ];
 
 pub fn examples() -> String {
@@ -49,9 +44,8 @@ pub fn examples() -> String {
 
 /// The subcommands by task.
 #[rustfmt::skip]
-const TASKS: [(&str, &[&str]); 5] = [
-    ("Commands that test a broker", &["conform", "hunt", "run", "bench"]),
-    ("Commands that test an application", &["exec", "fault"]),
+const TASKS: [(&str, &[&str]); 4] = [
+    ("Commands that test", &["conform", "hunt", "run", "bench", "exec", "fault"]),
     ("Commands for a failed run", &["explain", "replay", "shrink", "cause", "bundle"]),
     ("Commands for stored runs", &["check", "report", "diff", "index", "confidence", "collect"]),
     ("Commands for your setup", &["doctor", "heal", "image", "config", "list", "completions"]),
@@ -73,31 +67,34 @@ pub fn with_commands_by_task(program: Command) -> Command {
         lists += "\n";
     }
     let manual = manual::paragraph();
+    let (_, exit_codes) = FOOTER.split_once('\n').expect("two lines");
     let arranged = |command| ending_with(with_workload_together(command), &manual);
     program
         .mut_args(for_newcomers)
-        .after_help(format!("{FOOTER}\n\n{manual}"))
+        .after_help(format!("{exit_codes}\n\n{manual}"))
         .mut_subcommands(|command| arranged(command).hide(true))
-        .override_usage("harness [OPTIONS]\n       harness <COMMAND> [OPTIONS]")
+        .override_usage("harness [COMMAND] [OPTIONS]")
         .help_template(TEMPLATE.replace("{all-args}", &format!("{lists}{{all-args}}")))
 }
 
 /// Leaves only the flags of a first run in the program's own help, under one heading.
 fn for_newcomers(arg: Arg) -> Arg {
-    use flags::{BOOTSTRAP, DRY_RUN, JSON, NEMESIS, OUT, RUNTIME, SEED, TARGET, TIME};
+    use flags::{BOOTSTRAP, DRY_RUN, JSON, NEMESIS, OUT, RUNTIME, TARGET, TIME};
     let first = [
         TARGET.name,
         BOOTSTRAP.name,
         NEMESIS.name,
         TIME.name,
         RUNTIME.name,
-        SEED.name,
         OUT.name,
         JSON.name,
         DRY_RUN.name,
     ];
     match first.iter().position(|name| arg.get_id() == name) {
-        Some(place) => arg.help_heading("Flags of a run").display_order(place),
+        Some(place) => arg
+            .help_heading("Flags of a first run (`harness run --help` has all)")
+            .hide_possible_values(true)
+            .display_order(place),
         None => arg.hide_short_help(true),
     }
 }
@@ -202,7 +199,7 @@ mod tests {
     fn the_short_help_fits_on_two_screens_and_begins_with_examples() {
         let program = with_commands_by_task(Cli::command());
         let help = program.term_width(100).render_help().to_string();
-        assert!(help.lines().count() <= 66, "{help}");
+        assert!(help.lines().count() <= 60, "{help}");
         assert!(help.lines().all(|line| line.len() <= 100), "{help}");
         assert_eq!(help.lines().nth(2), Some("Examples:"), "{help}");
         assert!(

@@ -3,6 +3,7 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 
+use checker_base::suggest::nearest;
 use clap::CommandFactory as _;
 use harness_base::exit::Exit;
 use harness_base::flag::Settings;
@@ -22,8 +23,7 @@ pub fn publish_refusal(arguments: &[OsString], around: &Surroundings, why: &str)
     let words: Vec<_> = words.map(|word| word.to_string_lossy()).collect();
     let words: Vec<&str> = words.iter().map(AsRef::as_ref).collect();
     let clap = Cli::command();
-    let named = words.first().and_then(|word| clap.find_subcommand(word));
-    let publishes = named.is_none_or(|command| PUBLISHING.contains(&command.get_name()));
+    let publishes = meant_command(&clap, &words).is_some_and(|name| PUBLISHING.contains(&name));
     let is_dry = words.iter().any(|word| word.starts_with("--dry-run"));
     let is_child = std::env::var_os(settings::NONE).is_some();
     if !publishes || is_dry || is_child {
@@ -36,6 +36,15 @@ pub fn publish_refusal(arguments: &[OsString], around: &Surroundings, why: &str)
         let refuse = |_: &_| Err((Exit::Usage, why.to_owned()));
         // The caller has that refusal already.
         let _ = Publisher::around(Some(out), FailOn::default(), name, refuse);
+    }
+}
+
+fn meant_command<'c>(clap: &'c clap::Command, words: &[&str]) -> Option<&'c str> {
+    match words.first() {
+        Some(word) if !word.starts_with('-') => {
+            nearest(word, clap.get_subcommands().map(clap::Command::get_name))
+        }
+        _ => Some(RUN),
     }
 }
 

@@ -12,12 +12,14 @@ use harness_results::stored::coverage::{Coverage, SCHEMA};
 
 /// Stores the lists under `name`, which no other hunt in the folder `out` has.
 pub(super) fn store(summary: &Summary, findings: Vec<String>, out: &Path, name: &str) {
-    let mut coverage = Coverage::default();
-    coverage.schema = SCHEMA;
-    coverage.ended = format!("{:.0}", jiff::Timestamp::now());
-    coverage.seed = summary.seed;
-    coverage.runs = summary.runs;
-    coverage.faults.clone_from(&summary.faults);
+    let mut coverage = Coverage {
+        schema: SCHEMA,
+        ended: format!("{:.0}", jiff::Timestamp::now()),
+        seed: summary.seed,
+        runs: summary.runs,
+        faults: summary.faults.clone(),
+        ..Coverage::default()
+    };
     coverage.accepted.clone_from(&summary.accepted);
     coverage.findings = findings;
     // The hunt of an application says nothing about the broker's features.

@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicI16, AtomicU32, Ordering};
 
 use bytes::Bytes;
 use harness_kafka::schema::Message;
-use harness_kafka::schema::Message;
 use harness_kafka::wire::KafkaProxy;
 use harness_kafka::wire::{RequestHead, Rewriter};
 use kafka_protocol::ResponseError::{

@@ -27,7 +27,7 @@ async fn attach(project: &ComposeProject, kind: FaultKind) -> (Stage, Arc<Driven
         pid: std::process::id(),
     };
     let journal = Journal::open(&dir.join("journal"), &owner).unwrap();
-    let run = DriverRun::new(owner.run, dir, journal.path(), vec![kind.into()]);
+    let run = DriverRun::new(owner.run, dir, journal.path(), vec![kind]);
     let (driver, access) = (Arc::new(driver.unwrap()), Access::default());
     let driven = driver::up_for(driver, &run, &journal, &access).await;
     let driven = driven.unwrap();

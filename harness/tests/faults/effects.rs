@@ -40,37 +40,20 @@ impl Observer for Announce {
 
 /// A schedule of one fault that starts at once.
 pub fn schedule(action: &Action, for_ms: u64) -> Schedule {
-    Schedule {
-        seed: 0,
-        spec: ScheduleSpec {
-            kinds: vec![action.kind()],
-            nodes: 3,
-            partitions: 1,
-            main_ms: for_ms,
-            clients: false,
-            overlap: false,
-            random: false,
-            coordinators: Vec::new(),
-        },
-        faults: vec![Fault {
-            id: 1,
-            at_ms: 0,
-            for_ms,
-            action: action.clone(),
-        }],
-    }
+    let spec = ScheduleSpec::new(vec![action.kind()], 3, 1, for_ms);
+    Schedule::new(0, spec, vec![Fault::new(1, 0, for_ms, action.clone())])
 }
 
 /// Executes one fault, which lasts `for_ms`.
 pub async fn execute(stage: &Stage, action: &Action, for_ms: u64) -> Execution {
     let is_held = for_ms == UNTIL_KILLED_MS;
-    let executor = Executor {
-        cluster: stage.cluster.clone(),
-        roles: Arc::new(Succession(stage.cluster.clone())),
-        clients: stage.clients.clone(),
-        observer: Arc::new(Announce { is_held }),
-        journal: stage.journal.clone(),
-    };
+    let mut executor = Executor::new(
+        stage.cluster.clone(),
+        Arc::new(Succession(stage.cluster.clone())),
+        Arc::new(Announce { is_held }),
+        stage.journal.clone(),
+    );
+    executor.clients = stage.clients.clone();
     let (_stop, stopped) = watch::channel(false);
     let schedule = schedule(action, for_ms);
     executor.run(&schedule, Instant::now(), stopped).await

@@ -114,13 +114,12 @@ pub async fn one_port_and_a_service(kind: RuntimeKind) {
     });
     let mut layout = Layout::new(2);
     layout.services = vec!["store".to_owned()];
-    let executor = Executor {
-        cluster: Arc::new(Foreign(stage.cluster.clone())),
-        roles: Arc::new(Succession(stage.cluster.clone())),
-        clients: None,
-        observer: Arc::new(Announce { is_held: false }),
-        journal: stage.journal.clone(),
-    };
+    let executor = Executor::new(
+        Arc::new(Foreign(stage.cluster.clone())),
+        Arc::new(Succession(stage.cluster.clone())),
+        Arc::new(Announce { is_held: false }),
+        stage.journal.clone(),
+    );
     let (_stop, stopped) = watch::channel(false);
     let mut on_service = Vec::new();
     for (name, action) in actions {

@@ -46,9 +46,18 @@ pub fn every_fault() -> Vec<WireFault> {
             percent,
             delay_ms: 200,
         },
-        WireFault::DuplicateRequest { percent, behind: 0 },
-        WireFault::DuplicateRequest { percent, behind: 3 },
+        WireFault::DuplicateRequest {
+            request: Request::Produce,
+            percent,
+            behind: 0,
+        },
+        WireFault::DuplicateRequest {
+            request: Request::Produce,
+            percent,
+            behind: 3,
+        },
         WireFault::DelayRequest {
+            request: Request::Produce,
             percent,
             delay_ms: 100,
         },
@@ -74,7 +83,7 @@ pub async fn every_fault_of_the_wire(kind: RuntimeKind) {
             "{wire:?}"
         );
         assert_eq!(measured["verified"]["holds"], false, "{wire:?}");
-        let (name, all) = (wire.kind().name(), &measured["verified"]["all-in-all"]);
+        let (name, all) = (action.kind().name(), &measured["verified"]["all-in-all"]);
         table.push_str(&format!("{name:<18} {}: {all}\n", wire.describe()));
         makes_progress(&traffic.acknowledged, &traffic.read, 20).await;
     }
@@ -89,7 +98,11 @@ pub async fn between_brokers(kind: RuntimeKind) {
     let (request, percent, target) = (Request::ReplicaFetch, 30, None);
     let (partition, error) = (None, InjectedError::NotLeader);
     for wire in [
-        WireFault::delay_request(request, percent, 100),
+        WireFault::DelayRequest {
+            request,
+            percent,
+            delay_ms: 100,
+        },
         WireFault::ErrorCode {
             request,
             percent,
@@ -102,7 +115,11 @@ pub async fn between_brokers(kind: RuntimeKind) {
         assert!(executed.measured["effective"]["hit"].as_u64() > Some(0));
         makes_progress(&traffic.acknowledged, &traffic.read, 20).await;
     }
-    let wire = WireFault::delay_request(Request::BrokerHeartbeat, percent, 100);
+    let wire = WireFault::DelayRequest {
+        request: Request::BrokerHeartbeat,
+        percent,
+        delay_ms: 100,
+    };
     let execution = execute(&stage, &Action::Wire { target, wire }, HELD_MS).await;
     let why = execution.faults[0].skipped.as_deref().unwrap();
     assert!(why.contains("cannot be intercepted: port"), "{why}");
@@ -132,7 +149,11 @@ async fn a_cut_of_the_port_holds_for_the_proxy(stage: &Stage) {
         });
         agent(peer, probe).await.probes[0].answer_us.is_some()
     };
-    let fault = serde_json::json!(WireFault::delay_request(Request::ReplicaFetch, 0, 0));
+    let fault = serde_json::json!(WireFault::DelayRequest {
+        request: Request::ReplicaFetch,
+        percent: 0,
+        delay_ms: 0
+    });
     let intercept = Intercept::new("proxy".to_owned(), at, from.clone(), fault.to_string());
     let rules = agent(here, AgentCommand::Intercept(intercept)).await.rules;
     assert!(rules.iter().any(|rule| rule.what == SEEN), "{rules:?}");

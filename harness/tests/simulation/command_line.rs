@@ -61,7 +61,7 @@ fn the_programs_help_fits_on_two_screens_and_groups_the_commands_by_task() {
         let position = |command| help.find(&format!("\n  {command}  ")).expect(command);
         let positions = ["conform", "exec", "explain", "index", "doctor"].map(position);
         assert!(positions.is_sorted(), "{help}");
-        assert!(help.lines().count() <= 66, "{help}");
+        assert!(help.lines().count() <= 60, "{help}");
     }
 }
 

@@ -255,6 +255,18 @@ fn a_command_that_cannot_be_parsed_does_not_leave_the_green_of_an_earlier_one() 
 }
 
 #[test]
+fn a_mistaken_command_for_stored_runs_leaves_the_index_alone() {
+    let out = tempfile::tempdir().expect("a folder");
+    let out = out.path();
+    assert_all_say(0, &run(SHORT, out), out);
+    assert_eq!(run("chek", out).status.code(), Some(64));
+    let report = harness("report").arg(out).output().expect("it runs");
+    assert_eq!(report.status.code(), Some(65));
+    assert!(!out.join("report.html").exists());
+    assert_eq!(colours(out), [Green; 3]);
+}
+
+#[test]
 fn every_command_has_one_result_under_each_list() {
     let invalid = format!("{SHORT} {BUG}");
     let conform = "conform --runtime sim --seed 1 --seeded-bug time-index-strict \

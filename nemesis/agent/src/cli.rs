@@ -377,7 +377,7 @@ mod tests {
             let Ok(Invocation::Request(parsed)) = Invocation::try_parse_from(&words) else {
                 panic!("{words:?} is no request");
             };
-            prop_assert_eq!(parsed, command.into());
+            prop_assert_eq!(parsed, command);
         }
     }
 

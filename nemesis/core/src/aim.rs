@@ -112,13 +112,17 @@ fn aimed(drawn: WireFault, request: Request, rng: &mut impl Rng) -> WireFault {
             percent,
             delay_ms,
         },
-        WireFault::DuplicateRequest { behind, .. } => {
-            WireFault::duplicate_request(request, percent, behind)
-        }
+        WireFault::DuplicateRequest { behind, .. } => WireFault::DuplicateRequest {
+            request,
+            percent,
+            behind,
+        },
         // Long enough for the sender to reconnect and retry first.
-        WireFault::DelayRequest { .. } => {
-            WireFault::delay_request(request, percent, rng.random_range(400..=1_500))
-        }
+        WireFault::DelayRequest { .. } => WireFault::DelayRequest {
+            request,
+            percent,
+            delay_ms: rng.random_range(400..=1_500),
+        },
         WireFault::ErrorCode { partition, .. } => {
             let errors = errors(request, partition);
             let (error, partition) = errors[rng.random_range(0..errors.len())];

@@ -6,7 +6,7 @@
 mod errors;
 mod request;
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 
 pub use self::request::{Request, UnknownRequest};
 use crate::client::Client;
@@ -41,7 +41,7 @@ impl InjectedError {
 
 /// A fault of requests or responses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(remote = "Self", tag = "wire", rename_all = "kebab-case")]
+#[serde(tag = "wire", rename_all = "kebab-case")]
 pub enum WireFault {
     /// The broker handles the request, but its response and all later ones are dropped. Then the
     /// connection is reset.
@@ -64,18 +64,22 @@ pub enum WireFault {
         #[serde(rename = "delay-ms")]
         delay_ms: u32,
     },
-    /// A produce request reaches the broker twice on one connection. The client gets one response.
-    #[serde(skip_deserializing)]
+    /// A request reaches the broker twice on one connection. The client gets one response.
     DuplicateRequest {
+        /// The type of request.
+        #[serde(default = "produce", skip_serializing_if = "is_produce")]
+        request: Request,
         /// The percentage affected.
         percent: u32,
-        /// The maximum number of other produce requests between the two copies.
+        /// The maximum number of other requests of this type between the two copies.
         behind: u32,
     },
-    /// The client's connection is reset immediately, but its produce request still reaches the
-    /// broker later.
-    #[serde(skip_deserializing)]
+    /// The client's connection is reset immediately, but its request still reaches the broker
+    /// later.
     DelayRequest {
+        /// The type of request.
+        #[serde(default = "produce", skip_serializing_if = "is_produce")]
+        request: Request,
         /// The percentage affected.
         percent: u32,
         /// The delay, in milliseconds.
@@ -102,62 +106,17 @@ pub enum WireFault {
         /// The client, among those that have connected to the broker.
         client: Client,
     },
-    /// [`Self::DuplicateRequest`] for any type of request.
-    #[serde(rename = "duplicate-request")]
-    #[non_exhaustive]
-    DuplicateRequestOf {
-        /// The type of request.
-        #[serde(default = "produce")]
-        request: Request,
-        /// The percentage affected.
-        percent: u32,
-        /// The maximum number of other requests of this type between the two copies.
-        behind: u32,
-    },
-    /// [`Self::DelayRequest`] for any type of request.
-    #[serde(rename = "delay-request")]
-    #[non_exhaustive]
-    DelayRequestOf {
-        /// The type of request.
-        #[serde(default = "produce")]
-        request: Request,
-        /// The percentage affected.
-        percent: u32,
-        /// The delay, in milliseconds.
-        #[serde(rename = "delay-ms")]
-        delay_ms: u32,
-    },
 }
 
 fn produce() -> Request {
     Request::Produce
 }
 
+fn is_produce(request: &Request) -> bool {
+    *request == Request::Produce
+}
+
 impl WireFault {
-    /// A `duplicate-request` fault.
-    pub fn duplicate_request(request: Request, percent: u32, behind: u32) -> Self {
-        match request {
-            Request::Produce => Self::DuplicateRequest { percent, behind },
-            _ => Self::DuplicateRequestOf {
-                request,
-                percent,
-                behind,
-            },
-        }
-    }
-
-    /// A `delay-request` fault.
-    pub fn delay_request(request: Request, percent: u32, delay_ms: u32) -> Self {
-        match request {
-            Request::Produce => Self::DelayRequest { percent, delay_ms },
-            _ => Self::DelayRequestOf {
-                request,
-                percent,
-                delay_ms,
-            },
-        }
-    }
-
     /// The type of request that it affects, and the percentage; `None` if it affects all types.
     pub fn share(self) -> Option<(Request, u32)> {
         match self {
@@ -170,43 +129,15 @@ impl WireFault {
             | Self::ErrorCode {
                 request, percent, ..
             }
-            | Self::DuplicateRequestOf {
+            | Self::DuplicateRequest {
                 request, percent, ..
             }
-            | Self::DelayRequestOf {
+            | Self::DelayRequest {
                 request, percent, ..
             } => Some((request, percent)),
-            Self::DuplicateRequest { percent, .. } | Self::DelayRequest { percent, .. } => {
-                Some((Request::Produce, percent))
-            }
             Self::StaleMetadata => Some((Request::Metadata, 100)),
             Self::OneClient { .. } => None,
         }
-    }
-}
-
-impl Serialize for WireFault {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        Self::serialize(self, serializer)
-    }
-}
-
-/// Two pairs of variants share a name in files, where `request` defaults to Produce.
-impl<'de> Deserialize<'de> for WireFault {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Ok(match Self::deserialize(deserializer)? {
-            Self::DuplicateRequestOf {
-                request,
-                percent,
-                behind,
-            } => Self::duplicate_request(request, percent, behind),
-            Self::DelayRequestOf {
-                request,
-                percent,
-                delay_ms,
-            } => Self::delay_request(request, percent, delay_ms),
-            other => other,
-        })
     }
 }
 

@@ -291,7 +291,7 @@ fn controls(matrix: &Matrix) -> String {
 fn odd(matrix: &Matrix) -> String {
     let mut page = format!(
         "\n## Odd brokers: {}\n\nThese keep every promise, and respond as other brokers may \
-         (`harness list oddities`). *True findings* are about those responses; any other \
+         (`cargo xtask scenarios`). *True findings* are about those responses; any other \
          finding is a false alarm.\n\n| oddities | false alarms | by | true findings \
          | flags | acknowledged | test bed failed |\n|---|---|---|---|---|---:|---:|\n",
         matrix.runtime

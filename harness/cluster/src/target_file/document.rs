@@ -148,16 +148,23 @@ pub struct ExpectedExit {
 }
 
 #[derive(Clone, Copy, Deserialize)]
-#[serde(try_from = "f64")]
+#[serde(try_from = "toml::Value")]
 pub struct Seconds(pub Duration);
 
-impl TryFrom<f64> for Seconds {
+/// A number, which may stand in quotes.
+fn number<T: std::str::FromStr>(value: &toml::Value) -> Option<T> {
+    let written = value
+        .as_str()
+        .map_or_else(|| value.to_string(), str::to_owned);
+    written.parse().ok()
+}
+
+impl TryFrom<toml::Value> for Seconds {
     type Error = &'static str;
 
-    fn try_from(seconds: f64) -> Result<Self, Self::Error> {
-        if !(0.0..=3600.0).contains(&seconds) {
-            return Err("this must be a number from 0 to 3600");
-        }
+    fn try_from(value: toml::Value) -> Result<Self, Self::Error> {
+        let seconds = number(&value).filter(|seconds| (0.0..=3600.0).contains(seconds));
+        let seconds = seconds.ok_or("this must be a number from 0 to 3600")?;
         Ok(Self(Duration::from_secs_f64(seconds)))
     }
 }
@@ -170,8 +177,10 @@ impl TryFrom<toml::Value> for Timer {
     type Error = &'static str;
 
     fn try_from(bounds: toml::Value) -> Result<Self, Self::Error> {
-        match bounds.try_into::<Vec<u64>>().as_deref() {
-            Ok(&[least, most]) if (1..=most).contains(&least) => Ok(Self(least..=most)),
+        let bounds = bounds.as_array().into_iter().flatten();
+        let bounds: Option<Vec<u64>> = bounds.map(number).collect();
+        match bounds.as_deref() {
+            Some(&[least, most]) if (1..=most).contains(&least) => Ok(Self(least..=most)),
             _ => Err(
                 "a timer needs a name in quotes, and two whole numbers from 1 up, the smaller \
                       one first, as in `\"a.b\" = [2000, 10000]`",

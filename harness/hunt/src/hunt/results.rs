@@ -381,8 +381,10 @@ mod tests {
             for anomaly in anomalies {
                 verdict.anomalies.insert((*anomaly).to_owned(), 1.into());
             }
-            let mut summary = Summary::default();
-            summary.interrupted = true;
+            let summary = Summary {
+                interrupted: true,
+                ..Summary::default()
+            };
             was_cut_short(&summary, &verdict)
         };
         assert!(was_cut_short(

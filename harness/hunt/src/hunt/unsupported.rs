@@ -136,8 +136,10 @@ mod tests {
         record["skipped"] = json!("the broker lacks the API");
         record["unsupported"] = json!(true);
         record["measured"] = json!({});
-        let mut run = Summary::default();
-        run.executed = Some(vec![serde_json::from_value(record).unwrap()]);
+        let run = Summary {
+            executed: Some(vec![serde_json::from_value(record).unwrap()]),
+            ..Summary::default()
+        };
         let (is_given_up, _) = admin_faults(&run).unwrap();
         let kinds = FaultKind::every().filter(|kind| is_given_up(*kind));
         kinds.collect()

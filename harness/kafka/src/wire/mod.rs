@@ -266,7 +266,10 @@ impl Wire {
             };
             // Nothing deduplicates a request with acks=0, since no client ever repeats one.
             let is_duplicate = matches!(active.fault, WireFault::DuplicateRequest { .. });
-            if is_duplicate && !response::expects_response(head, frame) {
+            if is_duplicate
+                && request == Request::Produce
+                && !response::expects_response(head, frame)
+            {
                 continue;
             }
             active.seen += 1;
@@ -283,13 +286,11 @@ impl Wire {
                     tag,
                     delay: ms(delay_ms),
                 },
-                WireFault::DuplicateRequest { behind, .. }
-                | WireFault::DuplicateRequestOf { behind, .. } => Action::Twice {
+                WireFault::DuplicateRequest { behind, .. } => Action::Twice {
                     tag,
                     behind: rng.random_range(0..=behind),
                 },
-                WireFault::DelayRequest { delay_ms, .. }
-                | WireFault::DelayRequestOf { delay_ms, .. } => Action::Late {
+                WireFault::DelayRequest { delay_ms, .. } => Action::Late {
                     tag,
                     delay: ms(delay_ms),
                 },

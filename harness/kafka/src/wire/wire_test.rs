@@ -165,7 +165,14 @@ async fn traffic_without_a_fault_is_forwarded_unchanged() {
 async fn a_duplicated_request_gets_one_response() {
     let (broker, proxy) = FakeBroker::start().await;
     let percent = 100;
-    begin(&proxy, WireFault::DuplicateRequest { percent, behind: 0 });
+    begin(
+        &proxy,
+        WireFault::DuplicateRequest {
+            request: Request::Produce,
+            percent,
+            behind: 0,
+        },
+    );
     let mut client = TcpStream::connect(proxy.address).await.unwrap();
     send(&mut client, &[produce(1), metadata(2)].concat()).await;
     assert_eq!(response(&mut client).await.unwrap(), (1, vec![0; 4]));
@@ -178,7 +185,14 @@ async fn a_duplicated_request_gets_one_response() {
 async fn a_copy_comes_after_others_and_none_is_forgotten() {
     let (broker, proxy) = FakeBroker::start().await;
     let percent = 100;
-    begin(&proxy, WireFault::DuplicateRequest { percent, behind: 4 });
+    begin(
+        &proxy,
+        WireFault::DuplicateRequest {
+            request: Request::Produce,
+            percent,
+            behind: 4,
+        },
+    );
     let mut client = TcpStream::connect(proxy.address).await.unwrap();
     for id in 1..=20 {
         send(&mut client, &produce(id)).await;
@@ -242,7 +256,14 @@ async fn a_request_that_is_late_is_cut_off_first() {
     let (broker, proxy) = FakeBroker::start().await;
     let percent = 100;
     let delay_ms = 60_000;
-    begin(&proxy, WireFault::DelayRequest { percent, delay_ms });
+    begin(
+        &proxy,
+        WireFault::DelayRequest {
+            request: Request::Produce,
+            percent,
+            delay_ms,
+        },
+    );
     let mut client = TcpStream::connect(proxy.address).await.unwrap();
     send(&mut client, &produce(1)).await;
     assert!(response(&mut client).await.is_err());
@@ -363,7 +384,11 @@ async fn a_late_end_txn_arrives_after_later_requests() {
     let (broker, proxy) = FakeBroker::start().await;
     begin(
         &proxy,
-        WireFault::delay_request(Request::EndTxn, 100, 600_000),
+        WireFault::DelayRequest {
+            request: Request::EndTxn,
+            percent: 100,
+            delay_ms: 600_000,
+        },
     );
     let mut client = TcpStream::connect(proxy.address).await.unwrap();
     send(&mut client, &end_txn(1)).await;

@@ -88,7 +88,10 @@ impl Reader<'_, '_> {
         let Some(value) = self.table.get(name) else {
             return Err(self.missing(name));
         };
-        let ms: Milliseconds = self.text.deserialize_part(value)?;
+        let ms: Milliseconds = self.text.deserialize_part(value).map_err(|_| {
+            let what = format!("`{name}` must be a whole number of milliseconds, up to a day");
+            self.text.error_at(value.span(), what)
+        })?;
         Ok((ms.0.into(), value.span()))
     }
 

@@ -151,7 +151,7 @@ fn missing_fields_and_bad_times_are_reported() {
     ));
     assert_error(error, 9, "fault 1 (line 1)");
     let error = message(&format!("[[fault]]\nat-ms = -1\nfor-ms = 5\n{kill}"));
-    assert_error(error, 2, "whole number from 0 to 86400000");
+    assert_error(error, 2, "whole number of milliseconds");
 }
 
 #[test]

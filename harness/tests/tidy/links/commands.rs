@@ -22,6 +22,7 @@ static PROGRAMS: LazyLock<[clap::Command; 3]> = LazyLock::new(|| {
 const OTHER_FLAGS: &[&str] = &[
     "--help",
     "--mode",
+    "--record",
     "--unsafe-no-fsync",
     "--unsafe-bypass-fsync=false",
     "--password",
@@ -46,9 +47,20 @@ const OTHER_FLAGS: &[&str] = &[
     "--security-opt",
 ];
 
+/// Commands that only the changelog may name.
+const REMOVED: [&str; 4] = [
+    "harness matrix",
+    "harness power-loss",
+    "harness man",
+    "harness power",
+];
+
 fn wrong_commands(page: &Page) -> Vec<String> {
     let (mut breaches, mut folder) = (Vec::new(), String::new());
     for command in shell::commands(page) {
+        if page.path == "CHANGELOG.md" && REMOVED.contains(&command.words.join(" ").as_str()) {
+            continue;
+        }
         if let [cd, to] = &command.words[..]
             && cd == "cd"
         {

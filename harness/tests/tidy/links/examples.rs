@@ -6,7 +6,6 @@ use std::process::Command;
 
 use anyhow::{Result, bail, ensure};
 use checker::command_line::{Cli, Command as Checker};
-use checker_explain;
 use clap::Parser as _;
 use harness_cluster::runtime::driver::file::DriverFile;
 use serde_json::Value;

@@ -116,10 +116,8 @@ impl WireFault {
         match self {
             Self::DropResponse { .. } => FaultKind::DropResponse,
             Self::DelayResponse { .. } => FaultKind::DelayResponse,
-            Self::DuplicateRequest { .. } | Self::DuplicateRequestOf { .. } => {
-                FaultKind::DuplicateRequest
-            }
-            Self::DelayRequest { .. } | Self::DelayRequestOf { .. } => FaultKind::DelayRequest,
+            Self::DuplicateRequest { .. } => FaultKind::DuplicateRequest,
+            Self::DelayRequest { .. } => FaultKind::DelayRequest,
             Self::ErrorCode { .. } => FaultKind::ErrorCode,
             Self::StaleMetadata => FaultKind::StaleMetadata,
             Self::OneClient { .. } => FaultKind::OneClient,
@@ -145,10 +143,12 @@ impl WireFault {
                 delay_ms: rng.random_range(50..=800),
             },
             FaultKind::DuplicateRequest => Self::DuplicateRequest {
+                request: Request::Produce,
                 percent: rng.random_range(20..=60),
                 behind: rng.random_range(0..=4),
             },
             FaultKind::DelayRequest => Self::DelayRequest {
+                request: Request::Produce,
                 percent: rng.random_range(3..=10),
                 delay_ms: rng.random_range(50..=1_500),
             },
@@ -195,20 +195,14 @@ impl WireFault {
                 let name = request.name();
                 format!("{percent} % of {name} responses {delay_ms} ms late")
             }
-            Self::DuplicateRequest { percent, behind } => {
-                format!("{percent} % of produce requests twice, up to {behind} others between")
-            }
-            Self::DelayRequest { percent, delay_ms } => {
-                format!("{percent} % of produce requests cut off, and {delay_ms} ms late")
-            }
-            Self::DuplicateRequestOf {
+            Self::DuplicateRequest {
                 request,
                 percent,
                 behind,
             } => {
                 format!("{percent} % of {request} requests twice, up to {behind} others between")
             }
-            Self::DelayRequestOf {
+            Self::DelayRequest {
                 request,
                 percent,
                 delay_ms,

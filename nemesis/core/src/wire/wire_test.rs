@@ -24,13 +24,21 @@ fn a_request_is_written_only_if_it_is_not_produce() {
     let (percent, delay_ms) = (5, 9);
     assert_eq!(
         read(&written),
-        WireFault::DelayRequest { percent, delay_ms }
+        WireFault::DelayRequest {
+            request: Request::Produce,
+            percent,
+            delay_ms
+        }
     );
     assert_eq!(json!(read(&written)), written);
     written["request"] = json!("produce");
     assert_eq!(
         read(&written),
-        WireFault::DelayRequest { percent, delay_ms }
+        WireFault::DelayRequest {
+            request: Request::Produce,
+            percent,
+            delay_ms
+        }
     );
     written["request"] = json!("end-txn");
     assert_eq!(read(&written).share(), Some((Request::EndTxn, 5)));

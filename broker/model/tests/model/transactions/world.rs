@@ -28,10 +28,9 @@ const ID: &str = "id";
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Producer ids are replaced every second epoch.
-static CONFIG: LazyLock<TransactionConfig> = LazyLock::new(|| {
-    let mut config = TransactionConfig::default();
-    config.max_producer_epoch = 1;
-    config
+static CONFIG: LazyLock<TransactionConfig> = LazyLock::new(|| TransactionConfig {
+    max_producer_epoch: 1,
+    ..TransactionConfig::default()
 });
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

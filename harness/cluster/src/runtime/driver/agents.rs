@@ -109,8 +109,7 @@ impl Driven {
         }
         let command = api_versions(to, limit);
         // An agent in the broker's container is frozen and killed with it.
-        let Ok(Ok(response)) =
-            timeout(limit + AGENT_MARGIN, self.send(node, &command.into())).await
+        let Ok(Ok(response)) = timeout(limit + AGENT_MARGIN, self.send(node, &command)).await
         else {
             return Ok(self.probe(broker, limit).await);
         };
@@ -155,7 +154,7 @@ impl Driven {
         let heal = |(node, tag)| async move {
             // The driver's tear-down ends an agent that cannot be reached.
             let command = AgentCommand::Heal { tag: Some(tag) };
-            let _ = timeout(AGENT_MARGIN, self.send(node, &command.into())).await;
+            let _ = timeout(AGENT_MARGIN, self.send(node, &command)).await;
         };
         join_all(rules.into_iter().map(heal)).await;
     }

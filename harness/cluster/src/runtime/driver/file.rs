@@ -63,7 +63,8 @@ struct Document {
     ports: Option<Spanned<RolePorts>>,
     #[serde(default)]
     variables: BTreeMap<String, Spanned<String>>,
-    commands: Spanned<Commands>,
+    #[serde(default)]
+    commands: Commands,
     #[serde(default)]
     node: Vec<Entry>,
 }
@@ -111,6 +112,10 @@ impl DriverFile {
 
     /// Parses `text`; `path` is used in errors.
     pub fn parse(path: &Path, text: String) -> Parsed<Self> {
+        Self::validated(path, text).map_err(source::SourceError::without_line)
+    }
+
+    fn validated(path: &Path, text: String) -> Parsed<Self> {
         let name = &path.display().to_string();
         let file = Text { name, text: &text };
         let document: Document = file.deserialize()?;
@@ -118,7 +123,7 @@ impl DriverFile {
         let exec = exec(&file, &document)?;
         let limit = seconds(&file, document.timeout_seconds)?;
         let nodes = nodes(&file, document.node)?;
-        let commands = document.commands.into_inner();
+        let commands = document.commands;
         if nodes.is_empty() && commands.addresses.is_none() {
             let why = "no brokers: add a [[node]] with id and address for each, or a command \
                        `addresses` that prints `ID HOST:PORT` lines";
@@ -236,8 +241,7 @@ fn text_of(command: &Option<Spanned<String>>) -> Option<&str> {
 }
 
 /// Checks that no command is empty, and that every fault can be undone.
-fn check_commands(file: &Text<'_>, commands: &Spanned<Commands>) -> Parsed<()> {
-    let of = commands.as_ref();
+fn check_commands(file: &Text<'_>, of: &Commands) -> Parsed<()> {
     let all = [
         ("start", &of.start),
         ("stop", &of.stop),
@@ -302,7 +306,7 @@ fn exec(file: &Text<'_>, of: &Document) -> Parsed<Option<ExecSettings>> {
     fn span<T>(given: &Option<Spanned<T>>) -> Option<Range<usize>> {
         given.as_ref().map(Spanned::span)
     }
-    let Some(command) = text_of(&of.commands.get_ref().exec) else {
+    let Some(command) = text_of(&of.commands.exec) else {
         let mut keys = vec![
             ("agent", span(&of.agent)),
             ("spare-ports", span(&of.spare_ports)),

@@ -25,11 +25,11 @@ fn parse(text: &str) -> Parsed<DriverFile> {
     DriverFile::parse(Path::new("driver.toml"), text.to_owned())
 }
 
-/// The first line of the error for the valid file with one part replaced.
+/// The error for the valid file with one part replaced.
 fn wrong(from: &str, to: &str) -> String {
     assert!(WHOLE.contains(from), "{from}");
     let error = parse(&WHOLE.replacen(from, to, 1)).expect_err("it is refused");
-    error.to_string().lines().take(1).collect()
+    error.to_string()
 }
 
 #[test]
@@ -44,6 +44,12 @@ fn a_whole_file_offers_what_its_commands_can_undo() {
     assert!(
         file.why_not(FaultKind::Stop).is_some() && file.why_not(FaultKind::Partition).is_some()
     );
+}
+
+#[test]
+fn the_addresses_alone_are_a_driver() {
+    let file = parse("[[node]]\nid = 1\naddress = 'a.example:9092'").expect("it is read");
+    assert!(file.why_not(FaultKind::Kill).is_some());
 }
 
 #[test]

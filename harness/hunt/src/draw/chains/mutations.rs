@@ -183,13 +183,12 @@ fn arguments_of(action: &mut Action) -> Vec<Argument<'_>> {
             WireFault::DelayResponse {
                 percent, delay_ms, ..
             }
-            | WireFault::DelayRequest { percent, delay_ms }
-            | WireFault::DelayRequestOf {
+            | WireFault::DelayRequest {
                 percent, delay_ms, ..
             } => vec![Percent(percent), Milliseconds(delay_ms)],
-            WireFault::DuplicateRequest { percent, .. }
-            | WireFault::DuplicateRequestOf { percent, .. }
-            | WireFault::ErrorCode { percent, .. } => vec![Percent(percent)],
+            WireFault::DuplicateRequest { percent, .. } | WireFault::ErrorCode { percent, .. } => {
+                vec![Percent(percent)]
+            }
             _ => Vec::new(),
         },
         Action::DelayWatermark {

@@ -268,9 +268,10 @@ async fn send_on_connection(broker: &StandIn) {
         min_insync_replicas: Some(1),
         settings: &[],
     };
-    let mut placement = Placement::default();
-    placement.replicas = Some(vec![vec![0]]);
-    placement.is_trial = true;
+    let placement = Placement {
+        replicas: Some(vec![vec![0]]),
+        is_trial: true,
+    };
     check!(kafka::describe_cluster(conn, None, WITHIN));
     check!(kafka::describe_cluster(conn, Some(TOPIC), WITHIN));
     check!(kafka::touch_topic(conn, TOPIC, WITHIN));

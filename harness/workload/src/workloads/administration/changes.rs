@@ -156,8 +156,10 @@ impl Administrator {
 
     /// Sometimes, a request that a broker must not act on.
     fn trial(&mut self) -> Option<Placement> {
-        let mut placement = Placement::default();
-        placement.is_trial = true;
+        let placement = Placement {
+            is_trial: true,
+            ..Placement::default()
+        };
         self.rng.percent(30).then_some(placement)
     }
 

@@ -139,7 +139,7 @@ fn a_mistake_has_its_line_and_a_suggestion() {
             2,
             "this is the input topic",
         ),
-        ("\ninstances = 0", 2, "a number from 1 to 16"),
+        ("\ninstances = 0", 2, "number from 1 to 16"),
         (
             "[[output]]\ntopic = 'a'\n[[output]]\nwhen = 'id > 1'",
             3,

@@ -277,9 +277,7 @@ impl Agents {
             return Ok(());
         };
         for command in state.rules.values() {
-            let response = self
-                .send(node, &agent.name, &command.clone().into())
-                .await?;
+            let response = self.send(node, &agent.name, command).await?;
             // The proxy refuses a port that does not respond, as that of a stopped broker.
             if !matches!(command, AgentCommand::Intercept(_)) {
                 response.error.map_or(Ok(()), Err)?;
@@ -305,7 +303,7 @@ impl Agents {
         let launcher = &self.launcher;
         let agent = node.state.lock().await.agent.take();
         if let Some(agent) = agent {
-            let heal = AgentCommand::Heal { tag: None }.into();
+            let heal = AgentCommand::Heal { tag: None };
             let healed = launcher.execute(&agent.name, &heal).await;
             let removed = launcher.remove(agent).await;
             if healed.is_ok_and(|response| response.error.is_none()) {

@@ -185,7 +185,7 @@ impl Attached {
                 ));
                 continue;
             }
-            let reply = self.send(member, agent, &command.into()).await?;
+            let reply = self.send(member, agent, &command).await?;
             reply.error.map_or(Ok(()), Err)?;
             applied += 1;
         }
