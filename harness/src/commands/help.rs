@@ -90,10 +90,11 @@ fn for_newcomers(arg: Arg) -> Arg {
         JSON.name,
         DRY_RUN.name,
     ];
+    let takes_values = arg.get_action().takes_values();
     match first.iter().position(|name| arg.get_id() == name) {
         Some(place) => arg
             .help_heading("Flags of a first run (`harness run --help` has all)")
-            .hide_possible_values(true)
+            .hide_possible_values(takes_values)
             .display_order(place),
         None => arg.hide_short_help(true),
     }

@@ -36,10 +36,12 @@ fn secrets_are_found_in_commands() {
     let text = r#"A_TOKEN=one ctl --password 't w o' --token "$T" x://u:three@h secret=\"four\" # the password is"#;
     let found: Vec<&str> = find(text).into_iter().map(|at| &text[at.place]).collect();
     assert_eq!(found, ["one", "t w o", "four", "three"]);
-    assert_eq!(
-        masked("sshpass -p Zq4abCD ssh -p 22 a"),
-        "sshpass -p [hidden] ssh -p 22 a"
-    );
+    let remote = "sshpass -p Zq4abCD ssh -p 22 a";
+    let found: Vec<&str> = find(remote)
+        .into_iter()
+        .map(|at| &remote[at.place])
+        .collect();
+    assert_eq!(found, ["Zq4abCD"]);
     assert_eq!(
         masked("a\n\"ssl.key.password\" = \"x y\nb=1"),
         "a\n\"ssl.key.password\" = \"[hidden]\nb=1"
