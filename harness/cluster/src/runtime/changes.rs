@@ -1,8 +1,6 @@
 //! Upgrades, and the broker that is added and decommissioned, on a target file's cluster.
 
-use std::time::Duration;
-
-use async_trait::async_trait;
+use super::host::Host;
 use harness_base::interrupt;
 use nemesis_core::{ClusterChange, ClusterError, NodeId};
 
@@ -10,29 +8,13 @@ use super::layout::Layout;
 use super::{Runtime, data, refused, startup};
 use crate::target_file::{Launch, Task};
 
-/// What containers and processes do differently.
-#[async_trait]
-pub(super) trait Host: Runtime {
-    fn layout(&self) -> &Layout;
-
-    /// Runs a command of the target file in a node's network, with its files and environment.
-    /// Returns its exit code, which is 0 if there is no such command, or `None` after `limit`.
-    async fn run_task(
-        &self,
-        node: NodeId,
-        task: Task,
-        limit: Duration,
-    ) -> Result<Option<i64>, ClusterError>;
-
-    /// Makes a stopped node's next start follow its current description.
-    async fn recreate(&self, _node: NodeId) -> Result<(), ClusterError> {
-        Ok(())
-    }
-}
-
 /// See [`nemesis_core::Cluster::change`].
-pub(super) async fn change(host: &impl Host, change: ClusterChange) -> Result<(), ClusterError> {
-    let (layout, first) = (host.layout(), host.nodes()[0]);
+pub(super) async fn change(
+    host: &(impl Host + Runtime),
+    layout: &Layout,
+    change: ClusterChange,
+) -> Result<(), ClusterError> {
+    let first = host.nodes()[0];
     let lacking = || refused(change.name(), first, "this run has no target file with it");
     match change {
         _ if layout.target.is_none() => Err(lacking()),
@@ -40,7 +22,7 @@ pub(super) async fn change(host: &impl Host, change: ClusterChange) -> Result<()
             layout.set_upgraded(node, change == ClusterChange::Upgrade(node));
             host.recreate(node).await
         }
-        ClusterChange::FinishUpgrade => run(host, first, Task::FinishUpgrade).await,
+        ClusterChange::FinishUpgrade => run(host, layout, first, Task::FinishUpgrade).await,
         ClusterChange::AddBroker => {
             let node = layout.added().ok_or_else(lacking)?;
             // It joins with the release of the others.
@@ -56,11 +38,11 @@ pub(super) async fn change(host: &impl Host, change: ClusterChange) -> Result<()
             if interrupt::is_interrupted() {
                 return Ok(());
             }
-            run(host, node, Task::Add).await
+            run(host, layout, node, Task::Add).await
         }
         ClusterChange::DecommissionBroker => {
             let node = layout.added().ok_or_else(lacking)?;
-            run(host, node, Task::Decommission).await?;
+            run(host, layout, node, Task::Decommission).await?;
             // The cluster has said that it no longer needs this broker.
             host.kill(node).await?;
             host.replace_disk(node).await.map(drop)
@@ -76,8 +58,13 @@ pub(super) fn release_of(image: Option<&str>, launch: &Launch) -> String {
     format!("{program:?} {:?} {:?}", launch.env, launch.files)
 }
 
-async fn run(host: &impl Host, node: NodeId, task: Task) -> Result<(), ClusterError> {
-    let (layout, limit) = (host.layout(), host.layout().limits.start());
+async fn run(
+    host: &impl Host,
+    layout: &Layout,
+    node: NodeId,
+    task: Task,
+) -> Result<(), ClusterError> {
+    let limit = layout.limits.start();
     let how = match host.run_task(node, task, limit.time()).await? {
         Some(0) => return Ok(()),
         Some(code) => format!("it exited with code {code}"),

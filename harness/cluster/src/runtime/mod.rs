@@ -18,6 +18,7 @@ pub mod disks;
 pub mod doctor;
 mod driverless;
 pub mod exits;
+mod host;
 pub mod in_image;
 mod layout;
 mod node;
@@ -26,6 +27,7 @@ mod plan;
 mod probing;
 mod processes;
 mod proxies;
+mod started;
 mod startup;
 
 use std::collections::BTreeSet;

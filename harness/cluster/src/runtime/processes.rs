@@ -2,9 +2,9 @@
 //! and differ only in their [`Network`].
 
 use std::collections::BTreeMap;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::Ipv4Addr;
 use std::os::fd::OwnedFd;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -13,26 +13,24 @@ use std::{fs, io};
 use async_trait::async_trait;
 use harness_base::capture;
 use harness_base::interrupt::{self, ChildKind};
-use harness_base::limits::Limits;
+
 use nemesis_core::agent::counters::ProcessCounters;
-use nemesis_core::agent::disk::{DiskUsage, PointReport, PointRequest, UsageRequest};
 use nemesis_core::agent::{AgentCommand, AgentReply};
-use nemesis_core::{
-    Cluster, ClusterChange, ClusterError, DiskOrder, DiskReport, Listener, NodeId, NodeState,
-    Ports, Service, TimeLimits, WireCommand, WireStatus,
-};
+use nemesis_core::{Cluster, ClusterError, Listener, NodeId, NodeState};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use tokio::time::timeout;
 
-use super::changes::{self, Host};
-use super::exits::{Exits, LogStart};
+use super::changes;
+use super::exits::LogStart;
+use super::host::{Host, NodeSignal};
 use super::in_image::ImageDefaults;
 use super::layout::{Dirs, Layout};
-use super::plan::{self, Disks, Node};
+use super::plan::{self, Node};
 use super::proxies::ClientProxies;
-use super::{Healed, Runtime, RuntimeError, RuntimeKind, data, lock, refused};
-use super::{commands, patience, startup};
+use super::started::StartedCluster;
+use super::{Runtime, RuntimeError, RuntimeKind, data, lock, refused};
+use super::{commands, startup};
 use crate::artifacts::Executable;
 use crate::target_file::{CONTAINER_CONFIG, Task};
 use harness_base::process::{Process, Spawner};
@@ -74,9 +72,9 @@ pub trait Network: Send + Sync + 'static {
     async fn reach(&self, node: &Node, to: Listener, limit: Duration) -> Option<Duration>;
 }
 
-pub struct ProcessCluster<N> {
-    layout: Layout,
-    nodes: Vec<Node>,
+pub type ProcessCluster<N> = StartedCluster<Processes<N>>;
+
+pub struct Processes<N> {
     /// The harness's own program, unless a target file has the commands.
     program: Option<Executable>,
     /// The latest process of each node, even if it has exited.
@@ -84,8 +82,6 @@ pub struct ProcessCluster<N> {
     spawner: Spawner,
     /// In its place, for the nodes of a target file that have disks.
     on_disks: BTreeMap<NodeId, Spawner>,
-    kafka_proxies: ClientProxies,
-    disks: Disks,
     network: N,
 }
 
@@ -98,17 +94,14 @@ impl<N: Network> ProcessCluster<N> {
         nodes: Vec<Node>,
         network: N,
     ) -> Result<Arc<dyn Runtime>, RuntimeError> {
-        let mut cluster = Self {
-            layout,
-            nodes,
+        let processes = Processes {
             program,
             brokers: Mutex::default(),
             spawner: Spawner::start(),
             on_disks: BTreeMap::new(),
-            kafka_proxies: ClientProxies::default(),
-            disks: Disks::default(),
             network,
         };
+        let mut cluster = Self::new(layout, nodes, processes);
         match cluster.begin(agent).await {
             Ok(()) => Ok(Arc::new(cluster)),
             Err(error) => Err(error.after(cluster.down().await)),
@@ -118,16 +111,22 @@ impl<N: Network> ProcessCluster<N> {
     async fn begin(&mut self, agent: &Executable) -> Result<(), RuntimeError> {
         data::make(&self.layout.spec.dir)?;
         data::make_logs(&self.layout.spec.dir)?;
-        self.network.open(&self.nodes).await?;
+        self.platform.network.open(&self.nodes).await?;
         self.kafka_proxies = ClientProxies::open(&self.layout, &mut self.nodes).await?;
         if N::SUPPORTS_DISK_FAULTS {
             let (spec, all) = (&self.layout.spec, self.layout.ids().collect());
             self.disks.mount(spec, all, agent).await?;
         }
         // The reference broker calls neither `sync` nor `syncfs`.
-        for (&id, disk) in self.disks.0.iter().filter(|_| self.program.is_none()) {
+        for (&id, disk) in self
+            .disks
+            .0
+            .iter()
+            .filter(|_| self.platform.program.is_none())
+        {
             let starting = RuntimeError::at(format!("starting {id:#}"));
-            self.on_disks
+            self.platform
+                .on_disks
                 .insert(id, disk.spawner().await.map_err(starting)?);
         }
         startup::start_all(self, &self.layout).await
@@ -141,15 +140,19 @@ impl<N: Network> ProcessCluster<N> {
         namespace: Option<Arc<OwnedFd>>,
     ) -> Result<Process, ClusterError> {
         let program = command.get_program().display().to_string();
-        let failed = |error: io::Error| match self.program {
+        let failed = |error: io::Error| match self.platform.program {
             Some(_) => refused("starting the broker", id, error),
             None => refused(format!("starting `{program}`"), id, error),
         };
         let log = capture::output_for(&self.log_file(id)?).map_err(failed)?;
         command.stdout(log.try_clone().map_err(failed)?).stderr(log);
-        let spawner = self.on_disks.get(&id).unwrap_or(&self.spawner);
+        let spawner = self
+            .platform
+            .on_disks
+            .get(&id)
+            .unwrap_or(&self.platform.spawner);
         let process = spawner.spawn(command, namespace).await.map_err(failed)?;
-        if self.program.is_none() {
+        if self.platform.program.is_none() {
             // As in a container, nothing outlives the first process, even if that exits by itself.
             let first = process.clone();
             tokio::spawn(async move {
@@ -163,16 +166,16 @@ impl<N: Network> ProcessCluster<N> {
     /// Prepares a node of a target file for its start, and returns its command.
     async fn target_command(&self, node: &Node) -> Result<Command, ClusterError> {
         let (id, layout) = (node.id, &self.layout);
-        layout.restart_delay(id).await;
+
         let (command, [init, _]) = commands::prepare(layout, &self.nodes, node, Task::Ready)?;
         if !layout.needs_init(id) {
             return Ok(command);
         }
         if let Some(init) = init {
-            let namespace = self.network.prepare(node, &mut Vec::new());
+            let namespace = self.platform.network.prepare(node, &mut Vec::new());
             let process = self.spawn(id, init, namespace).await?;
             // As the node's process, it is killed if the run ends meanwhile.
-            lock(&self.brokers).insert(id, process.clone());
+            lock(&self.platform.brokers).insert(id, process.clone());
             let _ = timeout(layout.limits.start().time(), process.wait()).await;
             let ended = process.ended().flatten();
             if ended != Some(0) {
@@ -185,7 +188,7 @@ impl<N: Network> ProcessCluster<N> {
 
     /// Signals the children of a target file's command too, which may be a script.
     fn signal_children(&self, process: &Process, signal: Signal) {
-        if self.program.is_none() {
+        if self.platform.program.is_none() {
             signal_group(process, signal);
             // Some leave the group: each of PostgreSQL's backends has a session of its own.
             if process.ended().is_none() {
@@ -194,13 +197,9 @@ impl<N: Network> ProcessCluster<N> {
         }
     }
 
-    fn node(&self, node: NodeId) -> Result<&Node, ClusterError> {
-        plan::find(&self.nodes, node)
-    }
-
     fn broker(&self, node: NodeId) -> Result<Option<Process>, ClusterError> {
         self.node(node)?;
-        Ok(lock(&self.brokers).get(&node).cloned())
+        Ok(lock(&self.platform.brokers).get(&node).cloned())
     }
 
     /// Sends a signal, and returns whether the broker exited within `limit`.
@@ -209,7 +208,7 @@ impl<N: Network> ProcessCluster<N> {
             return Ok(true);
         };
         let was_running = broker.ended().is_none();
-        if was_running && signal == Signal::SIGKILL && self.program.is_none() {
+        if was_running && signal == Signal::SIGKILL && self.platform.program.is_none() {
             // Descendants can be found only while their parent lives. It is stopped first, so that
             // it does not replace them.
             self.signal_children(&broker, Signal::SIGSTOP);
@@ -231,103 +230,18 @@ fn signal_group(leader: &Process, signal: Signal) {
 }
 
 #[async_trait]
-impl<N: Network> Cluster for ProcessCluster<N> {
-    fn nodes(&self) -> Vec<NodeId> {
-        self.layout.brokers()
-    }
+impl<N: Network> Host for ProcessCluster<N> {
+    const KIND: RuntimeKind = N::KIND;
 
-    fn services(&self) -> Vec<Service> {
-        self.layout.services()
-    }
-
-    fn address(&self, node: NodeId) -> Result<Ipv4Addr, ClusterError> {
-        Ok(self.node(node)?.ip)
-    }
-
-    fn ports(&self) -> Ports {
-        self.layout.ports()
-    }
-
-    fn healing_limit(&self) -> Duration {
-        self.layout.healing_limit()
-    }
-
-    fn time_limits(&self) -> TimeLimits {
-        patience::for_nemesis(&self.layout.limits)
-    }
-
-    fn standbys(&self) -> usize {
-        self.layout.standbys()
-    }
-
-    fn outlives_full_disk(&self) -> bool {
-        self.layout.target.is_none()
-    }
-
-    fn watches_exits(&self) -> bool {
-        true
-    }
-
-    async fn is_being_restarted(&self, node: NodeId) -> bool {
-        self.layout.exits.is_being_restarted(self, node).await
-    }
-
-    fn question(&self) -> (Listener, String) {
-        self.layout.spec.program.liveness_request()
-    }
-
-    fn client_addresses(&self) -> Vec<Ipv4Addr> {
-        vec![N::CLIENTS]
-    }
-
-    async fn agent(
-        &self,
-        node: NodeId,
-        request: &AgentCommand,
-    ) -> Result<AgentReply, ClusterError> {
-        self.network.agent(self.node(node)?.id, request).await
-    }
-
-    async fn reach(
-        &self,
-        node: NodeId,
-        listener: Listener,
-        limit: Duration,
-    ) -> Result<Option<Duration>, ClusterError> {
-        Ok(self.network.reach(self.node(node)?, listener, limit).await)
-    }
-
-    async fn kill(&self, node: NodeId) -> Result<(), ClusterError> {
-        let (what, limit) = ("kill -9 of the broker".to_owned(), plan::KILL_TIMEOUT);
-        self.layout.exits.expect_end(node).await;
-        match self.end(node, Signal::SIGKILL, limit).await? {
-            true => Ok(()),
-            false => Err(ClusterError::TimedOut { what, node, limit }),
-        }
-    }
-
-    async fn stop(&self, node: NodeId, grace: Duration) -> Result<(), ClusterError> {
-        self.layout.exits.expect_end(node).await;
-        match self.end(node, Signal::SIGTERM, grace).await? {
-            true => Ok(()),
-            false => self.kill(node).await,
-        }
-    }
-
-    async fn start(&self, id: NodeId) -> Result<(), ClusterError> {
-        let _start = self.layout.exits.begin_start(id).await;
-        if self.broker(id)?.is_some_and(|it| it.ended().is_none()) {
-            return Ok(());
-        }
-        self.disks.power_on(self, id).await?;
+    async fn start_process(&self, id: NodeId) -> Result<(), ClusterError> {
         let (spec, node) = (&self.layout.spec, self.node(id)?);
         let data = data::of_node(&spec.dir, id);
         let made = fs::create_dir_all(&data);
         made.map_err(|error| refused("creating the data directory", id, error))?;
         let (data, more) = (data.display().to_string(), &spec.broker_args);
         let mut arguments = spec.program.arguments(&self.nodes, node, &data, more);
-        let namespace = self.network.prepare(node, &mut arguments);
-        let command = match &self.program {
+        let namespace = self.platform.network.prepare(node, &mut arguments);
+        let command = match &self.platform.program {
             Some(program) => {
                 let mut command = program.command_alone();
                 command.args(arguments);
@@ -337,207 +251,65 @@ impl<N: Network> Cluster for ProcessCluster<N> {
         };
         let log = LogStart::of(self.log_file(id)?);
         let process = self.spawn(id, command, namespace).await?;
-        lock(&self.brokers).insert(id, process.clone());
+        lock(&self.platform.brokers).insert(id, process.clone());
         let pid = process.pid();
         self.layout.exits.watch(id, log, async move {
             let _watched = starvation::watch(Subject::Node(pid));
             process.wait().await;
             process.ended().flatten()
         });
-        self.network.started(id, pid)
+        self.platform.network.started(id, pid)
     }
 
-    async fn pause(&self, node: NodeId) -> Result<(), ClusterError> {
-        let frozen = match self.broker(node)? {
-            Some(broker) => {
-                self.signal_children(&broker, Signal::SIGSTOP);
-                freeze(&broker).await
+    async fn signal(&self, node: NodeId, signal: NodeSignal) -> Result<(), ClusterError> {
+        match signal {
+            NodeSignal::Terminate(grace) if self.end(node, Signal::SIGTERM, grace).await? => Ok(()),
+            NodeSignal::Kill | NodeSignal::Terminate(_) => {
+                let (what, limit) = ("kill -9 of the broker".to_owned(), plan::KILL_TIMEOUT);
+                match self.end(node, Signal::SIGKILL, limit).await? {
+                    true => Ok(()),
+                    false => Err(ClusterError::TimedOut { what, node, limit }),
+                }
             }
-            None => Err(io::Error::other("it was never started")),
-        };
-        frozen.map_err(|error| refused("SIGSTOP to the broker", node, error))
-    }
-
-    async fn resume(&self, node: NodeId) -> Result<(), ClusterError> {
-        let broker = self.broker(node)?;
-        if let Some(broker) = broker.as_ref().filter(|it| it.ended().is_none()) {
-            self.signal_children(broker, Signal::SIGCONT);
-        }
-        let sent = broker.map_or(Ok(()), |broker| send(&broker, Signal::SIGCONT));
-        sent.map_err(|error| refused("SIGCONT to the broker", node, error))
-    }
-
-    async fn wire(
-        &self,
-        node: NodeId,
-        order: &WireCommand,
-    ) -> Result<Vec<WireStatus>, ClusterError> {
-        self.kafka_proxies.obey(node, order).await
-    }
-
-    async fn disk(&self, node: NodeId, order: DiskOrder) -> Result<(), ClusterError> {
-        if !N::SUPPORTS_DISK_FAULTS {
-            let why = "this cluster does not support disk faults";
-            return Err(refused(format!("{order:?}"), node, why));
-        }
-        self.disks.apply(self, self.node(node)?.id, order).await
-    }
-
-    async fn replace_disk(&self, node: NodeId) -> Result<u64, ClusterError> {
-        match self.state(node).await? {
-            NodeState::Stopped { .. } => self.layout.empty_host_dirs(node),
-            _ => Err(refused("replacing the disk", node, "its broker is running")),
+            NodeSignal::Pause => {
+                let frozen = match self.broker(node)? {
+                    Some(broker) => {
+                        self.signal_children(&broker, Signal::SIGSTOP);
+                        freeze(&broker).await
+                    }
+                    None => Err(io::Error::other("it was never started")),
+                };
+                frozen.map_err(|error| refused("SIGSTOP to the broker", node, error))
+            }
+            NodeSignal::Resume => {
+                let broker = self.broker(node)?;
+                if let Some(broker) = broker.as_ref().filter(|it| it.ended().is_none()) {
+                    self.signal_children(broker, Signal::SIGCONT);
+                }
+                let sent = broker.map_or(Ok(()), |broker| send(&broker, Signal::SIGCONT));
+                sent.map_err(|error| refused("SIGCONT to the broker", node, error))
+            }
         }
     }
 
-    async fn disk_points(
-        &self,
-        node: NodeId,
-        request: &PointRequest,
-    ) -> Result<PointReport, ClusterError> {
-        self.disks.points(self.node(node)?.id, request).await
-    }
-
-    async fn disk_usage(
-        &self,
-        node: NodeId,
-        request: UsageRequest,
-    ) -> Result<Option<DiskUsage>, ClusterError> {
-        self.disks.usage(node, request).await
-    }
-
-    async fn disk_report(&self, node: NodeId) -> Result<Option<DiskReport>, ClusterError> {
-        self.disks.report(self.node(node)?.id).await
-    }
-
-    async fn change(&self, change: ClusterChange) -> Result<(), ClusterError> {
-        changes::change(self, change).await
-    }
-
-    async fn process_counters(
-        &self,
-        node: NodeId,
-        _port: u16,
-    ) -> Result<Option<ProcessCounters>, ClusterError> {
-        let running = self
-            .broker(node)?
-            .filter(|process| process.ended().is_none());
-        let Some(first) = running else {
-            return Err(refused("reading counters", node, "it is down"));
-        };
-        // A target file's command may be a script.
-        let mut pids = descendant_ids(first.pid());
-        pids.push(first.pid());
-        Ok(Some(ProcessCounters::of(pids)))
-    }
-
-    async fn running_release(&self, id: NodeId) -> Result<Option<String>, ClusterError> {
-        // Both releases have the same directories, so any names for them will do.
-        let process = self.layout.process(id);
-        let dirs = Dirs {
-            data: process.map_or(&[][..], |process| process.data.as_slice()),
-            config: CONTAINER_CONFIG,
-            in_container: ImageDefaults::of_this_image().is_some(),
-        };
-        let launch = self.layout.launch(&self.nodes, self.node(id)?, &dirs)?;
-        Ok(launch.map(|launch| changes::release_of(None, &launch)))
-    }
-
-    async fn state(&self, node: NodeId) -> Result<NodeState, ClusterError> {
+    async fn process_state(&self, node: NodeId) -> Result<NodeState, ClusterError> {
         let never_started = NodeState::Stopped { code: None };
         Ok(self.broker(node)?.map_or(never_started, |it| state_of(&it)))
     }
-}
 
-#[async_trait]
-impl<N: Network> Runtime for ProcessCluster<N> {
-    fn kind(&self) -> RuntimeKind {
-        N::KIND
+    /// One that has exited counts until it is reaped.
+    async fn has_process(&self, node: NodeId) -> Result<bool, ClusterError> {
+        Ok(self
+            .broker(node)?
+            .is_some_and(|process| process.ended().is_none()))
     }
 
-    fn run_id(&self) -> &str {
-        &self.layout.spec.run_id
-    }
-
-    fn limits(&self) -> Limits {
-        self.layout.limits.clone()
-    }
-
-    fn exits(&self) -> Option<&Exits> {
-        Some(&self.layout.exits)
-    }
-
-    async fn own_failures(&self) -> Vec<String> {
-        let mut failures = self.disks.failures().await;
-        failures.extend(self.network.own_failures());
-        failures
-    }
-
-    fn client_address(&self, node: NodeId) -> Result<SocketAddr, ClusterError> {
-        Ok(self.node(node)?.client)
-    }
-
-    fn direct_address(&self, node: NodeId) -> Result<SocketAddr, ClusterError> {
-        Ok(self.kafka_proxies.bypass(self.node(node)?))
-    }
-
-    fn bootstrap(&self) -> String {
-        self.kafka_proxies.bootstrap(&self.layout, &self.nodes)
-    }
-
-    fn proxies_in_front(&self) -> Vec<SocketAddr> {
-        self.layout.proxies_in_front(&self.nodes)
-    }
-
-    async fn is_ready(&self, id: NodeId) -> Result<bool, ClusterError> {
-        let code = self.run_task(id, Task::Ready, startup::READY_ATTEMPT);
-        Ok(code.await? == Some(0))
-    }
-
-    fn restarts(&self) -> bool {
-        self.layout.keeps_data()
-    }
-
-    fn admin_address(&self, node: NodeId) -> Result<SocketAddr, ClusterError> {
-        Ok(self.node(node)?.admin)
-    }
-
-    fn log_file(&self, node: NodeId) -> Result<PathBuf, ClusterError> {
-        Ok(self.layout.log_file(self.node(node)?.id))
-    }
-
-    async fn copy_data(&self, node: NodeId, to: &Path) -> Result<(), ClusterError> {
-        let copied = match self.state(node).await? {
-            NodeState::Stopped { .. } => {
-                data::link_or_copy(&data::of_node(&self.layout.spec.dir, node), to)
-            }
-            _ => Err(io::Error::other("the broker is running")),
-        };
-        copied.map_err(|error| refused("copying the data directory", node, error))
-    }
-
-    fn keep(&self) -> Result<(), RuntimeError> {
-        Err(RuntimeError::failed("keeping the cluster", N::NOT_KEPT))
-    }
-
-    async fn down(&self) -> Result<(), RuntimeError> {
-        // A node that outlived a service on which it depends would log errors that no fault caused.
-        let (brokers, services): (Vec<_>, Vec<_>) =
-            self.layout.ids().partition(|id| self.layout.is_broker(*id));
-        for node in brokers.into_iter().chain(services.into_iter().rev()) {
-            self.kill(node).await?;
-        }
-        self.layout.remove_config_dirs();
-        self.network.close().await?;
-        self.disks.unmount().await?;
-        data::remove(&self.layout.spec.dir, &mut Healed::default())
-    }
-}
-
-#[async_trait]
-impl<N: Network> Host for ProcessCluster<N> {
-    fn layout(&self) -> &Layout {
-        &self.layout
+    async fn run_agent(
+        &self,
+        node: NodeId,
+        command: &AgentCommand,
+    ) -> Result<AgentReply, ClusterError> {
+        self.platform.network.agent(node, command).await
     }
 
     async fn run_task(
@@ -551,7 +323,7 @@ impl<N: Network> Host for ProcessCluster<N> {
         else {
             return Ok(Some(0));
         };
-        let namespace = self.network.prepare(node, &mut Vec::new());
+        let namespace = self.platform.network.prepare(node, &mut Vec::new());
         let process = self.spawn(id, command, namespace).await?;
         // The kernel kills this process with the harness, but not the processes that it starts.
         let kind = ChildKind::Command(format!("the target file's `{}`", task.key()));
@@ -561,5 +333,66 @@ impl<N: Network> Host for ProcessCluster<N> {
         }
         registered.has_exited();
         Ok(process.ended().flatten().map(i64::from))
+    }
+
+    async fn failed_agents(&self) -> Vec<String> {
+        self.platform.network.own_failures()
+    }
+
+    async fn counters(&self, node: NodeId, _port: u16) -> Result<ProcessCounters, ClusterError> {
+        let running = self
+            .broker(node)?
+            .filter(|process| process.ended().is_none());
+        let Some(first) = running else {
+            return Err(refused("reading counters", node, "it is down"));
+        };
+        // A target file's command may be a script.
+        let mut pids = descendant_ids(first.pid());
+        pids.push(first.pid());
+        Ok(ProcessCounters::of(pids))
+    }
+
+    async fn release(&self, id: NodeId) -> Result<Option<String>, ClusterError> {
+        // Both releases have the same directories, so any names for them will do.
+        let process = self.layout.process(id);
+        let dirs = Dirs {
+            data: process.map_or(&[][..], |process| process.data.as_slice()),
+            config: CONTAINER_CONFIG,
+            in_container: ImageDefaults::of_this_image().is_some(),
+        };
+        let launch = self.layout.launch(&self.nodes, self.node(id)?, &dirs)?;
+        Ok(launch.map(|launch| changes::release_of(None, &launch)))
+    }
+
+    fn address_of_clients(&self) -> Ipv4Addr {
+        N::CLIENTS
+    }
+
+    async fn connect(&self, node: &Node, listener: Listener, limit: Duration) -> Option<Duration> {
+        self.platform.network.reach(node, listener, limit).await
+    }
+
+    async fn replace_data(&self, node: NodeId) -> Result<u64, ClusterError> {
+        self.layout.empty_host_dirs(node)
+    }
+
+    async fn copy_out(&self, node: NodeId, to: &Path) -> Result<(), ClusterError> {
+        let copied = data::link_or_copy(&data::of_node(&self.layout.spec.dir, node), to);
+        copied.map_err(|error| refused("copying the data directory", node, error))
+    }
+
+    fn mark_as_kept(&self) -> Result<(), RuntimeError> {
+        Err(RuntimeError::failed("keeping the cluster", N::NOT_KEPT))
+    }
+
+    async fn remove_nodes(&self) -> Result<(), RuntimeError> {
+        // A node that outlived a service on which it depends would log errors that no fault caused.
+        let (brokers, services): (Vec<_>, Vec<_>) =
+            self.layout.ids().partition(|id| self.layout.is_broker(*id));
+        for node in brokers.into_iter().chain(services.into_iter().rev()) {
+            self.kill(node).await?;
+        }
+        self.layout.remove_config_dirs();
+        self.platform.network.close().await
     }
 }

@@ -188,7 +188,7 @@ pub async fn read(
 }
 
 /// [`read`] with optional TLS and SASL, and the limits of a run.
-pub(super) async fn read_in_run(
+pub(crate) async fn read_in_run(
     address: SocketAddr,
     connector: Option<&Connector>,
     limits: &Limits,

@@ -1,8 +1,7 @@
 //! Creates the container of a broker or a service, with its volumes or its fault-injecting disk.
 
 use std::collections::HashMap;
-use std::path::PathBuf;
-use std::sync::atomic::Ordering;
+
 use std::time::Duration;
 
 use bollard::errors::Error;
@@ -32,22 +31,13 @@ use crate::target_file::{CONTAINER_CONFIG, Launch};
 pub const DATA: &str = "/data";
 
 impl Containers {
-    pub(super) fn is_detached(&self) -> bool {
-        self.detached.load(Ordering::Relaxed)
-    }
-
-    /// Whether a node's data is on a fault-injecting disk, and not in volumes.
-    pub(super) fn has_disk(&self, id: NodeId) -> bool {
-        self.disks.0.contains_key(&id) && !self.is_detached()
-    }
-
     /// A node's data directories inside its container.
     fn data_dirs(&self, id: NodeId) -> Vec<String> {
         let process = self.layout.process(id);
         process.map_or_else(|| vec![DATA.to_owned()], |process| process.data.clone())
     }
 
-    fn volume(&self, id: NodeId, index: usize) -> String {
+    pub(super) fn volume(&self, id: NodeId, index: usize) -> String {
         match index {
             0 => self.broker(id),
             _ => format!("{}-{index}", self.broker(id)),
@@ -55,7 +45,7 @@ impl Containers {
     }
 
     pub(super) fn launch(&self, id: NodeId) -> Result<Launch, ClusterError> {
-        let mut node: Node = *self.known(id)?;
+        let mut node: Node = *self.node(id)?;
         if self.is_detached() {
             node.client = self.kafka_proxies.bypass(&node);
         }
@@ -69,8 +59,11 @@ impl Containers {
         }
         let (program, more) = (self.layout.spec.program, &self.layout.spec.broker_args);
         let (image, entrypoint) = match program {
-            Program::Echo => (&self.images.agent, self.agent.words(PROGRAM)),
-            _ => (&self.images.broker, Vec::new()),
+            Program::Echo => (
+                &self.platform.images.agent,
+                self.platform.agent.words(PROGRAM),
+            ),
+            _ => (&self.platform.images.broker, Vec::new()),
         };
         Ok(Launch {
             image: Some(image.clone()),
@@ -84,7 +77,7 @@ impl Containers {
     pub(super) async fn create(&self, id: NodeId) -> Result<(), ClusterError> {
         let (name, launch) = (self.broker(id), self.launch(id)?);
         let container = self.create_as(id, &name, &launch).await?;
-        lock(&self.watched).insert(id, starvation::watch(Subject::Container(container)));
+        lock(&self.platform.watched).insert(id, starvation::watch(Subject::Container(container)));
         if let (true, [dir]) = (self.has_disk(id), &self.data_dirs(id)[..]) {
             self.check_disk_is_seen(id, dir).await?;
         }
@@ -101,11 +94,11 @@ impl Containers {
         let mut mounts = self.data_mounts(id).await?;
         let mut env = Vec::from_iter(launch.env.iter().map(|(k, v)| format!("{k}={v}")));
         let is_skewed = self.layout.is_broker(id) && !self.is_detached();
-        if let Some(clocks) = self.clocks.as_ref().filter(|_| is_skewed) {
+        if let Some(clocks) = self.platform.clocks.as_ref().filter(|_| is_skewed) {
             mounts.push(clocks.mount(id));
             let image = launch.image.as_deref().unwrap_or_default();
             let faked = clocks
-                .environment_in(&self.docker, image, &self.labels)
+                .environment_in(&self.platform.docker, image, &self.platform.labels)
                 .await;
             env.extend(faked.map_err(|why| clocks::refused(id, why))?);
         }
@@ -117,7 +110,8 @@ impl Containers {
         if process.is_some() && self.has_disk(id) {
             let image = launch.image.as_deref().unwrap_or_default();
             let disk = &self.disks.0[&id];
-            let interceptor = Interceptor::new(&self.docker, image, disk, &self.agent).await;
+            let interceptor =
+                Interceptor::new(&self.platform.docker, image, disk, &self.platform.agent).await;
             let interceptor =
                 interceptor.map_err(|why| refused("creating a container", id, why))?;
             entrypoint = Some(interceptor.entrypoint(Overrides {
@@ -151,7 +145,7 @@ impl Containers {
             // In any image, root can write to a new volume.
             user: process.map(|it| it.user.as_deref().unwrap_or(ROOT).to_owned()),
             env: given(&env),
-            labels: Some(self.labels.clone()),
+            labels: Some(self.platform.labels.clone()),
             host_config: Some(HostConfig {
                 network_mode: Some(format!("container:{}", self.sidecar(id))),
                 // The entrypoints of other images change owners and users.
@@ -164,10 +158,14 @@ impl Containers {
             ..ContainerCreateBody::default()
         };
         let options = CreateContainerOptionsBuilder::default().name(name).build();
-        let created = self.docker.create_container(Some(options), body).await;
+        let created = self
+            .platform
+            .docker
+            .create_container(Some(options), body)
+            .await;
         let created = created.map_err(|error| creation_failed(id, launch, &error))?;
         let keys = self.layout.spec.private.as_deref();
-        let copied = private::copy_in(&self.docker, name, keys, &launch.files).await;
+        let copied = private::copy_in(&self.platform.docker, name, keys, &launch.files).await;
         copied.map_err(|why| refused("copying files into the container", id, why))?;
         Ok(created.id)
     }
@@ -184,10 +182,10 @@ impl Containers {
             } else {
                 let volume = VolumeCreateRequest {
                     name: Some(self.volume(id, index)),
-                    labels: Some(self.labels.clone()),
+                    labels: Some(self.platform.labels.clone()),
                     ..VolumeCreateRequest::default()
                 };
-                let made = self.docker.create_volume(volume).await;
+                let made = self.platform.docker.create_volume(volume).await;
                 made.map_err(engine::on(id, "creating a volume"))?;
                 (MountType::VOLUME, self.volume(id, index))
             };
@@ -205,7 +203,8 @@ impl Containers {
     async fn check_disk_is_seen(&self, node: NodeId, dir: &str) -> Result<(), ClusterError> {
         let (name, path) = (self.broker(node), format!("{dir}/{}", disks::COVERED));
         let options = ContainerArchiveInfoOptionsBuilder::new().path(&path);
-        let covered = (self.docker).get_container_archive_info(&name, Some(options.build()));
+        let covered =
+            (self.platform.docker).get_container_archive_info(&name, Some(options.build()));
         if covered.await.is_err() {
             return Ok(());
         }
@@ -223,9 +222,9 @@ impl Containers {
         id: NodeId,
         name: &str,
     ) -> Result<logs::Output, ClusterError> {
-        let followed = logs::follow(&self.docker, name, &self.layout.log_file(id)).await;
+        let followed = logs::follow(&self.platform.docker, name, &self.layout.log_file(id)).await;
         let output = followed.map_err(|why| refused("following the container's log", id, why))?;
-        let started = self.docker.start_container(name, None).await;
+        let started = self.platform.docker.start_container(name, None).await;
         ignore_already_in_state(started).map_err(engine::on(id, "starting the container"))?;
         Ok(output)
     }
@@ -279,7 +278,7 @@ impl Containers {
         deadline: Instant,
     ) -> Result<Option<i64>, ClusterError> {
         while Instant::now() < deadline {
-            let state = engine::state(&self.docker, name).await;
+            let state = engine::state(&self.platform.docker, name).await;
             let state = state.map_err(engine::on(id, "waiting for a command"))?;
             if state.running != Some(true) {
                 return Ok(state.exit_code);
@@ -290,7 +289,7 @@ impl Containers {
     }
 
     pub(super) async fn remove(&self, id: NodeId, name: &str) -> Result<(), ClusterError> {
-        let removed = heal::remove_container(&self.docker, name).await;
+        let removed = heal::remove_container(&self.platform.docker, name).await;
         removed.map_err(engine::on(id, "removing a container"))
     }
 
@@ -299,7 +298,8 @@ impl Containers {
         let (name, dirs, mut bytes) = (self.broker(id), self.data_dirs(id), 0);
         for dir in &dirs {
             let options = DownloadFromContainerOptionsBuilder::default().path(dir);
-            let mut pieces = (self.docker).download_from_container(&name, Some(options.build()));
+            let mut pieces =
+                (self.platform.docker).download_from_container(&name, Some(options.build()));
             while let Some(piece) = pieces.next().await {
                 bytes += piece.map_err(engine::on(id, "measuring a volume"))?.len() as u64;
             }
@@ -310,6 +310,7 @@ impl Containers {
         for index in 0..dirs.len() {
             let volume = self.volume(id, index);
             let removed = self
+                .platform
                 .docker
                 .remove_volume(&volume, None::<RemoveVolumeOptions>);
             removed.await.map_err(engine::on(id, "removing a volume"))?;
@@ -331,21 +332,11 @@ impl Containers {
         let on_host = self.layout.host_dirs(id);
         let on_host = on_host.map_err(|error| refused(what, id, error))?;
         for (from, to) in on_host.iter().zip(self.data_dirs(id)) {
-            let copied = private::copy_data(&self.docker, &name, (from, &to), &scratch).await;
+            let copied =
+                private::copy_data(&self.platform.docker, &name, (from, &to), &scratch).await;
             copied.map_err(|why| refused(what, id, why))?;
         }
         Ok(())
-    }
-
-    /// The host directory of a node's data, if the engine is local and this user can read it. That
-    /// avoids a copy through the engine.
-    pub(super) async fn volume_here(&self, id: NodeId) -> Option<PathBuf> {
-        if let Some(disk) = self.disks.0.get(&id).filter(|_| self.has_disk(id)) {
-            return Some(disk.at().to_owned());
-        }
-        let volume = self.docker.inspect_volume(&self.volume(id, 0)).await.ok()?;
-        let path = PathBuf::from(volume.mountpoint);
-        std::fs::read_dir(&path).is_ok().then_some(path)
     }
 }
 

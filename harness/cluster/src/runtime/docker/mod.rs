@@ -27,46 +27,34 @@ mod interceptor;
 mod launcher;
 mod logs;
 mod network;
+mod nodes;
 mod private;
-mod runtime;
+
 mod sidecars;
 mod signals;
 mod subnets;
 mod traffic;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::atomic::AtomicBool;
+use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bollard::Docker;
-use bollard::models::ContainerStateStatusEnum;
 use futures_util::future::join_all;
 use harness_base::starvation::Watched;
-use nemesis_core::agent::counters::ProcessCounters;
-use nemesis_core::agent::disk::{DiskUsage, PointReport, PointRequest, UsageRequest};
-use nemesis_core::agent::{AgentCommand, AgentReply};
-use nemesis_core::{
-    ClockReading, Cluster, ClusterChange, ClusterError, DiskOrder, DiskReport, Listener, NodeId,
-    NodeState, Platform, Ports, Service, Skew, TimeLimits, WireCommand, WireStatus,
-};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::time::{Instant, sleep, timeout};
+use nemesis_core::{NodeId, Platform};
 
 use self::clocks::Clocks;
 use self::engine::Engine;
-use self::image::{Images, PROGRAM};
-use self::launcher::{AgentImage, Launcher};
+use self::image::Images;
 use self::network::Access;
-use self::signals::PausedBy;
-use super::exits::LogStart;
 use super::layout::Layout;
-use super::plan::{self, API_VERSIONS, Disks, KILL_TIMEOUT, Node};
 use super::proxies::ClientProxies;
-use super::{ClusterSpec, Definition, Healed, Runtime, RuntimeError, data, namespaces};
-use super::{changes, disks, lock, patience, refused, startup};
+use super::started::StartedCluster;
+use super::{
+    ClusterSpec, Definition, Healed, Runtime, RuntimeError, data, disks, namespaces, startup,
+};
 use crate::artifacts::{Artifacts, Executable};
 
 pub use compose::{ComposeDriver, CopyOptions};
@@ -121,9 +109,10 @@ pub async fn broker_image(artifacts: &Artifacts) -> Result<String, RuntimeError>
 }
 
 /// A cluster in containers.
-pub struct Containers {
+pub type Containers = StartedCluster<InEngine>;
+
+pub struct InEngine {
     docker: Docker,
-    layout: Layout,
     images: Images,
     /// `harness-<run>`: the network's name, and the prefix of all other names.
     name: String,
@@ -134,16 +123,9 @@ pub struct Containers {
     signalled: Mutex<BTreeSet<NodeId>>,
     /// The current container of each node.
     watched: Mutex<BTreeMap<NodeId, Watched>>,
-    nodes: Vec<Node>,
-    /// Between clients and brokers, in runs with request faults.
-    kafka_proxies: ClientProxies,
-    /// Replace the volumes in runs with disk faults.
-    disks: Disks,
+    agent: Executable,
     /// Present in runs with clock faults.
     clocks: Option<Clocks>,
-    /// The proxies, disks and clocks are no longer used; see [`Runtime::detach`].
-    detached: AtomicBool,
-    agent: Executable,
 }
 
 /// Brings a cluster up; see [`super::up`].
@@ -174,9 +156,8 @@ async fn start(layout: Layout, artifacts: &Artifacts) -> Result<Arc<dyn Runtime>
     let begun = async {
         let subnet = network::create(&docker, &name, labels.clone(), false).await?;
         let access = Access::to(&docker, &name, subnet, indirect).await?;
-        let mut cluster = Containers {
+        let in_engine = InEngine {
             docker: docker.clone(),
-            layout,
             images,
             name,
             labels,
@@ -184,13 +165,10 @@ async fn start(layout: Layout, artifacts: &Artifacts) -> Result<Arc<dyn Runtime>
             access,
             signalled: Mutex::default(),
             watched: Mutex::default(),
-            nodes: Vec::new(),
-            kafka_proxies: ClientProxies::default(),
-            disks: Disks::default(),
-            clocks: None,
-            detached: AtomicBool::new(false),
             agent: artifacts.agent.clone(),
+            clocks: None,
         };
+        let mut cluster = Containers::new(layout, Vec::new(), in_engine);
         cluster.begin(indirect).await?;
         Ok::<_, RuntimeError>(cluster)
     };
@@ -210,14 +188,14 @@ impl Containers {
         data::make_logs(&self.layout.spec.dir)?;
         // Brokers advertise published ports, which are known only once the sidecars run.
         self.nodes = self.sidecars().await?;
-        if self.access == Access::Direct && !network::is_reached(self.nodes[0].ip).await {
+        if self.platform.access == Access::Direct && !network::is_reached(self.nodes[0].ip).await {
             // A firewall drops direct traffic, so go through the engine's proxy.
-            self.access = indirect;
-            heal::remove_containers(&self.docker, &self.layout.spec.run_id).await?;
+            self.platform.access = indirect;
+            heal::remove_containers(&self.platform.docker, &self.layout.spec.run_id).await?;
             self.nodes = self.sidecars().await?;
         }
         let layout = &self.layout;
-        if !self.access.is_direct() && layout.advertises_own_address() {
+        if !self.platform.access.is_direct() && layout.advertises_own_address() {
             return Err(RuntimeError::failed(
                 "starting brokers that advertise their containers' addresses",
                 "this engine's containers can be reached only at published ports; give the target \
@@ -228,12 +206,12 @@ impl Containers {
         self.kafka_proxies = ClientProxies::open(layout, &mut self.nodes).await?;
         let all = Vec::from_iter(layout.ids());
         self.disks
-            .mount(&layout.spec, all.clone(), &self.agent)
+            .mount(&layout.spec, all.clone(), &self.platform.agent)
             .await?;
         if layout.spec.clocks {
             let location = data::make(&layout.spec.dir)?;
             let clocks = Clocks::new(&location, layout.ids().filter(|it| layout.is_broker(*it)));
-            self.clocks = Some(clocks.map_err(RuntimeError::at("setting up clocks"))?);
+            self.platform.clocks = Some(clocks.map_err(RuntimeError::at("setting up clocks"))?);
         }
         // None is cancelled, or the engine could create its container after the cleanup.
         let created = join_all(all.into_iter().map(|node| self.create(node))).await;
@@ -251,263 +229,6 @@ impl Containers {
     }
 
     fn broker(&self, node: NodeId) -> String {
-        format!("{}-{}", self.name, self.host(node))
-    }
-
-    fn known(&self, node: NodeId) -> Result<&Node, ClusterError> {
-        plan::find(&self.nodes, node)
-    }
-}
-
-#[async_trait]
-impl Cluster for Containers {
-    fn nodes(&self) -> Vec<NodeId> {
-        self.layout.brokers()
-    }
-
-    fn services(&self) -> Vec<Service> {
-        self.layout.services()
-    }
-
-    fn address(&self, node: NodeId) -> Result<Ipv4Addr, ClusterError> {
-        self.known(node).map(|node| node.ip)
-    }
-
-    fn ports(&self) -> Ports {
-        self.layout.ports()
-    }
-
-    fn healing_limit(&self) -> Duration {
-        self.layout.healing_limit()
-    }
-
-    fn time_limits(&self) -> TimeLimits {
-        patience::for_nemesis(&self.layout.limits)
-    }
-
-    fn standbys(&self) -> usize {
-        self.layout.standbys()
-    }
-
-    fn outlives_full_disk(&self) -> bool {
-        self.layout.target.is_none()
-    }
-
-    fn watches_exits(&self) -> bool {
-        true
-    }
-
-    async fn is_being_restarted(&self, node: NodeId) -> bool {
-        self.layout.exits.is_being_restarted(self, node).await
-    }
-
-    fn question(&self) -> (Listener, String) {
-        self.layout.spec.program.liveness_request()
-    }
-
-    fn client_addresses(&self) -> Vec<Ipv4Addr> {
-        vec![self.access.client_address(self.subnet)]
-    }
-
-    async fn agent(
-        &self,
-        node: NodeId,
-        request: &AgentCommand,
-    ) -> Result<AgentReply, ClusterError> {
-        self.known(node)?;
-        let program = self.agent.words(PROGRAM);
-        let reply = agent::execute(&self.docker, &self.sidecar(node), &program, request).await;
-        reply.map_err(|why| refused(format!("the agent's `{}`", request.name()), node, why))
-    }
-
-    async fn reach(
-        &self,
-        node: NodeId,
-        listener: Listener,
-        limit: Duration,
-    ) -> Result<Option<Duration>, ClusterError> {
-        let node = self.known(node)?;
-        let to = match listener {
-            Listener::Client => self.kafka_proxies.bypass(node),
-            Listener::Admin => node.admin,
-            other => SocketAddr::from((node.ip, self.ports().of(other))),
-        };
-        let begin = Instant::now();
-        let reaching = async {
-            let mut stream = tokio::net::TcpStream::connect(to).await?;
-            if !self.access.is_direct() {
-                // The engine's proxy accepts every connection, so only a response counts.
-                stream.write_all(API_VERSIONS.as_bytes()).await?;
-                stream.read_u8().await?;
-            }
-            Ok::<_, std::io::Error>(())
-        };
-        let reached = timeout(limit, reaching).await;
-        Ok(matches!(reached, Ok(Ok(()))).then(|| begin.elapsed()))
-    }
-
-    async fn kill(&self, node: NodeId) -> Result<(), ClusterError> {
-        self.known(node)?;
-        self.layout.exits.expect_end(node).await;
-        // A frozen process receives the signal only when it is thawed.
-        let _ = self.docker.unpause_container(&self.broker(node)).await;
-        let killed = signals::send(&self.docker, &self.broker(node), "KILL").await;
-        killed.map_err(engine::on(node, "kill -9 of the broker"))?;
-        let deadline = Instant::now() + KILL_TIMEOUT;
-        while !matches!(self.state(node).await?, NodeState::Stopped { .. }) {
-            if Instant::now() >= deadline {
-                let (what, limit) = ("kill -9 of the broker".to_owned(), KILL_TIMEOUT);
-                return Err(ClusterError::TimedOut { what, node, limit });
-            }
-            sleep(POLL).await;
-        }
-        self.layout.note_end(node);
-        Ok(())
-    }
-
-    async fn stop(&self, node: NodeId, grace: Duration) -> Result<(), ClusterError> {
-        self.known(node)?;
-        self.layout.exits.expect_end(node).await;
-        let seconds = i32::try_from(grace.as_secs().max(1)).unwrap_or(i32::MAX);
-        let stopped = signals::stop(&self.docker, &self.broker(node), seconds).await;
-        self.layout.note_end(node);
-        stopped.map_err(engine::on(node, "stopping the broker"))
-    }
-
-    async fn start(&self, node: NodeId) -> Result<(), ClusterError> {
-        let _start = self.layout.exits.begin_start(node).await;
-        if !matches!(self.state(node).await?, NodeState::Stopped { .. }) {
-            return Ok(());
-        }
-        lock(&self.signalled).remove(&node);
-        self.disks.power_on(self, node).await?;
-        self.layout.restart_delay(node).await;
-        self.init(node).await?;
-        let log = LogStart::of(self.layout.log_file(node));
-        let output = self.start_logged(node, &self.broker(node)).await?;
-        let end = logs::until_exit(self.docker.clone(), self.broker(node), output);
-        self.layout.exits.watch(node, log, end);
-        Ok(())
-    }
-
-    async fn pause(&self, node: NodeId) -> Result<(), ClusterError> {
-        self.known(node)?;
-        let paused = signals::pause(&self.docker, &self.broker(node)).await;
-        if paused.map_err(engine::on(node, "pausing the broker"))? == PausedBy::Signal {
-            lock(&self.signalled).insert(node);
-        }
-        Ok(())
-    }
-
-    async fn resume(&self, node: NodeId) -> Result<(), ClusterError> {
-        if self.state(node).await? != NodeState::Paused {
-            return Ok(());
-        }
-        let resumed = signals::resume(&self.docker, &self.broker(node)).await;
-        resumed.map_err(engine::on(node, "resuming the broker"))?;
-        lock(&self.signalled).remove(&node);
-        Ok(())
-    }
-
-    async fn wire(
-        &self,
-        node: NodeId,
-        order: &WireCommand,
-    ) -> Result<Vec<WireStatus>, ClusterError> {
-        self.kafka_proxies.obey(node, order).await
-    }
-
-    async fn disk(&self, node: NodeId, order: DiskOrder) -> Result<(), ClusterError> {
-        self.disks.apply(self, node, order).await
-    }
-
-    async fn replace_disk(&self, node: NodeId) -> Result<u64, ClusterError> {
-        match self.state(node).await? {
-            NodeState::Stopped { .. } if self.has_disk(node) => self.layout.empty_host_dirs(node),
-            NodeState::Stopped { .. } => self.replace_volumes(node).await,
-            _ => Err(refused("replacing the disk", node, "its broker is running")),
-        }
-    }
-
-    async fn disk_points(
-        &self,
-        node: NodeId,
-        request: &PointRequest,
-    ) -> Result<PointReport, ClusterError> {
-        self.disks.points(node, request).await
-    }
-
-    async fn disk_usage(
-        &self,
-        node: NodeId,
-        request: UsageRequest,
-    ) -> Result<Option<DiskUsage>, ClusterError> {
-        self.disks.usage(node, request).await
-    }
-
-    async fn disk_report(&self, node: NodeId) -> Result<Option<DiskReport>, ClusterError> {
-        self.disks.report(node).await
-    }
-
-    async fn set_clock(&self, node: NodeId, skew: Skew) -> Result<(), ClusterError> {
-        self.known(node)?;
-        let set = match &self.clocks {
-            Some(clocks) => clocks.set(node, skew).map_err(|error| error.to_string()),
-            None => Err("this run was started without support for clock faults".to_owned()),
-        };
-        set.map_err(|why| clocks::refused(node, why))
-    }
-
-    async fn read_clock(&self, node: NodeId) -> Result<ClockReading, ClusterError> {
-        let ids = self.nodes().into_iter().map(|node| node.0 as i32);
-        let connector = self.layout.spec.connector.as_deref();
-        let address = self.direct_address(node)?;
-        clocks::read_in_run(address, connector, &self.layout.limits, ids.collect(), node).await
-    }
-
-    async fn change(&self, change: ClusterChange) -> Result<(), ClusterError> {
-        changes::change(self, change).await
-    }
-
-    async fn process_counters(
-        &self,
-        node: NodeId,
-        port: u16,
-    ) -> Result<Option<ProcessCounters>, ClusterError> {
-        let launcher = Launcher {
-            docker: self.docker.clone(),
-            image: AgentImage::new(self.images.agent.clone(), &self.agent),
-            labels: self.labels.clone(),
-        };
-        let counters = launcher.counters(&self.broker(node), port).await;
-        let counters = counters.map_err(|why| refused("reading counters", node, why))?;
-        Ok(Some(counters))
-    }
-
-    async fn running_release(&self, node: NodeId) -> Result<Option<String>, ClusterError> {
-        let name = self.broker(node);
-        let inspect = || self.docker.inspect_container(&name, None);
-        let found = engine::retry_unparsable(inspect).await;
-        let image = found
-            .map_err(engine::on(node, "reading the release"))?
-            .image;
-        let launch = self.launch(node)?;
-        Ok(Some(changes::release_of(image.as_deref(), &launch)))
-    }
-
-    async fn state(&self, node: NodeId) -> Result<NodeState, ClusterError> {
-        self.known(node)?;
-        let state = engine::state(&self.docker, &self.broker(node)).await;
-        let state = state.map_err(engine::on(node, "reading the broker's state"))?;
-        Ok(match state.status {
-            Some(ContainerStateStatusEnum::RUNNING) if lock(&self.signalled).contains(&node) => {
-                NodeState::Paused
-            }
-            Some(ContainerStateStatusEnum::RUNNING) => NodeState::Running,
-            Some(ContainerStateStatusEnum::PAUSED) => NodeState::Paused,
-            _ => NodeState::Stopped {
-                code: state.exit_code.and_then(|code| i32::try_from(code).ok()),
-            },
-        })
+        format!("{}-{}", self.platform.name, self.host(node))
     }
 }

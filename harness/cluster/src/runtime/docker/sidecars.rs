@@ -25,10 +25,10 @@ const RELAYED_FROM: u16 = 10_000;
 impl Containers {
     /// Starts a sidecar for each node, and the relay if one is needed.
     pub(super) async fn sidecars(&self) -> Result<Vec<Node>, RuntimeError> {
-        let each = self.layout.nodes_in(self.subnet).into_iter();
+        let each = self.layout.nodes_in(self.platform.subnet).into_iter();
         let each = each.map(|node| self.start_sidecar(node));
         let mut nodes = try_join_all(each).await?;
-        if self.access == Access::Relayed {
+        if self.platform.access == Access::Relayed {
             let is_broker = |it: &&Node| self.layout.is_broker(it.id);
             let brokers = nodes.iter().filter(is_broker).count();
             self.start_relay(&mut nodes[..brokers]).await?;
@@ -39,12 +39,12 @@ impl Containers {
     /// Describes each sidecar, and the relay, unless it is running.
     pub(super) async fn failed_sidecars(&self) -> Vec<String> {
         let mut names = Vec::from_iter(self.layout.ids().map(|node| self.sidecar(node)));
-        if self.access == Access::Relayed {
+        if self.platform.access == Access::Relayed {
             names.push(self.agent_container(RELAY));
         }
         let mut failures = Vec::new();
         for name in names {
-            let what = match engine::state(&self.docker, &name).await {
+            let what = match engine::state(&self.platform.docker, &name).await {
                 Ok(state) if state.paused == Some(true) => "is frozen".to_owned(),
                 Ok(state) if state.running == Some(true) => continue,
                 Ok(_) => "has exited".to_owned(),
@@ -56,11 +56,12 @@ impl Containers {
     }
 
     fn agent_container(&self, host: &str) -> String {
-        format!("{}-{host}{}", self.name, network::SIDECAR_SUFFIX)
+        format!("{}-{host}{}", self.platform.name, network::SIDECAR_SUFFIX)
     }
 
     async fn start_sidecar(&self, mut node: Node) -> Result<Node, RuntimeError> {
-        let is_published = self.access == Access::Published && self.layout.is_broker(node.id);
+        let is_published =
+            self.platform.access == Access::Published && self.layout.is_broker(node.id);
         let mut ports = vec![node.client.port(), node.admin.port()];
         ports.retain(|_| is_published);
         let (host, command) = (self.host(node.id), vec!["hold".to_owned()]);
@@ -78,7 +79,7 @@ impl Containers {
         let mut command = vec!["relay".to_owned(), format!("--first-port={RELAYED_FROM}")];
         command.extend(behind.iter().map(|to| format!("--to={to}")));
         let ports: Vec<u16> = (RELAYED_FROM..).take(behind.len()).collect();
-        let ip = self.access.client_address(self.subnet);
+        let ip = self.platform.access.client_address(self.platform.subnet);
         let published = self.start_agent(RELAY, ip, command, &ports).await?;
         for (address, published) in behind.into_iter().zip(published) {
             *address = published;
@@ -108,26 +109,26 @@ impl Containers {
         let keys: Vec<String> = ports.iter().map(|port| format!("{port}/tcp")).collect();
         let bindings = keys.iter().map(|key| (key.clone(), Some(any_port())));
         let body = ContainerCreateBody {
-            image: Some(self.images.agent.clone()),
-            entrypoint: Some(self.agent.words(PROGRAM)),
+            image: Some(self.platform.images.agent.clone()),
+            entrypoint: Some(self.platform.agent.words(PROGRAM)),
             cmd: Some(command),
             user: Some(ROOT.to_owned()),
             hostname: Some(host.to_owned()),
-            labels: Some(self.labels.clone()),
+            labels: Some(self.platform.labels.clone()),
             exposed_ports: Some(Vec::from_iter(BTreeSet::from_iter(keys.clone()))),
             host_config: Some(HostConfig {
-                network_mode: Some(self.name.clone()),
+                network_mode: Some(self.platform.name.clone()),
                 cap_drop: Some(vec!["ALL".to_owned()]),
                 cap_add: Some(vec!["NET_ADMIN".to_owned()]),
                 port_bindings: Some(bindings.collect()),
                 ..HostConfig::default()
             }),
             networking_config: Some(NetworkingConfig {
-                endpoints_config: Some(HashMap::from([(self.name.clone(), endpoint)])),
+                endpoints_config: Some(HashMap::from([(self.platform.name.clone(), endpoint)])),
             }),
             ..ContainerCreateBody::default()
         };
-        let docker = &self.docker;
+        let docker = &self.platform.docker;
         let options = CreateContainerOptionsBuilder::default().name(&name).build();
         let created = docker.create_container(Some(options), body).await;
         created.map_err(refused)?;

@@ -1,0 +1,114 @@
+//! What containers and processes do differently. Each `NodeId` here is one of the cluster's.
+
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use nemesis_core::agent::counters::ProcessCounters;
+use nemesis_core::agent::{AgentCommand, AgentReply};
+use nemesis_core::{ClockReading, ClusterError, Listener, NodeId, NodeState, Skew};
+
+use super::plan::Node;
+use super::{RuntimeError, RuntimeKind, refused};
+use crate::target_file::Task;
+
+const NO_CLOCKS: &str = "only containers have clocks of their own";
+
+/// [`Host::signal`] returns when it has had its effect.
+#[derive(Clone, Copy)]
+pub enum NodeSignal {
+    Kill,
+    /// SIGTERM, and SIGKILL after this time.
+    Terminate(Duration),
+    Pause,
+    Resume,
+}
+
+/// Starts, signals and enters the nodes of a [`StartedCluster`](super::started::StartedCluster).
+#[async_trait]
+pub trait Host: Send + Sync {
+    const KIND: RuntimeKind;
+
+    /// Starts a stopped node on its data, and watches for its exit.
+    async fn start_process(&self, node: NodeId) -> Result<(), ClusterError>;
+
+    async fn signal(&self, node: NodeId, signal: NodeSignal) -> Result<(), ClusterError>;
+
+    async fn process_state(&self, node: NodeId) -> Result<NodeState, ClusterError>;
+
+    /// Whether a start would be the second one.
+    async fn has_process(&self, node: NodeId) -> Result<bool, ClusterError> {
+        Ok(!matches!(
+            self.process_state(node).await?,
+            NodeState::Stopped { .. }
+        ))
+    }
+
+    /// Makes a stopped node's next start follow its current description.
+    async fn recreate(&self, _node: NodeId) -> Result<(), ClusterError> {
+        Ok(())
+    }
+
+    /// See [`nemesis_core::Cluster::agent`].
+    async fn run_agent(
+        &self,
+        node: NodeId,
+        command: &AgentCommand,
+    ) -> Result<AgentReply, ClusterError>;
+
+    /// Runs a command of the target file in a node's network, with its files and environment.
+    /// Returns its exit code, which is 0 if there is no such command, or `None` after `limit`.
+    async fn run_task(
+        &self,
+        node: NodeId,
+        task: Task,
+        limit: Duration,
+    ) -> Result<Option<i64>, ClusterError>;
+
+    /// Describes each agent that is dead or frozen.
+    async fn failed_agents(&self) -> Vec<String>;
+
+    async fn counters(&self, node: NodeId, port: u16) -> Result<ProcessCounters, ClusterError>;
+
+    /// See [`nemesis_core::Cluster::running_release`].
+    async fn release(&self, node: NodeId) -> Result<Option<String>, ClusterError>;
+
+    /// See [`nemesis_core::Cluster::set_clock`].
+    async fn skew_clock(&self, node: NodeId, _skew: Skew) -> Result<(), ClusterError> {
+        Err(refused("a clock fault", node, NO_CLOCKS))
+    }
+
+    /// See [`nemesis_core::Cluster::read_clock`].
+    async fn query_clock(&self, node: NodeId) -> Result<ClockReading, ClusterError> {
+        Err(refused("a clock fault", node, NO_CLOCKS))
+    }
+
+    /// As the brokers see it.
+    fn address_of_clients(&self) -> Ipv4Addr;
+
+    /// See [`nemesis_core::Cluster::reach`].
+    async fn connect(&self, node: &Node, listener: Listener, limit: Duration) -> Option<Duration>;
+
+    /// Empties the data of a stopped node that has no fault-injecting disk, and returns its size.
+    async fn replace_data(&self, node: NodeId) -> Result<u64, ClusterError>;
+
+    /// See [`super::Runtime::copy_data`].
+    async fn copy_out(&self, node: NodeId, to: &Path) -> Result<(), ClusterError>;
+
+    /// A node's data, if that is readable here, but on another mount than the run's folder.
+    async fn volume_here(&self, _node: NodeId) -> Option<PathBuf> {
+        None
+    }
+
+    /// See [`super::Runtime::detach`].
+    async fn prepare_to_keep(&self) -> Result<(), RuntimeError> {
+        Ok(())
+    }
+
+    /// See [`super::Runtime::keep`].
+    fn mark_as_kept(&self) -> Result<(), RuntimeError>;
+
+    /// Ends all nodes, and removes their network.
+    async fn remove_nodes(&self) -> Result<(), RuntimeError>;
+}
