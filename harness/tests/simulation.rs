@@ -31,6 +31,8 @@ mod endings;
 mod excuses;
 #[path = "simulation/faults.rs"]
 mod faults;
+#[path = "simulation/figures.rs"]
+mod figures;
 #[path = "simulation/flags.rs"]
 mod flags;
 #[path = "simulation/incidents.rs"]

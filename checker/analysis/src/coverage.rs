@@ -13,20 +13,18 @@ use checker_history::{Acks, Detail, FaultStage, Function, History, Op, Outcome, 
 use serde_json::{Value as Json, json};
 
 use crate::anomalies;
-use crate::evidence::faults::Faults;
 use crate::evidence::retention::Retention;
 use crate::evidence::timeouts;
 use crate::facts::{Dialect, Facts, Message};
 use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::need::Need;
-use crate::run::Evidence;
 
 /// The extra entry, besides anomaly names, for a run with one replica.
 pub const REPLICATION: &str = "replication";
 
 impl Need {
-    fn is_met(self, facts: &Facts, evidence: &Evidence) -> bool {
+    fn is_met(self, facts: &Facts) -> bool {
         let history = facts.history;
         let any_message = |is: fn(&Message) -> bool| {
             let mut messages = facts.keys.iter().flat_map(|key| &key.messages);
@@ -47,7 +45,7 @@ impl Need {
             Need::ListOffsets => !history.samples.is_empty(),
             Need::Leaders => !history.is_leaderless(),
             Need::KnownLeader => {
-                let mut keys = evidence.watermarks.iter();
+                let mut keys = facts.timeline.watermarks.iter();
                 keys.any(|(_, key)| key.highest_term.is_some())
             }
             Need::LeaderEpochs => samples.any(|sample| sample.epoch.is_some()),
@@ -66,13 +64,18 @@ impl Need {
             Need::TransactionTimeout => timeouts::transaction_timeout(history).is_some(),
             Need::UnansweredRequests => any_detail(|it| it.other.contains_key(UNANSWERED)),
             Need::SearchesByTime => any_detail(|it| it.other.contains_key(BY_TIME)),
-            Need::SteadyClocks => Faults::of(history).of_clocks(0, u32::MAX).next().is_none(),
+            Need::SteadyClocks => facts
+                .timeline
+                .disturbances
+                .of_clocks(0, u32::MAX)
+                .next()
+                .is_none(),
             Need::ProducerEpochs => any_detail(|detail| detail.producer.is_some()),
             Need::SequenceNumbers => has_own_producers(history),
             Need::Commits => {
                 let mut ops = history.group_offsets.iter().map(|one| history.op(one.op));
                 ops.any(|op| op.outcome == Outcome::Ok || op.function == Function::FetchOffsets)
-                    || Need::OffsetsInTransactions.is_met(facts, evidence)
+                    || Need::OffsetsInTransactions.is_met(facts)
             }
             Need::RecordKeys => history.has_record_keys(),
             Need::Tombstones => {
@@ -86,7 +89,7 @@ impl Need {
             Need::RecoveryCheck => history.observed(RECOVERED).next().is_some(),
             // A full read also shows that its partitions exist.
             Need::RecoveryCheckOrFullRead => {
-                !history.drains.is_empty() || Need::RecoveryCheck.is_met(facts, evidence)
+                !history.drains.is_empty() || Need::RecoveryCheck.is_met(facts)
             }
             Need::BrokerProcesses => {
                 let full_reads = history.config.get("passes").and_then(|it| it.as_u64());
@@ -121,11 +124,7 @@ fn limits_deletion(facts: &Facts) -> bool {
 }
 
 /// The checks that could not have failed, each with the reason.
-pub fn not_checked(
-    facts: &Facts,
-    evidence: &Evidence,
-    findings: &Findings,
-) -> BTreeMap<String, String> {
+pub fn not_checked(facts: &Facts, findings: &Findings) -> BTreeMap<String, String> {
     let mut met: BTreeMap<Need, bool> = BTreeMap::new();
     let mut reasons = BTreeMap::new();
     let excerpt = facts.history.excerpt_for().and_then(Kind::named);
@@ -145,7 +144,7 @@ pub fn not_checked(
         } else {
             let unmet = logs.needs.iter().find(|&&need| {
                 let entry = met.entry(need);
-                !*entry.or_insert_with(|| need.is_met(facts, evidence))
+                !*entry.or_insert_with(|| need.is_met(facts))
             });
             unmet.map(|need| need.lacking())
         };

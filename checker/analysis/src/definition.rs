@@ -11,16 +11,16 @@ use crate::evidence::group_offsets::GroupOffsets;
 use crate::evidence::jumps::{Jump, Jumps};
 use crate::evidence::reach::Reached;
 use crate::evidence::reported_watermarks::ReportedWatermarks;
-use crate::evidence::watermarks::Watermarks;
 use crate::excuses::rebalances::RebalanceReasons;
 use crate::excuses::{Excuses, Reason};
 use crate::facts::Facts;
+use crate::findings::Findings;
 use crate::findings::losses::ProvenLosses;
-use crate::findings::{Finding, Findings};
 use crate::list_facts::Lists;
-use crate::lookup::{Claim, Lookup};
+use crate::lookup::{Claim, Listed, Lookup};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, Rule, rule};
+use crate::timeline::watermarks::Watermarks;
 
 /// The definition of an anomaly.
 #[derive(Clone, Copy, Debug)]
@@ -82,7 +82,7 @@ impl Anomaly {
 pub type Hint = fn(&History, &[&Map<String, Json>]) -> Option<String>;
 
 /// Verifies a finding's claims against the raw history ([`crate::recheck`]).
-pub(crate) type Recheck = fn(&Lookup, &Finding) -> Claim;
+pub(crate) type Recheck = fn(&Lookup, &Listed) -> Claim;
 
 /// An anomaly in logs.
 #[derive(Clone, Copy, Debug)]

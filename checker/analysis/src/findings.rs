@@ -2,35 +2,22 @@
 //! details are kept for a bounded number.
 
 mod deferred;
+mod finding;
 mod jumps;
 pub(crate) mod losses;
 
 use std::collections::BTreeMap;
 
-use checker_history::{History, KeyId, OpId, Value};
-use serde_json::{Map, Value as Json};
+use checker_history::{History, KeyId};
 
 pub(crate) use crate::excuses::About;
 use crate::excuses::{Excuse, Lack, Ruling};
 use crate::kind::Kind;
 use deferred::Deferred;
-
-/// The detail of an allowed finding that describes its ruling.
-pub const REASON: &str = "reason";
+pub use finding::{Details, End, Finding, Isolation, REASON, Role};
 
 /// How many reasons of one excuse, for one type, are kept to be rechecked.
 const REASONS_KEPT: usize = 64;
-
-/// One occurrence of an anomaly.
-#[derive(Clone, Debug)]
-pub struct Finding {
-    /// Its detail fields, as `verdict.json` has them.
-    pub details: Map<String, Json>,
-    /// The key that it concerns, if any.
-    pub key: Option<KeyId>,
-    /// The value that it concerns, if any.
-    pub value: Option<Value>,
-}
 
 /// Decides which findings are allowed. Profiles implement this.
 pub trait Judge: Sync {
@@ -260,7 +247,7 @@ impl<'j> Findings<'j> {
             let found = self.allowed.get_mut(&kind);
             let finding = found.and_then(|found| found.listed.get_mut(place));
             if let Some((finding, reason)) = finding.zip(ruling.describe(history, key)) {
-                (finding.details).insert(REASON.to_owned(), serde_json::json!(reason));
+                finding.reason = Some(reason);
             }
         }
     }
@@ -315,70 +302,3 @@ impl<'j> Findings<'j> {
         total(&self.forbidden) + total(&self.allowed)
     }
 }
-
-/// Builds a finding's details in the history's own terms.
-pub struct Details<'h> {
-    history: &'h History,
-    finding: Finding,
-}
-
-impl<'h> Details<'h> {
-    /// Creates an empty builder.
-    pub fn new(history: &'h History) -> Details<'h> {
-        let finding = Finding {
-            details: Map::new(),
-            key: None,
-            value: None,
-        };
-        Details { history, finding }
-    }
-
-    /// `key`: the key's name.
-    pub fn key(mut self, key: KeyId) -> Self {
-        self.finding.key = Some(key);
-        let name = self.history.keys().name(key).to_owned();
-        self.json("key", name)
-    }
-
-    /// `value`: the message.
-    pub fn value(mut self, value: Value) -> Self {
-        self.finding.value = Some(value);
-        let value = self.history.values().json(value);
-        self.json("value", value)
-    }
-
-    /// A list of messages.
-    pub fn values(self, name: &str, values: impl IntoIterator<Item = Value>) -> Self {
-        let table = self.history.values();
-        let values: Vec<_> = values.into_iter().map(|value| table.json(value)).collect();
-        self.json(name, values)
-    }
-
-    /// An operation, by the index of its completion; null where there is none.
-    pub fn op(self, name: &str, op: Option<OpId>) -> Self {
-        let index = op.map(|op| self.history.op(op).index);
-        self.json(name, index)
-    }
-
-    /// Operations, by the index of their completions.
-    pub fn ops(self, name: &str, ops: &[OpId]) -> Self {
-        let indices: Vec<_> = ops.iter().map(|&op| self.history.op(op).index).collect();
-        self.json(name, indices)
-    }
-
-    /// Any other field.
-    pub fn json(mut self, name: &str, value: impl Into<Json>) -> Self {
-        self.finding.details.insert(name.to_owned(), value.into());
-        self
-    }
-
-    /// The finding.
-    pub fn finish(self) -> Finding {
-        self.finding
-    }
-}
-
-/// Fields of a detail that hold indexes of operations.
-pub(crate) const OPERATIONS: [&str; 8] = [
-    "op", "ops", "txns", "writer", "reader", "max-read", "cycle", "readers",
-];

@@ -2,8 +2,9 @@
 //!
 //! A history passes through these stages once, and each imports only those before it:
 //!
-//! 1. [`facts`]: what clients sent and read, and the log of each partition.
-//! 2. `evidence`: what several analyses need besides, such as faults, elections and full reads.
+//! 1. [`timeline`] and [`facts`]: the faults and the leaders, what clients sent and read, and the
+//!    log of each partition.
+//! 2. `evidence`: what several analyses need besides, such as full reads and groups' offsets.
 //! 3. [`excuses`]: the reasons for which Kafka's rules allow what an analysis may see.
 //! 4. `findings`: what the analyses have seen, each with its ruling. A [`profile`] says which
 //!    excuses count.
@@ -42,22 +43,22 @@ pub mod promise;
 pub mod realtime_lag;
 pub mod recheck;
 mod run;
+pub mod timeline;
 pub mod wording;
 
 pub use anomalies::final_end;
 pub use cycles::read_skew;
 pub use evidence::full_reads::{FullRead, FullReads};
-pub use evidence::leaders::{Term, leader_terms};
 pub use evidence::reported_watermarks::ReportedWatermarks;
 pub use evidence::retention;
 pub use evidence::settings::acknowledges_one_copy;
 pub use evidence::timeouts::limit_of_check;
-pub use evidence::watermarks::{KeyResponses, ListOffsetsResponse, Watermarks};
 pub use excuses::About;
 pub use findings::losses::ProvenLosses;
-pub use findings::{Case, Details, Finding, Findings, Found, Judge, REASON};
+pub use findings::{Case, Details, End, Finding, Findings, Found, Isolation, Judge, REASON, Role};
 pub use kind::Kind;
 pub use run::{Evidence, run};
+pub use timeline::watermarks::{KeyResponses, ListOffsetsResponse, Watermarks};
 
 #[cfg(test)]
 mod testing;

@@ -14,12 +14,12 @@ use checker_history::{Acks, History};
 
 use crate::definition::Tag;
 use crate::evidence::timeouts::stated_recovery_limit;
-use crate::evidence::watermarks::Watermarks;
-use crate::excuses::replication::Timeline;
+use crate::excuses::replication::Risks;
 use crate::facts::{Dialect, Facts};
 use crate::kind::Kind;
 use crate::models;
 use crate::promise::{ProfileId, source};
+use crate::timeline::Timeline;
 
 pub use crate::evidence::settings::elects_uncleanly;
 pub use crate::promise::Allowed;
@@ -210,6 +210,8 @@ pub struct AppliedProfile {
     before_kip_890: bool,
     always_forbidden: Vec<Kind>,
     /// For the profiles that allow losses. Without it, any election or crash may be yet to be seen.
+    risks: Option<Arc<Risks>>,
+    /// The timeline from which `risks` come. The facts of the same history share it.
     timeline: Option<Arc<Timeline>>,
     compacts: bool,
 }
@@ -260,26 +262,28 @@ impl AppliedProfile {
             strict_reads: options.strict_reads,
             before_kip_890: before_kip_890(history),
             always_forbidden,
+            risks: None,
             timeline: None,
             compacts: history.compacts() && !history.has_record_keys(),
         };
         Ok(match profile.id {
             ProfileId::Safe | ProfileId::Txn | ProfileId::Jepsen => applied,
-            _ => applied.with_timeline(history, options),
+            _ => applied.with_risks(history, options),
         })
     }
 
-    /// Collects the faults and elections, so that `profile` can be changed to any other.
-    pub(crate) fn with_timeline(mut self, history: &History, options: &Options) -> AppliedProfile {
-        self.timeline.get_or_insert_with(|| {
-            let limit = stated_recovery_limit(history, options);
-            Arc::new(Timeline::of(history, &Watermarks::collect(history), limit))
-        });
+    /// These profiles allow losses only where the run's faults and elections explain them.
+    fn with_risks(mut self, history: &History, options: &Options) -> AppliedProfile {
+        let timeline = Arc::new(Timeline::of(history));
+        let limit = stated_recovery_limit(history, options);
+        self.risks = Some(Arc::new(Risks::of(history, &timeline, limit)));
+        self.timeline = Some(timeline);
         self
     }
 
     /// Adapts the profile to a run in progress, where a leader change may be observed only later.
     pub fn while_it_runs(mut self) -> AppliedProfile {
+        self.risks = None;
         self.timeline = None;
         self
     }
@@ -343,7 +347,9 @@ impl<'h> Facts<'h> {
     /// Derives the facts for a profile: in its dialect, and with its `acks` if the history has
     /// none.
     pub fn judged_by(history: &'h History, applied: &AppliedProfile) -> Facts<'h> {
-        let mut facts = Facts::derive(history, Dialect::of(applied));
+        let timeline = applied.timeline.clone();
+        let timeline = timeline.unwrap_or_else(|| Arc::new(Timeline::of(history)));
+        let mut facts = Facts::with_timeline(history, Dialect::of(applied), timeline);
         facts.acks = applied.acks;
         facts.excuses_aborts = applied.excuses_aborts();
         facts

@@ -12,7 +12,7 @@ use serde_json::Value as Json;
 use crate::definition::{Anomaly, Recheck};
 use crate::excuses::{Ruling, confirm};
 use crate::findings::Findings;
-use crate::lookup::Lookup;
+use crate::lookup::{Listed, Lookup};
 
 /// Rechecks every listed finding of a Kafka history, and the reasons for excused ones.
 ///
@@ -49,17 +49,24 @@ fn all(
     findings: &Findings,
     recheck_of: fn(&Anomaly) -> Option<Recheck>,
 ) -> Result<(), CheckError> {
-    let raw = Lookup::new(history, findings);
+    let mut listed = Vec::new();
     for (kind, found) in findings.forbidden().chain(findings.allowed()) {
+        listed.extend(
+            found
+                .listed
+                .iter()
+                .map(|finding| (kind, Listed::from(finding))),
+        );
+    }
+    let raw = Lookup::new(history, listed.iter().map(|(_, finding)| finding));
+    for (kind, finding) in listed {
         let recheck = recheck_of(kind.definition());
         let recheck = recheck.unwrap_or(|_, _| Err("its type can be looked up"));
-        for finding in &found.listed {
-            recheck(&raw, finding).map_err(|claim| CheckError::Witness {
-                anomaly: kind.name(),
-                claim,
-                detail: Json::Object(finding.details.clone()).to_string(),
-            })?;
-        }
+        recheck(&raw, &finding).map_err(|claim| CheckError::Witness {
+            anomaly: kind.name(),
+            claim,
+            detail: Json::Object(finding.details).to_string(),
+        })?;
     }
     Ok(())
 }

@@ -22,7 +22,6 @@ use crate::evidence::full_reads::FullReads;
 use crate::evidence::reach;
 use crate::evidence::reported_watermarks::ReportedWatermarks;
 use crate::evidence::timeouts::stated_recovery_limit;
-use crate::evidence::watermarks::Watermarks;
 use crate::excuses::{Excuses, Lack, Ruling};
 use crate::facts::{Dialect, Facts};
 use crate::findings::losses::ProvenLosses;
@@ -33,8 +32,6 @@ use crate::realtime_lag::RealtimeLag;
 /// The evidence besides the facts, collected once.
 #[derive(Debug)]
 pub struct Evidence {
-    /// The ListOffsets responses.
-    pub watermarks: Watermarks,
     /// The full reads.
     pub passes: FullReads,
     /// Messages whose loss is proven.
@@ -54,7 +51,7 @@ impl Evidence {
         if !message.acknowledged() && !message.read() {
             return self.claims.ruling(key, number);
         }
-        let excuses = Excuses::new(facts, &self.watermarks, self.accounts.recovery_limit);
+        let excuses = Excuses::new(facts, self.accounts.recovery_limit);
         let mut removal = excuses.final_removal(key, &self.passes);
         accounts::ruling(facts, &self.claims, key, number, || {
             removal.of(number)?.dismissal
@@ -73,16 +70,12 @@ impl Evidence {
 
 /// Runs every analysis of the dialect.
 pub fn run<'j>(facts: &Facts, judge: &'j dyn Judge, options: &Options) -> (Findings<'j>, Evidence) {
-    let watermarks = Watermarks::collect(facts.history);
-    let excuses = Excuses::new(
-        facts,
-        &watermarks,
-        stated_recovery_limit(facts.history, options),
-    );
+    let watermarks = &facts.timeline.watermarks;
+    let excuses = Excuses::new(facts, stated_recovery_limit(facts.history, options));
     let context = &Context {
         facts,
-        watermarks: &watermarks,
-        ends: &ReportedWatermarks::new(facts, &watermarks),
+        watermarks,
+        ends: &ReportedWatermarks::new(facts, watermarks),
         excuses: &excuses,
         options,
         jumps: OnceLock::new(),
@@ -110,7 +103,6 @@ pub fn run<'j>(facts: &Facts, judge: &'j dyn Judge, options: &Options) -> (Findi
     let accounts = accounts
         .unwrap_or_else(|| Accounts::of(&excuses, facts, &full_reads, &losses, &mut findings));
     let evidence = Evidence {
-        watermarks,
         passes: full_reads,
         claims: losses,
         worst_lag,

@@ -4,7 +4,7 @@
 use checker_base::text::{clip, duration, in_words, message_value, moment};
 use serde_json::{Map, Value as Json};
 
-use crate::findings::OPERATIONS;
+use crate::findings::Role;
 
 /// The operations that a witness names, in the order of the fields.
 pub fn points_at(witness: &Json) -> Vec<i64> {
@@ -23,8 +23,8 @@ pub fn points_at(witness: &Json) -> Vec<i64> {
         }
     }
     let mut all = Vec::new();
-    for name in OPERATIONS {
-        if let Some(json) = witness.get(name) {
+    for role in Role::ALL {
+        if let Some(json) = witness.get(role.name()) {
             numbers(json, &mut all);
         }
     }

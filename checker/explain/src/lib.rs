@@ -26,14 +26,14 @@ use checker_analysis::definition::Picture;
 use checker_analysis::facts::{Dialect, Facts};
 use checker_analysis::list_append::Demand;
 use checker_analysis::profile::AppliedProfile;
-use checker_analysis::{Details, Finding, Findings, Kind, REASON, anomalies};
+use checker_analysis::{Details, Finding, Findings, Kind, anomalies};
 use checker_base::text::moment;
 use checker_base::{CheckError, Model, Options, suggest};
 use checker_draw::Scene;
 use checker_history::{History, Moment};
 use checker_verdict::hints::hint;
-use checker_verdict::{Evidence, Reason, Story};
-use serde::{Deserialize as _, Serialize};
+use checker_verdict::{Evidence, Story};
+use serde::Serialize;
 use serde_json::Value as Json;
 
 use operations::Operations;
@@ -245,7 +245,7 @@ impl Inputs<'_, '_> {
         profile: String,
         clause: String,
     ) -> Explanation {
-        let detail = Json::Object(picked.finding.details.clone());
+        let detail = Json::Object(picked.finding.details());
         let named = shrink::named(self.history, &detail, &self.witness);
         let operations = Operations::new(self.history, &named);
         let is_cycle = detail.get("cycle").is_some();
@@ -275,13 +275,12 @@ impl Inputs<'_, '_> {
             None if is_cycle => steps::contradiction(name.kind, &detail),
             None => anomalies::sentence(name.kind.name(), &detail),
         };
-        let reason = picked.finding.details.get(REASON);
-        let reason = reason.and_then(|it| Reason::deserialize(it).ok());
+        let reason = picked.finding.reason.clone();
         steps.extend(reason.map(|reason| Step {
             says: reason.says,
             operations: reason.operations,
         }));
-        let hint = hint(self.history, name.kind, &[&picked.finding.details]);
+        let hint = hint(self.history, name.kind, &[&picked.finding.details()]);
         steps.extend(hint.map(|says| Step {
             says,
             operations: Vec::new(),
@@ -313,7 +312,7 @@ impl Inputs<'_, '_> {
             Some(Picture::Answers) => epochs::picture(history, kind, detail),
             Some(Picture::Topic) => Some(topics::picture(history, kind, detail)),
             Some(Picture::Recovery) => observed::picture(history, kind, detail)
-                .or_else(|| recovery::picture(history, kind, detail)),
+                .or_else(|| recovery::picture(self.facts?, kind, detail)),
             Some(Picture::Offsets) if kind == Kind::WronglyFenced => {
                 fencing::picture(history, kind, detail)
             }
@@ -332,7 +331,13 @@ fn detail_of(
     key: checker_history::KeyId,
     value: checker_history::Value,
 ) -> Json {
-    Json::Object(Details::new(history).key(key).value(value).finish().details)
+    Json::Object(
+        Details::new(history)
+            .key(key)
+            .value(value)
+            .finish()
+            .details(),
+    )
 }
 
 #[cfg(test)]

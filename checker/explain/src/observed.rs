@@ -2,11 +2,11 @@
 //! faults that preceded it.
 
 use checker_analysis::Kind;
+use checker_analysis::timeline::fault_label;
 use checker_base::text::{clip, moment, visible};
 use checker_draw::{Ink, Scene};
 use checker_history::application::{END_OF_OUTPUT, LISTING, destination_in};
 use checker_history::{FaultStage, History, Moment, Op};
-use checker_verdict::fault_label;
 use serde_json::Value as Json;
 
 use crate::table::{Cell, Column, Row, Table};

@@ -1,10 +1,11 @@
 //! Draws a failed recovery: faults and send attempts over time, and the recovery limit.
 
 use checker_analysis::Kind;
+use checker_analysis::facts::Facts;
+use checker_analysis::timeline::{Fault, fault_label};
 use checker_base::text::{clip, duration, in_words, moment};
 use checker_draw::{Anchor, Dash, Fill, Frame, Ink, Scene, Shape, TextStyle, font};
 use checker_history::{History, Op, RunKind};
-use checker_verdict::{fault_label, timeline};
 use serde_json::Value as Json;
 
 use crate::cells::outcome_ink;
@@ -28,7 +29,8 @@ struct Bar {
 }
 
 /// Draws the last faults, and the attempts after them to write to a key or with a transactional id.
-pub fn picture(history: &History, kind: Kind, detail: &Json) -> Option<Scene> {
+pub fn picture(facts: &Facts, kind: Kind, detail: &Json) -> Option<Scene> {
+    let history = facts.history;
     let transactional_id = detail.get("transactional-id").and_then(Json::as_str);
     let name = match transactional_id {
         Some(id) => id.to_owned(),
@@ -39,7 +41,7 @@ pub fn picture(history: &History, kind: Kind, detail: &Json) -> Option<Scene> {
     let (first, limit, waited) = (field("first-attempt")?, field("limit")?, field("waited")?);
     let until = first.saturating_add(waited);
     let deadline = first.saturating_add(limit);
-    let mut bars = faults(history);
+    let mut bars = last(&facts.timeline.faults);
     let sends = |op: &&Op| {
         if transactional_id.is_some() {
             let id = history
@@ -90,19 +92,18 @@ pub fn picture(history: &History, kind: Kind, detail: &Json) -> Option<Scene> {
 }
 
 /// The last faults, each from its request to its verified healing.
-fn faults(history: &History) -> Vec<Bar> {
-    let all = timeline(history).into_iter().filter_map(|fault| {
-        let (from, window) = (fault.window.asked?, fault.window);
+fn last(faults: &[Fault]) -> Vec<Bar> {
+    let bar = |fault: &Fault| {
+        let from = fault.asked?.ns()?;
         Some(Bar {
             from,
-            to: window.verified.unwrap_or(from),
+            to: fault.verified.map_or(from, |verified| verified.time),
             ink: Ink::Muted,
-            head: fault_label(&clip(&window.id, 12), &clip(&window.fault, 20)),
+            head: fault_label(&clip(&fault.id, 12), &clip(&fault.kind, 20)),
         })
-    });
-    let all: Vec<Bar> = all.collect();
-    let skipped = all.len().saturating_sub(FAULTS);
-    all.into_iter().skip(skipped).collect()
+    };
+    let mut bars: Vec<Bar> = faults.iter().filter_map(bar).collect();
+    bars.split_off(bars.len().saturating_sub(FAULTS))
 }
 
 fn attempt(history: &History, op: &Op, until: i64) -> Bar {

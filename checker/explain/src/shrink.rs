@@ -10,6 +10,7 @@
 //! Invariant: whatever the witness shows about a message is true of the whole history. So a full
 //! read keeps those of its polls that returned a remaining message.
 
+use checker_analysis::Role;
 use std::collections::BTreeSet;
 
 use checker_analysis::facts::{Dialect, Facts};
@@ -210,7 +211,7 @@ impl Search<'_> {
 
     /// The messages that the finding names, and all those of the operations that it names.
     fn messages_of_named(&self) -> [Vec<Message>; 2] {
-        let detail = Json::Object(self.finding.details.clone());
+        let detail = Json::Object(self.finding.details());
         let mut named: FxHashSet<Message> = FxHashSet::default();
         let find = |json: &Json| self.history.values().find(json);
         if let Some(unseen) = detail.get("messages").and_then(Json::as_object) {
@@ -399,7 +400,7 @@ impl Search<'_> {
 
     /// The operations near the finding, ascending.
     fn near(&self, level: Level) -> Vec<OpId> {
-        let detail = Json::Object(self.finding.details.clone());
+        let detail = Json::Object(self.finding.details());
         let named = points_at(&detail);
         let keys = self.keys(&detail);
         let values = self.values(&detail);
@@ -515,7 +516,8 @@ fn same(a: &Finding, b: &Finding) -> bool {
     if a.value.is_some() || b.value.is_some() {
         return (a.key, a.value) == (b.key, b.value);
     }
-    if let Some((a, b)) = a.details.get("messages").zip(b.details.get("messages")) {
+    let (of_a, of_b) = (a.details(), b.details());
+    if let Some((a, b)) = of_a.get("messages").zip(of_b.get("messages")) {
         // One message represents each key, and must be among the original ones.
         let (Some(a), Some(b)) = (a.as_object(), b.as_object()) else {
             return false;
@@ -527,15 +529,14 @@ fn same(a: &Finding, b: &Finding) -> bool {
                 all(some).iter().all(|one| known.contains(one))
             });
     }
-    if a.details.contains_key("cycle") {
-        let of = |finding: &Finding| numbers(finding.details.get("cycle"));
-        let (a, b): (BTreeSet<_>, BTreeSet<_>) =
-            (of(a).into_iter().collect(), of(b).into_iter().collect());
+    if of_a.contains_key("cycle") {
+        let [a, b] =
+            [&of_a, &of_b].map(|details| BTreeSet::from_iter(numbers(details.get("cycle"))));
         // With fewer operations, a shorter cycle through some of them may be found.
         return a.is_subset(&b) || b.is_subset(&a);
     }
-    let equal = |field: &str| a.details.get(field) == b.details.get(field);
-    let two = |finding: &Finding| numbers(finding.details.get("ops")).len() == 2;
+    let equal = |field: &str| of_a.get(field) == of_b.get(field);
+    let two = |finding: &Finding| finding.named(Role::Ops).len() == 2;
     let pair = !(two(a) && two(b)) || equal("ops");
     let fields = [
         "op",

@@ -113,15 +113,15 @@ fn about(history: &History, findings: &Findings, key: KeyId, value: Value) -> Ve
     let (name, json) = (history.keys().name(key), history.values().json(value));
     let names_it = |finding: &Finding| {
         let of_key = finding.key == Some(key);
+        let details = finding.details();
         let values = ["values", "skipped"]
             .iter()
-            .filter_map(|field| finding.details.get(*field));
+            .filter_map(|field| details.get(*field));
         let listed = values
             .filter_map(Json::as_array)
             .flatten()
             .any(|other| *other == json);
-        let unseen = finding
-            .details
+        let unseen = details
             .get("messages")
             .and_then(|messages| messages.get(name));
         let unseen = unseen

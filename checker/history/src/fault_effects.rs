@@ -68,6 +68,11 @@ impl FaultEffects {
         Some(Self::of(&Vec::from_iter(names.iter().map(effect))))
     }
 
+    /// The effects that the words of a name suggest.
+    pub fn guessed_from(name: &str) -> Self {
+        guess::of_name(name)
+    }
+
     /// Whether the fault does this.
     pub fn has(self, effect: FaultEffect) -> bool {
         self.has_any(&[effect])

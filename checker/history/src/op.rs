@@ -163,6 +163,11 @@ impl Moment {
         seq: u32::MAX,
         time: -1,
     };
+
+    /// Its time, if that is recorded.
+    pub fn ns(self) -> Option<i64> {
+        (self.time >= 0).then_some(self.time)
+    }
 }
 
 /// The process that executed an operation.

@@ -6,13 +6,12 @@ use serde_json::Value as Json;
 
 use crate::chart::lanes::{self, Sighting};
 use crate::chart::{
-    Picture, Timeline, availability, latency, leaders, rate, realtime_lag, scale, unseen, watermark,
+    Picture, TimeAxis, availability, latency, leaders, rate, realtime_lag, scale, unseen, watermark,
 };
 use crate::data::availability::{Availability, GAP_FLOOR};
 use crate::data::errors::ErrorRow;
-use crate::data::faults::{DRAWN, Fault, faults};
+use crate::data::faults::{DRAWN, faults};
 use crate::data::latency::Latency;
-use crate::data::leaders::Leaders;
 use crate::data::lookup::Lookup;
 use crate::data::names::Names;
 use crate::data::rate::Rates;
@@ -22,6 +21,7 @@ use crate::data::watermark::WatermarkLag;
 use crate::data::{self, Bins};
 use crate::folder::Folder;
 use crate::witness;
+use checker_analysis::timeline::{Fault, Timeline};
 
 /// Columns of most pictures.
 const COLUMNS: usize = 480;
@@ -54,8 +54,8 @@ pub struct Facts<'a> {
     pub realtime_lag: RealtimeLag,
     /// Watermark lag.
     pub lag: WatermarkLag,
-    /// Leaders.
-    pub leaders: Leaders,
+    /// What happened to the cluster.
+    pub timeline: Timeline,
     /// Gaps.
     pub availability: Availability,
     /// Errors by code.
@@ -74,12 +74,11 @@ impl<'a> Facts<'a> {
         self.verdict.map_or(0, |verdict| verdict.counts.passes)
     }
 
-    /// Leader changes before the final restart of all brokers.
-    pub fn leader_changes(&self) -> u64 {
-        let mut phases = self.history.phases.iter();
-        let restart = phases.find(|phase| phase.name == "restart");
-        let until = restart.map_or(i64::MAX, |phase| phase.at.time);
-        self.leaders.changes_within(i64::MIN, until)
+    /// Leader changes before the final restart of all brokers, by partition.
+    pub fn leader_changes(&self) -> impl Iterator<Item = u64> {
+        self.keys()
+            .iter()
+            .map(|key| self.timeline.leader_changes(key).count() as u64)
     }
 
     /// Computes the facts.
@@ -87,6 +86,7 @@ impl<'a> Facts<'a> {
         let history = folder.history.as_ref().unwrap_or(nothing);
         let verdict = folder.verdict.as_ref();
         let end = data::end_of(history);
+        let timeline = Timeline::of(history);
         let bins = Bins::of(end, COLUMNS);
         // Use wider bins for latency, because quantiles need several operations per bin.
         let sends = history.ops().iter();
@@ -104,7 +104,7 @@ impl<'a> Facts<'a> {
             verdict,
             folder,
             end,
-            faults: faults(Some(history), verdict),
+            faults: faults(&timeline, verdict),
             phases: phases
                 .take(PHASES)
                 .map(|phase| (phase.at.time.max(0), phase.name.clone()))
@@ -113,23 +113,25 @@ impl<'a> Facts<'a> {
             latency: data::latency::latency(history, &latency_bins),
             unseen: data::unseen::unseen(history, &bins),
             realtime_lag: data::realtime_lag::realtime_lag(history, &bins),
-            lag: data::watermark::lag(history, &bins),
-            leaders: data::leaders::leaders(history, end),
+            lag: data::watermark::lag(history, &timeline, &bins),
             availability: data::availability::availability(history, &bins, GAP_FLOOR),
             errors: data::errors::errors(history, &bins),
             lookup,
             sightings,
             bins,
             latency_bins,
+            timeline,
         }
     }
 
     /// The time axis for charts.
-    pub fn timeline(&self) -> Timeline<'_> {
-        Timeline {
+    pub fn time_axis(&self) -> TimeAxis<'_> {
+        let first_incident = self.verdict.and_then(|verdict| verdict.incidents.first());
+        TimeAxis {
             end: self.end,
             faults: &self.faults[..self.faults.len().min(DRAWN)],
             phases: &self.phases,
+            suspects: first_incident.map_or(&[], |incident| &incident.faults),
         }
     }
 
@@ -148,7 +150,7 @@ impl<'a> Facts<'a> {
 
     /// All pictures, in the order of the page.
     pub fn pictures(&self) -> Vec<Picture> {
-        let (time, bins) = (self.timeline(), &self.bins);
+        let (time, bins) = (self.time_axis(), &self.bins);
         let names = Names::new(self.keys());
         let mut pictures = vec![
             lanes::lanes(time, &self.sightings),
@@ -165,7 +167,7 @@ impl<'a> Facts<'a> {
         if !followers.is_empty() {
             pictures.push(watermark::by_follower(time, bins, followers));
         }
-        pictures.push(leaders::leaders(time, &names, &self.leaders));
+        pictures.push(leaders::leaders(time, &names, &self.timeline));
         pictures.push(availability::availability(time, &names, &self.availability));
         pictures
     }

@@ -24,6 +24,8 @@ use crate::stored::{EarlierCheck, VERDICT_FILE};
 pub struct Folder {
     /// Name of the folder.
     pub name: String,
+    /// Whether it is the folder `shrunk` of another run.
+    pub is_shrunk: bool,
     /// The history, where it could be read.
     pub history: Option<History>,
     /// The verdict, where there is one.
@@ -68,6 +70,7 @@ pub fn read(dir: &Path) -> Result<Folder, RenderError> {
 pub(crate) fn read_with(dir: &Path, verdict: Option<Verdict>) -> Result<Folder, RenderError> {
     let mut folder = Folder {
         name: name(dir),
+        is_shrunk: name(dir) == "shrunk" && dir.join("../shrink.json").exists(),
         verdict,
         ..Folder::default()
     };

@@ -41,6 +41,7 @@ pub mod stored;
 pub mod view;
 pub mod witness;
 
+use checker_analysis::timeline::Timeline;
 use std::path::{Path, PathBuf};
 
 use checker_base::parallel;
@@ -228,9 +229,14 @@ pub fn add_quotes(verdict: &mut Verdict, dir: &Path) -> Omitted {
 /// # Errors
 /// If the file cannot be written.
 pub fn draw_requests(verdict: &Verdict, path: &Path) -> Result<(), RenderError> {
+    let faults: Vec<_> = verdict
+        .faults
+        .iter()
+        .map(checker_verdict::FaultWindow::to_fault)
+        .collect();
     let first = verdict.incidents.first();
     write_picture(
-        first.and_then(|it| chart::requests::picture(it, &verdict.faults)),
+        first.and_then(|it| chart::requests::picture(it, &faults)),
         path,
     )
 }
@@ -241,10 +247,11 @@ pub fn draw_requests(verdict: &Verdict, path: &Path) -> Result<(), RenderError> 
 /// # Errors
 /// If the file cannot be written.
 pub fn draw_incident(verdict: &Verdict, history: &History, path: &Path) -> Result<(), RenderError> {
-    let faults = data::faults::faults(Some(history), Some(verdict));
+    let timeline = Timeline::of(history);
+    let faults = data::faults::faults(&timeline, Some(verdict));
     let first = verdict.incidents.first();
     write_picture(
-        first.and_then(|it| chart::incident::picture(it, history, &faults)),
+        first.and_then(|it| chart::incident::picture(it, history, &timeline, &faults)),
         path,
     )
 }

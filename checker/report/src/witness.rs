@@ -30,13 +30,22 @@ pub fn list(details: &Json) -> Vec<&Json> {
     }
 }
 
-/// How many there are of a type.
+/// How many of a type are forbidden. `details` are those that the verdict lists.
 pub fn total(verdict: &Verdict, name: &str, details: &Json) -> u64 {
-    let listed = match details.get("unseen").and_then(Json::as_object) {
+    verdict.forbidden_total(name).max(listed(details))
+}
+
+/// How many of a type are allowed.
+pub fn allowed_total(verdict: &Verdict, name: &str, details: &Json) -> u64 {
+    verdict.allowed_total(name).max(listed(details))
+}
+
+/// The verdicts of the first release have no totals.
+fn listed(details: &Json) -> u64 {
+    match details.get("unseen").and_then(Json::as_object) {
         Some(counts) => counts.values().filter_map(Json::as_u64).sum(),
         None => list(details).len() as u64,
-    };
-    verdict.totals.get(name).copied().unwrap_or(0).max(listed)
+    }
 }
 
 /// Every operation that a displayed witness or story refers to.

@@ -48,7 +48,7 @@
       const [ink, bar] = name.split(" ");
       layer.append(shape("path", { class: ink, "fill-opacity": bar ? 0.7 : 1, "stroke-width": 1.5, d: [...parts].join("") }));
     }
-    for (const who of lanes.filter((_, at) => at % Math.ceil(11 / step) === 0)) {
+    for (const who of lanes.filter((_, at) => at % Math.ceil(13 / step) === 0)) {
       layer.append(shape("text", { class: "f-text", x: left - 7, y: middle.get(who) + 3.5, "font-size": 10.5, "text-anchor": "end" }, who));
     }
   };
@@ -63,7 +63,7 @@
   const messages = (op, asked) => {
     const found = [];
     for (const { verb, key, first, end } of op.parts) {
-      if (asked?.key && key !== asked.key && !key.endsWith(`-${asked.key.replace(/^p(?=\d+$)/, "")}`)) continue;
+      if (asked?.key && key !== asked.key && !key.endsWith(`-${asked.key.replace(/^(partition|p)\s*(?=\d+$)/i, "")}`)) continue;
       for (let at = first; at < end; at += 1) {
         const cell = asked && op.columns[asked.by][at];
         if (asked && cell !== asked.number && cell !== asked.text) continue;
@@ -102,6 +102,7 @@
     $("chosen").hidden = false;
   };
   const reach = (op) => {
+    timeline.leave();
     choose(op);
     if (!isAsked(op)) $("client").value = "";
     const margin = Math.max(op.until - op.from, 1e6) * 2;
@@ -125,7 +126,16 @@
 
   // What is in view. Nothing is unpacked before the section is near, so that the page opens at once.
   let [near, views] = [false, 0];
-  const isAsked = (op) => { const who = $("client").value.trim(); return !who || op.who === who || op.who.endsWith(` ${who}`); };
+  // The page calls one process a producer, a consumer or a client, by what it does at the time.
+  // A request has its sender's own name, which a history lacks.
+  const senders = JSON.parse($("client").dataset.senders);
+  const numberOf = (who) => who.match(/(?:^| )(\d+)$/)?.[1] ?? who;
+  const isAsked = (op) => {
+    const who = $("client").value.trim();
+    if (senders[who]?.length) return senders[who].some((one) => numberOf(one) === numberOf(op.who));
+    if (Object.hasOwn(senders, who)) return who.startsWith("consumer") ? op.what === "poll" : true;
+    return !who || numberOf(who) === numberOf(op.who);
+  };
   const update = async () => {
     const turn = ++views;
     const [from, until] = timeline.view();
@@ -146,6 +156,7 @@
         shape("text", { class: "f-text halo", x: left + width / 2, y: top + height / 2, "font-size": 14, "text-anchor": "middle" }, words));
     }
     drawLanes();
+    if (senders[$("client").value.trim()]?.length === 0) words += " The history does not tell which of them are that sender's.";
     if (lacking.length) words += " Grey ranges are not in this page: open operations.bin to see them.";
     else if (!crowded && Math.min(held.length, CHUNKS) < touched.length) words += " Some that began earlier are not shown.";
     $("in-view").textContent = words;
@@ -172,7 +183,7 @@
   // The search.
   const search = async () => {
     const [by, text] = [$("find-by").value, $("find").value.trim()];
-    const asked = query = text ? { by, text, number: Number(text), key: $("find-key").value.trim() } : null;
+    const asked = query = text ? { by, text, number: Number(text), key: $("find-key").value.trim().replace(/^partition\s+(?=\D)/i, "") } : null;
     $("hits").replaceChildren();
     $("found").textContent = asked ? "Searching…" : "";
     if (!asked) return null;

@@ -69,6 +69,10 @@ const timeline = (() => {
     $("zoom").hidden = whole;
     $("zoom-text").textContent = whole ? "" : `${seconds(view[0])} to ${seconds(view[1])}`;
   };
+  // Each entry of the browser's history has its zoom. The browser restores the scroll position.
+  const note = (method, address = location.href) => {
+    try { history[method]({ view }, "", address); } catch { /* a page from disk may be refused */ }
+  };
   const show = (from, until, remember = true) => {
     const least = 1e4;
     if (until - from < least) until = from + least;
@@ -80,7 +84,7 @@ const timeline = (() => {
     if (!remember) return;
     const whole = span >= data.end;
     const fragment = whole ? "#timeline" : `#t=${(view[0] / 1e9).toFixed(6)}-${(view[1] / 1e9).toFixed(6)}`;
-    try { history.replaceState(null, "", fragment); } catch { /* a page from disk may be refused */ }
+    note("replaceState", fragment);
     say(whole ? "The whole run" : `${seconds(view[0])} to ${seconds(view[1])}`);
   };
   $("zoom-reset").onclick = () => show(...full);
@@ -225,18 +229,16 @@ const timeline = (() => {
 
   // Where the address points: a part of the time, or something folded away.
   const follow = () => {
+    if (history.state?.view) return show(...history.state.view, false);
     const fragment = decodeURIComponent(location.hash.slice(1));
     const part = fragment.match(/^t=([\d.]+)-([\d.]+)$/);
-    if (part) {
-      show(part[1] * 1e9, part[2] * 1e9, false);
-      $("timeline").scrollIntoView();
-      return;
-    }
-    const target = fragment && $(fragment);
+    if (part) show(part[1] * 1e9, part[2] * 1e9, false);
+    note("replaceState");
+    const target = part ? $("timeline") : fragment && $(fragment);
     for (let up = target; up; up = up.parentElement) if (up.tagName === "DETAILS") up.open = true;
     if (target) target.scrollIntoView();
   };
-  addEventListener("hashchange", follow);
+  addEventListener("popstate", follow);
   follow();
 
   // Numbers of a picture as a file.
@@ -262,5 +264,5 @@ const timeline = (() => {
     };
     details.append(button);
   }
-  return { show, move, view: () => view };
+  return { show, move, view: () => view, leave: () => note("pushState") };
 })();

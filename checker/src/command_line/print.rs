@@ -66,14 +66,8 @@ pub fn verdict(verdict: &Verdict, explain: impl Fn(&str) -> Option<String>) -> S
         text += "\nFound, and forbidden by the profile `";
         text += &format!("{}`:\n", verdict.profile);
         for name in by_severity(&verdict.anomalies) {
-            let excused = verdict.excused.get(name).copied().unwrap_or(0);
             let clause = verdict.clauses.get(name).map_or("", String::as_str);
-            line(
-                &mut text,
-                name,
-                total(verdict, name).saturating_sub(excused),
-                clause,
-            );
+            line(&mut text, name, verdict.forbidden_total(name), clause);
         }
         let first = verdict
             .incidents
@@ -102,10 +96,13 @@ pub fn verdict(verdict: &Verdict, explain: impl Fn(&str) -> Option<String>) -> S
                 text += &format!("\nFound, and {title}:\n");
             }
             for name in names {
-                let is_also_forbidden = verdict.anomalies.contains_key(name);
-                let excused = verdict.excused.get(name).filter(|_| is_also_forbidden);
-                let count = excused.copied().unwrap_or_else(|| total(verdict, name));
-                line(&mut text, name, count, clause(&name));
+                // The clause of a type with forbidden findings is the one that those violate.
+                let clause = if verdict.anomalies.contains_key(name) {
+                    ""
+                } else {
+                    clause(&name)
+                };
+                line(&mut text, name, verdict.allowed_total(name), clause);
             }
         }
     }
@@ -341,10 +338,6 @@ pub(super) fn by_severity(found: &serde_json::Map<String, Json>) -> Vec<&str> {
     let mut names: Vec<&str> = found.keys().map(String::as_str).collect();
     names.sort_by_key(|name| Kind::named(name));
     names
-}
-
-fn total(verdict: &Verdict, name: &str) -> u64 {
-    verdict.totals.get(name).copied().unwrap_or(0)
 }
 
 fn line(text: &mut String, name: &str, total: u64, remark: &str) {

@@ -1,11 +1,11 @@
 //! A run is vacuous if something that its user asked for did not happen.
 
+use checker_analysis::timeline::Fault;
 use checker_base::text::{clip, visible};
 use checker_history::History;
 use checker_history::note::Consequence;
 
 use crate::Criterion;
-use crate::faults::Fault;
 
 /// An unmet criterion for each kind of fault and each flag that was asked for in vain.
 pub(super) fn criteria(history: &History, faults: &[Fault]) -> Vec<Criterion> {
@@ -32,12 +32,12 @@ fn missed_kinds(history: &History, faults: &[Fault]) -> Vec<String> {
     let mut missed = Vec::new();
     let mut absent = Vec::new();
     for kind in history.asked().unwrap_or_default().faults {
-        let mut of_kind = faults.iter().filter(|fault| fault.window.fault == kind);
-        if of_kind.clone().any(|fault| fault.effective.is_some()) {
+        let mut of_kind = faults.iter().filter(|fault| fault.kind == kind);
+        if of_kind.clone().any(|fault| fault.took_effect()) {
             continue;
         }
         let kind = visible(&kind);
-        match of_kind.next().map(|fault| fault.why_skipped(history)) {
+        match of_kind.next().map(|fault| fault.why_skipped()) {
             Some(Some(why)) => {
                 missed.push(format!("no {kind} fault took effect ({})", clip(why, 300)))
             }
@@ -55,8 +55,8 @@ fn missed_kinds(history: &History, faults: &[Fault]) -> Vec<String> {
 }
 
 fn missed_requests(history: &History, faults: &[Fault]) -> Vec<String> {
-    let effective = faults.iter().filter(|fault| fault.effective.is_some());
-    let steps = effective.flat_map(|fault| fault.steps(history));
+    let effective = faults.iter().filter(|fault| fault.took_effect());
+    let steps = effective.flat_map(|fault| fault.steps.iter());
     let affected: Vec<&str> = steps
         .filter_map(|step| request_of(&step.value["wire"]))
         .collect();
@@ -85,14 +85,14 @@ fn request_of(wire: &serde_json::Value) -> Option<&str> {
 fn missed_triggers(history: &History, faults: &[Fault]) -> Vec<String> {
     let asked = history.asked().unwrap_or_default().faults;
     let missed = |fault: &Fault| {
-        let mut chains = fault.steps(history).map(|step| &step.value["chain"]);
+        let mut chains = fault.steps.iter().map(|step| &step.value["chain"]);
         let chain = chains.find(|chain| chain["triggered"] == false)?;
         let (label, trigger) = (fault.label(), visible(chain["when"].as_str()?));
         Some(format!("the trigger {trigger} of {label} never came"))
     };
     faults
         .iter()
-        .filter(|fault| asked.contains(&fault.window.fault))
+        .filter(|fault| asked.contains(&fault.kind))
         .filter_map(missed)
         .collect()
 }

@@ -80,6 +80,13 @@ impl Grounds {
         }
     }
 
+    pub(crate) fn implicates_brokers(self) -> bool {
+        matches!(
+            self,
+            Self::BrokersFailed | Self::LateEndTxn | Self::AbortedOffsets
+        )
+    }
+
     pub(crate) fn blame(self) -> Blame {
         match self {
             Self::BrokersFailed => Blame::Broker,

@@ -26,7 +26,7 @@ impl Removed {
             let Some(read) = evidence.passes.of(key.key).last() else {
                 continue;
             };
-            let start = evidence.watermarks.of(key.key).log_start.unwrap_or(0);
+            let start = facts.timeline.watermarks.of(key.key).log_start.unwrap_or(0);
             let (range, at) = (start..read.drain.to, history.op(read.drain.op).completed);
             for (number, message) in (0..).zip(&key.messages) {
                 let is_removed = key.last(message) != NONE

@@ -13,10 +13,10 @@ use checker_analysis::{Evidence, Findings, Kind, coverage};
 use checker_base::Options;
 use checker_history::History;
 
-use crate::faults::{Fault, error_codes, faults};
 use crate::messages::{Explained, Messages, Missing};
 use crate::sentence::{self, Summary};
 use crate::{Conclusion, Counts, Incident, Verdict, application, client_library, incident, story};
+use crate::{FaultWindow, error_codes};
 pub(crate) use counts::{client_counts, info_txn_causes};
 use decision::Decision;
 pub use decision::needs_whole_run;
@@ -33,7 +33,6 @@ struct CheckedHistory<'a> {
     profile: &'a AppliedProfile,
     findings: &'a Findings<'a>,
     evidence: &'a Evidence,
-    faults: Vec<Fault>,
     counts: Counts,
 }
 
@@ -51,7 +50,7 @@ pub fn conclude(
         profile,
         findings,
         evidence,
-        faults: faults(history, &evidence.watermarks),
+
         counts: counts::count(facts, evidence),
     };
     let decision = Decision::of(&checked);
@@ -67,6 +66,7 @@ pub fn conclude(
         excused: listings::harmful(profile, findings),
         permitted_by_protocol: listings::permitted_by_protocol(profile, findings),
         totals: totals(findings),
+        allowed_totals: listings::allowed_totals(findings),
         messages: checked.account_of_messages(),
         missing: checked.missing_messages(),
         explained: Explained::list(history, findings),
@@ -76,15 +76,11 @@ pub fn conclude(
         doubt: (decision.doubt).filter(|_| decision.conclusion == Conclusion::Vacuous),
         profile: profile.profile.name.to_owned(),
         clauses: listings::clauses(profile, findings),
-        stories: story::stories(facts, findings, evidence, &checked.faults, options.stories),
-        not_checked: coverage::not_checked(facts, evidence, findings),
+        stories: story::stories(facts, findings, evidence, options.stories),
+        not_checked: coverage::not_checked(facts, findings),
         notes: notes::all(&checked, &decision.testbed_failures),
         criteria: decision.criteria,
-        faults: checked
-            .faults
-            .into_iter()
-            .map(|fault| fault.window)
-            .collect(),
+        faults: FaultWindow::list(history, &facts.timeline.faults),
         counts: checked.counts,
         ..Verdict::default()
     }
@@ -134,14 +130,14 @@ impl CheckedHistory<'_> {
             facts: self.facts,
             findings: self.findings,
             evidence: self.evidence,
-            faults: &self.faults,
+            timeline: &self.facts.timeline,
             inspection: &incident::Inspection::of(self.history()),
         })
     }
 
     /// The notes without which the conclusion could mislead.
     fn warnings(&self) -> Vec<String> {
-        error_codes::warnings(self.history(), &self.faults)
+        error_codes::warnings(&self.facts.timeline.faults)
     }
 
     /// It ends with the warnings, because a run prints no notes.
@@ -171,7 +167,7 @@ impl CheckedHistory<'_> {
             findings: self.findings,
             counts: &self.counts,
             criteria: &decision.criteria,
-            faults: &self.faults,
+            faults: &self.facts.timeline.faults,
             testbed_failures: &decision.testbed_failures,
             insufficient_data: decision.doubt.as_deref(),
             because: &decision.causes,

@@ -8,15 +8,15 @@
 //!   idle partition proves nothing.
 
 use checker_analysis::facts::acknowledged;
-use checker_analysis::{KeyResponses, Watermarks};
+use checker_analysis::timeline::Fault;
+use checker_analysis::timeline::Timeline;
 use checker_history::{History, KeyId, Op, RunKind};
 
 use crate::Criterion;
-use crate::faults::Fault;
 
 /// `operations-in-faults`.
 pub(super) fn operations_in_faults(history: &History, faults: &[Fault]) -> Option<Criterion> {
-    let effective: Vec<&Fault> = faults.iter().filter(|f| f.effective.is_some()).collect();
+    let effective: Vec<&Fault> = faults.iter().filter(|f| f.took_effect()).collect();
     if effective.is_empty() {
         return None;
     }
@@ -63,20 +63,16 @@ pub(super) struct Partitions {
 const NAMED: usize = 5;
 
 impl Partitions {
-    pub(super) fn of(history: &History, watermarks: &Watermarks) -> Self {
-        let restart = history.phases.iter();
-        let restart = restart.filter(|phase| phase.name.contains("restart"));
-        let restart = restart.map(|phase| phase.at.seq).min().unwrap_or(u32::MAX);
+    pub(super) fn of(history: &History, timeline: &Timeline) -> Self {
+        let watermarks = &timeline.watermarks;
         let keys = history.keys().len();
-        let mut changed = vec![None; keys];
-        for (key, answers) in watermarks.iter() {
-            changed[key.at()] = last_change(answers, restart);
-        }
+        let last_change = |key| timeline.leader_changes(key).last();
+        let changed: Vec<_> = history.keys().iter().map(last_change).collect();
         let (mut counts, mut at_risk) = (vec![0_u64; keys], 0);
         for op in history.ops().iter().filter(|op| op.function.is_data()) {
             for (key, count) in acknowledged_by_key(history, op) {
                 counts[key] += count;
-                if changed[key].is_some_and(|change| op.completed.seq < change) {
+                if changed[key].is_some_and(|change| op.completed.seq < change.seq) {
                     at_risk += count;
                 }
             }
@@ -137,21 +133,6 @@ impl Partitions {
     }
 }
 
-/// The last event before `until` that reported a new highest leader epoch.
-fn last_change(answers: &KeyResponses, until: u32) -> Option<u32> {
-    let (mut known, mut last) = (None, None);
-    for response in answers.answers.iter().filter(|a| a.completed < until) {
-        let Some(epoch) = response.term else {
-            continue;
-        };
-        if known.is_some_and(|known| epoch > known) {
-            last = Some(response.completed);
-        }
-        known = known.max(Some(epoch));
-    }
-    last
-}
-
 fn acknowledged_by_key<'a>(
     history: &'a History,
     op: &'a Op,
@@ -168,7 +149,6 @@ fn acknowledged_by_key<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::faults::faults;
     use checker_history::script::script;
 
     #[test]
@@ -183,11 +163,11 @@ mod tests {
             sample x-1 hw=1 epoch=1 asked=1
             ",
         );
-        let partitions = Partitions::of(&history, &Watermarks::collect(&history));
+        let partitions = Partitions::of(&history, &Timeline::of(&history));
         assert_eq!(partitions.at_risk, 3);
         assert!(partitions.in_use().expect("sampled").met);
         let calm = script("0 ok send x-0=1@0\nsample x-0 hw=1 epoch=3 asked=1");
-        let partitions = Partitions::of(&calm, &Watermarks::collect(&calm));
+        let partitions = Partitions::of(&calm, &Timeline::of(&calm));
         assert!(!partitions.at_risk().met);
     }
 
@@ -201,7 +181,7 @@ mod tests {
             sample x-1 hw=0 epoch=1 asked=1
             ",
         );
-        let partitions = Partitions::of(&history, &Watermarks::collect(&history));
+        let partitions = Partitions::of(&history, &Timeline::of(&history));
         let criterion = partitions.in_use().expect("sampled");
         assert!(!criterion.met);
         assert!(
@@ -227,7 +207,7 @@ mod tests {
             step(2, "effective"),
             step(2, "verified"),
         ));
-        let faults = faults(&history, &Watermarks::collect(&history));
+        let faults = Timeline::of(&history).faults;
         let criterion = operations_in_faults(&history, &faults).expect("there are faults");
         assert!(!criterion.met);
         assert!(

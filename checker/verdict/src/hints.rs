@@ -1,5 +1,6 @@
 //! Hints on causes of a finding other than the broker, and on how to fix such a history.
 
+use checker_analysis::Finding;
 use checker_analysis::{Findings, Kind};
 use checker_history::History;
 use serde_json::{Map, Value as Json};
@@ -8,8 +9,9 @@ use serde_json::{Map, Value as Json};
 pub(super) fn hints(history: &History, findings: &Findings) -> Vec<String> {
     let found = findings.forbidden().chain(findings.allowed());
     let hints = found.filter_map(|(kind, found)| {
-        let details: Vec<_> = found.listed.iter().map(|one| &one.details).collect();
-        hint(history, kind, &details)
+        kind.definition().hint?;
+        let details: Vec<_> = found.listed.iter().map(Finding::details).collect();
+        hint(history, kind, &Vec::from_iter(&details))
     });
     hints.collect()
 }

@@ -6,6 +6,7 @@
 //! Anomalies that span keys of two parts are not searched for, so such a history is never valid:
 //! the verdict is `unknown`, and names the memory bound.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use checker_analysis::Kind;
@@ -111,6 +112,7 @@ impl Sum {
             verdict.anomalies.remove(kind.name());
             verdict.allowed.remove(kind.name());
             verdict.totals.remove(kind.name());
+            verdict.allowed_totals.remove(kind.name());
             verdict.clauses.remove(kind.name());
         }
         verdict
@@ -236,6 +238,8 @@ fn sentence(verdict: &Verdict, model: Model, caveat: &str) -> String {
 
 /// Merges a part's verdict into that of the earlier parts.
 fn add(sum: &mut Verdict, part: Verdict, options: &Options) {
+    let own_total = |name: &String| (name.clone(), part.allowed_total(name));
+    let allowed_in_part: BTreeMap<_, _> = part.allowed.keys().map(own_total).collect();
     if part.verdict < sum.verdict {
         sum.verdict = part.verdict;
         sum.sentence = part.sentence;
@@ -262,7 +266,21 @@ fn add(sum: &mut Verdict, part: Verdict, options: &Options) {
             .and_then(|it| it.split('/').next());
         first.and_then(Kind::named)
     });
+    let allowed = |name: &String| {
+        (
+            name.clone(),
+            sum.allowed_total(name) + allowed_in_part.get(name).unwrap_or(&0),
+        )
+    };
+    let mut allowed_totals: BTreeMap<_, _> = sum
+        .allowed
+        .keys()
+        .chain(part.allowed.keys())
+        .map(allowed)
+        .collect();
     add_types(&mut sum.anomalies, part.anomalies, options.limit);
+    allowed_totals.retain(|name, _| sum.anomalies.contains_key(name));
+    sum.allowed_totals = allowed_totals;
     add_types(&mut sum.allowed, part.allowed, options.limit);
     for (name, total) in part.excused {
         *sum.excused.entry(name).or_insert(0) += total;

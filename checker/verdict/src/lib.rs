@@ -12,9 +12,10 @@ mod client_library;
 mod compaction;
 mod conclude;
 mod conformance;
+mod error_codes;
 mod exercise;
 mod expired_limits;
-mod faults;
+mod fault_window;
 pub mod hints;
 mod in_parts;
 mod incident;
@@ -47,8 +48,8 @@ pub use checker_analysis::excuses::Description as Reason;
 pub use checker_base::Conclusion;
 pub use conclude::{NOTE_KINDS, NoteKind, needs_whole_run};
 pub use expired_limits::ExpiredLimit;
-pub use faults::{Fault, fault_count, fault_label, fault_name, timeline};
-pub use incident::{Exception, ExceptionReader, Fingerprint, Incident, Rule, Step};
+pub use fault_window::FaultWindow;
+pub use incident::{Exception, ExceptionReader, Fingerprint, Incident, Replica, Rule, Step};
 pub use messages::{Explained, Messages, Missing};
 pub use transactions::Transactions;
 
@@ -103,32 +104,6 @@ pub struct Criterion {
     pub met: bool,
     /// A human-readable description.
     pub says: String,
-}
-
-/// One fault, from its observed effect to its verified healing.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub struct FaultWindow {
-    /// The id of this fault instance.
-    pub id: String,
-    /// Kind: `partition`, `kill`, ...
-    pub fault: String,
-    /// Targets as the nemesis wrote them.
-    pub targets: Json,
-    /// When it was requested, in ns.
-    pub asked: Option<i64>,
-    /// When its effect was observed, in ns.
-    pub effective: Option<i64>,
-    /// When it was healed, in ns.
-    pub healed: Option<i64>,
-    /// When its healing was verified, in ns.
-    pub verified: Option<i64>,
-    /// Whether it was aimed at a leader.
-    pub aimed_at_leader: bool,
-    /// Leader-epoch changes from its effect until shortly after its healing.
-    pub leader_changes: u64,
-    /// Acknowledged messages of sends invoked inside the window.
-    pub acknowledged: u64,
 }
 
 /// One piece of evidence in a message's story.
@@ -251,6 +226,9 @@ pub struct Verdict {
     /// How many of each type were found; the lists above may be cut at `limit`.
     #[serde(default)]
     pub totals: BTreeMap<String, u64>,
+    /// For the types that are both in `anomalies` and in `allowed`: how many are allowed.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub allowed_totals: BTreeMap<String, u64>,
     /// Totals of events, operations and messages.
     pub counts: Counts,
     /// What became of every acknowledged message; `None` for lists, excerpts and older verdicts.
@@ -320,6 +298,23 @@ impl Verdict {
     /// Whether the history shows an anomaly of this type that the profile forbids.
     pub fn has(&self, kind: Kind) -> bool {
         self.anomalies.contains_key(kind.name())
+    }
+
+    /// How many findings of this type the profile forbids.
+    pub fn forbidden_total(&self, name: &str) -> u64 {
+        let all = self
+            .totals
+            .get(name)
+            .filter(|_| self.anomalies.contains_key(name));
+        let allowed = self.allowed_totals.get(name).unwrap_or(&0);
+        all.map_or(0, |all| all.saturating_sub(*allowed))
+    }
+
+    /// How many findings of this type the profile allows.
+    pub fn allowed_total(&self, name: &str) -> u64 {
+        self.totals
+            .get(name)
+            .map_or(0, |all| all - self.forbidden_total(name))
     }
 
     /// The verdict and its first incident in at most 20 words; without one, [`Verdict::sentence`].

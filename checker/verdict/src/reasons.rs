@@ -35,7 +35,7 @@ pub(super) fn of_loss(facts: &Facts, findings: &Findings, evidence: &Evidence) -
     }
     Kind::tagged(Tag::Loss).find_map(|kind| findings.get(kind))?;
     let lost = |key: &KeyFacts, number, _: &Message| evidence.claims.holds(key.key, number);
-    let passed = below_log_start(facts, evidence, lost);
+    let passed = below_log_start(facts, lost);
     (passed > 0).then(|| {
         let them = match passed == evidence.claims.len() as u64 {
             true => "them".to_owned(),
@@ -46,13 +46,9 @@ pub(super) fn of_loss(facts: &Facts, findings: &Findings, evidence: &Evidence) -
 }
 
 /// Counts the chosen messages below their log start offset.
-fn below_log_start(
-    facts: &Facts,
-    evidence: &Evidence,
-    chosen: impl Fn(&KeyFacts, u32, &Message) -> bool,
-) -> u64 {
+fn below_log_start(facts: &Facts, chosen: impl Fn(&KeyFacts, u32, &Message) -> bool) -> u64 {
     let of_key = |key: &KeyFacts| {
-        let Some(start @ 1..) = evidence.watermarks.of(key.key).log_start else {
+        let Some(start @ 1..) = facts.timeline.watermarks.of(key.key).log_start else {
             return 0;
         };
         let messages = (0..).zip(&key.messages);
@@ -66,10 +62,10 @@ fn below_log_start(
 }
 
 /// The cause of a stall, quoted from the client or observer that saw it.
-pub(super) fn of_stall(facts: &Facts, findings: &Findings, evidence: &Evidence) -> Option<String> {
+pub(super) fn of_stall(facts: &Facts, findings: &Findings) -> Option<String> {
     let observed = |kind: Kind| {
         let first = findings.get(kind)?.listed.first()?;
-        Some(clip(first.details.get("message")?.as_str()?, QUOTED))
+        Some(clip(first.message.as_ref()?, QUOTED))
     };
     let unread = [Kind::Unseen, Kind::IncompleteRead].map(|kind| findings.get(kind));
     let of_consumers = || {
@@ -83,7 +79,7 @@ pub(super) fn of_stall(facts: &Facts, findings: &Findings, evidence: &Evidence) 
                 op.function == Function::Poll && (with_resets || !is_reset(op))
             })
         };
-        open_transaction(facts, evidence)
+        open_transaction(facts)
             .or_else(|| of_polls(false))
             .or_else(|| {
                 let mut passes = history.drains.iter().map(|pass| history.op(pass.op));
@@ -102,10 +98,10 @@ pub(super) fn of_stall(facts: &Facts, findings: &Findings, evidence: &Evidence) 
 }
 
 /// Reports a last stable offset that still hides acknowledged messages at the end of the run.
-fn open_transaction(facts: &Facts, evidence: &Evidence) -> Option<String> {
+fn open_transaction(facts: &Facts) -> Option<String> {
     let history = facts.history;
     facts.keys.iter().find_map(|key| {
-        let all = evidence.watermarks.of(key.key).answers.iter().rev();
+        let all = facts.timeline.watermarks.of(key.key).answers.iter().rev();
         let newest_first = all.filter(|response| !response.is_of_follower());
         let last = newest_first.clone().next()?.sample;
         let (stable, end) = last.last_stable.zip(last.high_watermark)?;

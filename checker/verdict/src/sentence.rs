@@ -1,10 +1,10 @@
 //! The verdict in one sentence, without jargon.
 
 use checker_analysis::definition::Tag;
+use checker_analysis::timeline::Fault;
 use checker_analysis::{Findings, Kind};
 use checker_base::text::capitalised;
 
-use crate::faults::Fault;
 use crate::phrase::{grouped, joined, phrase};
 use crate::reasons::plural;
 use crate::{Conclusion, Counts, Criterion, Messages};
@@ -188,7 +188,7 @@ fn valid(summary: &Summary) -> String {
     let faults = summary
         .faults
         .iter()
-        .filter(|fault| fault.effective.is_some())
+        .filter(|fault| fault.took_effect())
         .count();
     if faults > 0 {
         let changes = counts.leader_changes;

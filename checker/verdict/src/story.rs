@@ -10,11 +10,11 @@ mod whereabouts;
 
 use checker_analysis::definition::Tag;
 use checker_analysis::facts::{Dialect, Facts, Message, NONE};
+use checker_analysis::timeline::Fault;
 use checker_analysis::{Evidence, Findings, Kind};
 use checker_base::text::clip;
-use checker_history::{KeyId, Op, OpId, Outcome, RunKind, Value};
+use checker_history::{KeyId, Moment, Op, OpId, Outcome, RunKind, Value};
 
-use crate::faults::{Fault, faults};
 use crate::{Evidence as Piece, Story, Whereabouts};
 use fetches::Fetches;
 
@@ -66,7 +66,6 @@ pub(super) fn stories(
     facts: &Facts,
     findings: &Findings,
     evidence: &Evidence,
-    faults: &[Fault],
     limit: usize,
 ) -> Vec<Story> {
     let subjects = subjects(facts, findings, evidence, limit);
@@ -74,7 +73,6 @@ pub(super) fn stories(
     let builder = StoryBuilder {
         facts,
         evidence,
-        faults,
         pieces_max: PIECES_MAX,
     };
     subjects
@@ -92,13 +90,12 @@ pub fn trace(
     key: KeyId,
     number: u32,
 ) -> Story {
-    let faults = faults(facts.history, &evidence.watermarks);
     let subject = subject(facts, kind, key, number);
     let fetches = Fetches::of(facts, &[subject], TRACE_PIECES_MAX);
     let builder = StoryBuilder {
         facts,
         evidence,
-        faults: &faults,
+
         pieces_max: TRACE_PIECES_MAX,
     };
     let mut story = builder.story(&subject, fetches.pieces(facts.history, 0));
@@ -165,7 +162,6 @@ fn subjects(facts: &Facts, findings: &Findings, evidence: &Evidence, limit: usiz
 struct StoryBuilder<'a, 'h> {
     facts: &'a Facts<'h>,
     evidence: &'a Evidence,
-    faults: &'a [Fault],
     pieces_max: usize,
 }
 
@@ -184,7 +180,7 @@ impl StoryBuilder<'_, '_> {
         pieces.extend(self.faults_met(message));
         pieces.sort_by_key(|&(seq, _)| seq);
         let evidence: Vec<Piece> = pieces.into_iter().map(|(_, piece)| piece).collect();
-        let whereabouts = whereabouts::whereabouts(self.facts, self.evidence, subject, &evidence);
+        let whereabouts = whereabouts::whereabouts(self.facts, subject, &evidence);
         Story {
             anomaly: subject
                 .kind
@@ -194,7 +190,10 @@ impl StoryBuilder<'_, '_> {
             offset: subject.offset,
             whereabouts,
             sentence: self.sentence(subject, message, whereabouts, &evidence),
-            faults: self.faults_of(message).map(Fault::name).collect(),
+            faults: self
+                .faults_of(message)
+                .map(|fault| format!("{} {}", fault.kind, fault.id))
+                .collect(),
             evidence,
             reason: None,
         }
@@ -249,7 +248,7 @@ impl StoryBuilder<'_, '_> {
         let Some(offset) = subject.offset else {
             return Vec::new();
         };
-        let answers = &self.evidence.watermarks.of(subject.key).answers;
+        let answers = &self.facts.timeline.watermarks.of(subject.key).answers;
         let mut chosen: Vec<usize> = Vec::new();
         let begins_behind = |at: usize| answers[at].sample.log_start.filter(|&from| from > offset);
         let held_back_at = |at: usize| {
@@ -347,7 +346,9 @@ impl StoryBuilder<'_, '_> {
 
     fn faults_of(&self, message: &Message) -> impl Iterator<Item = &Fault> {
         let op = message.writer().map(|id| self.facts.history.op(id));
-        self.faults
+        self.facts
+            .timeline
+            .faults
             .iter()
             .filter(move |fault| op.is_some_and(|op| fault.touches(op)))
     }
@@ -359,12 +360,18 @@ impl StoryBuilder<'_, '_> {
             .writer()
             .map(|id| self.facts.history.op(id).completed.seq);
         let next = self
+            .facts
+            .timeline
             .faults
             .iter()
-            .find(|it| !it.skipped && it.asked > sent.unwrap_or(u32::MAX));
+            .find(|it| !it.skipped && it.began.seq > sent.unwrap_or(u32::MAX));
         for fault in self.faults_of(message).chain(next) {
-            let mut add = |seq: Option<u32>, time: Option<i64>, says: &str| {
-                if let (Some(seq), Some(time)) = (seq, time) {
+            let mut add = |step: Option<Moment>, says: &str| {
+                if let Some(Moment {
+                    seq,
+                    time: time @ 0..,
+                }) = step
+                {
                     let piece = Piece {
                         time,
                         op: None,
@@ -376,9 +383,8 @@ impl StoryBuilder<'_, '_> {
                     pieces.push((seq, piece));
                 }
             };
-            add(fault.effective, fault.window.effective, "took effect");
-            let time = fault.window.healed.or(fault.window.verified);
-            add(fault.healed.or(fault.verified), time, "was healed");
+            add(fault.effective, "took effect");
+            add(fault.healed.or(fault.verified), "was healed");
         }
         pieces
     }

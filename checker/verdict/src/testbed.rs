@@ -1,11 +1,10 @@
 //! Failures of the test bed, after which a run proves nothing about the broker.
 
+use checker_analysis::timeline::Fault;
 use checker_history::History;
 use checker_history::client_library::{CLIENT_FAILED, CLIENT_STALLED};
 use checker_history::note::Consequence;
 use checker_history::observation::{BROKER_EXIT, BROKER_UNAVAILABLE, TESTBED_FAILURE};
-
-use crate::faults::Fault;
 
 /// The error code of an operation whose client could not be created.
 const INVALID_CLIENT: &str = "_INVALID_CLIENT";
@@ -59,7 +58,7 @@ fn unhealed(history: &History, faults: &[Fault]) -> Vec<String> {
     let applied = faults.iter().filter(|fault| !fault.skipped);
     let unhealed = applied.filter_map(|fault| {
         let name = fault.label();
-        let unverified = fault.effective.is_some() && fault.verified.is_none() && went_on;
+        let unverified = fault.took_effect() && fault.verified.is_none() && went_on;
         match &fault.unhealed {
             Some(why) => Some(format!("{name} could not be healed: {why}")),
             None => unverified.then(|| format!("the healing of {name} was never verified")),

@@ -1,13 +1,13 @@
 //! Detects unfinished runs: interrupted or killed runs, truncated histories, and full reads that
 //! did not reach the end of the log.
 
+use checker_analysis::timeline::Fault;
 use checker_analysis::{Findings, Kind};
 use checker_base::text::clip;
 use checker_history::History;
 use serde_json::Value as Json;
 
 use crate::Counts;
-use crate::faults::Fault;
 use crate::sentence::is_severe;
 
 /// The maximum number of incomplete reads that the sentence mentions.

@@ -15,7 +15,8 @@
 //! requested count as missing, a run without faults must have been available, and no partition may
 //! have been idle.
 
-use checker_analysis::Watermarks;
+use checker_analysis::timeline::Timeline;
+use checker_analysis::timeline::{Fault, fault_label};
 use checker_base::text::{clip, duration};
 use checker_history::application::APPLICATION_FINISHED;
 use checker_history::{History, NemesisStep, Op, RunKind};
@@ -23,18 +24,19 @@ use serde_json::Value as Json;
 
 use crate::Criterion;
 use crate::exercise::{Partitions, operations_in_faults};
-use crate::faults::{Fault, acknowledged_in, fault_label};
+use crate::fault_window::acknowledged_in;
 
 const ACKNOWLEDGED_INSIDE: f64 = 0.10;
 const ACKNOWLEDGED_OUTSIDE: f64 = 0.95;
 
 /// Evaluates the criteria for a run. Returns none if it had no nemesis.
-pub fn criteria(history: &History, faults: &[Fault], watermarks: &Watermarks) -> Vec<Criterion> {
+pub fn criteria(history: &History, timeline: &Timeline) -> Vec<Criterion> {
+    let faults = &timeline.faults;
     let announced = Announced::of(history);
     if !announced.by_config && faults.is_empty() {
         return announced.asked(faults).into_iter().collect();
     }
-    let partitions = Partitions::of(history, watermarks);
+    let partitions = Partitions::of(history, timeline);
     let mut criteria: Vec<_> = announced.asked(faults).into_iter().collect();
     criteria.extend(crate::topic_changes::criteria(history));
     if announced.by_config {
@@ -47,7 +49,7 @@ pub fn criteria(history: &History, faults: &[Fault], watermarks: &Watermarks) ->
         return criteria;
     }
     criteria.extend(points_occur(history, faults));
-    criteria.push(effective(history, faults));
+    criteria.push(effective(faults));
     criteria.extend(operations_in_faults(history, faults));
     if !faults.iter().any(|fault| fault.effects.is_plain_outage()) {
         return criteria;
@@ -76,21 +78,21 @@ pub fn criteria(history: &History, faults: &[Fault], watermarks: &Watermarks) ->
         .get("brokers")
         .is_some_and(|brokers| brokers == 1);
     // The same holds while a service is down that every broker depends on.
-    let waived = alone || hit_only_services(history, faults);
+    let waived = alone || hit_only_services(faults);
     criteria.extend((!waived).then_some(inside));
     criteria.extend(available(&tally));
     criteria
 }
 
 /// Whether some fault took effect, and each that did hit a supporting service.
-fn hit_only_services(history: &History, faults: &[Fault]) -> bool {
+fn hit_only_services(faults: &[Fault]) -> bool {
     let hit_service = |fault: &Fault| {
-        history.nemesis.iter().any(|step| {
-            let is_its = step.id == fault.window.id && step.fault == fault.window.fault;
-            is_its && step.value.get("service").is_some()
-        })
+        fault
+            .steps
+            .iter()
+            .any(|step| step.value.get("service").is_some())
     };
-    let mut effective = faults.iter().filter(|it| it.effective.is_some()).peekable();
+    let mut effective = faults.iter().filter(|it| it.took_effect()).peekable();
     effective.peek().is_some() && effective.all(hit_service)
 }
 
@@ -160,7 +162,7 @@ fn available(tally: &Tally) -> Option<Criterion> {
 /// fault a list of rare points, so a list counts only if no fault has reached any.
 fn points_occur(history: &History, faults: &[Fault]) -> Option<Criterion> {
     let has_reached_point =
-        |fault: &Fault| fault.window.fault.ends_with("-at-point") && fault.effective.is_some();
+        |fault: &Fault| fault.kind.ends_with("-at-point") && fault.took_effect();
     let has_any_reached = faults.iter().any(has_reached_point);
     let names_one_point = |step: &&NemesisStep| step.value["point"].is_string();
     let steps = history.nemesis.iter();
@@ -185,16 +187,13 @@ fn points_occur(history: &History, faults: &[Fault]) -> Option<Criterion> {
     })
 }
 
-fn effective(history: &History, faults: &[Fault]) -> Criterion {
+fn effective(faults: &[Fault]) -> Criterion {
     let applied = faults.iter().filter(|fault| !fault.skipped).count();
-    let effective = faults
-        .iter()
-        .filter(|fault| fault.effective.is_some())
-        .count();
+    let effective = faults.iter().filter(|fault| fault.took_effect()).count();
     let skipped = faults.len() - applied;
     let mut says = format!("{effective} of {applied} faults took effect");
     if applied == 0 && skipped > 0 {
-        let why = faults.iter().find_map(|fault| fault.why_skipped(history));
+        let why = faults.iter().find_map(|fault| fault.why_skipped());
         says = match why.map(|why| clip(why, 300)) {
             Some(why) if faults.iter().any(Fault::has_acted) => {
                 format!("no fault reached its target, the first because {why}")
@@ -217,14 +216,14 @@ fn effective(history: &History, faults: &[Fault]) -> Criterion {
 fn leader_changes(faults: &[Fault]) -> Option<Criterion> {
     let aimed: Vec<_> = faults
         .iter()
-        .filter(|fault| fault.demands_leader_change && fault.effective.is_some())
+        .filter(|fault| fault.demands_leader_change && fault.took_effect())
         .collect();
     if aimed.is_empty() {
         return None;
     }
     let without: Vec<_> = aimed
         .iter()
-        .filter(|fault| fault.window.leader_changes == 0)
+        .filter(|fault| fault.leader_changes == 0)
         .map(|fault| fault.label())
         .collect();
     let achieved = aimed.len() - without.len();
@@ -246,13 +245,10 @@ fn leader_changes(faults: &[Fault]) -> Option<Criterion> {
 
 /// What to change if no fault aimed at a leader has caused an election.
 pub(super) fn too_short(faults: &[Fault]) -> Option<String> {
-    let aimed = faults
-        .iter()
-        .filter(|it| it.demands_leader_change)
-        .map(|it| &it.window);
+    let aimed = faults.iter().filter(|it| it.demands_leader_change);
     let lasted = aimed
         .clone()
-        .filter_map(|it| Some(it.healed?.saturating_sub(it.effective?)));
+        .filter_map(|it| Some(it.healed?.ns()? - it.effective?.ns()?));
     let longest = duration(lasted.max().filter(|it| *it > 0)?);
     aimed.clone().all(|it| it.leader_changes == 0).then(|| {
         format!(
@@ -320,7 +316,7 @@ impl Tally {
         let acknowledged = acknowledged_in(history, op);
         // The schedule stands still while an application gets back to work.
         let awaits_application = |fault: &Fault| {
-            let wait = fault.healed.unwrap_or(u32::MAX)..fault.end();
+            let wait = fault.healed.map_or(u32::MAX, |healed| healed.seq)..fault.end();
             fault.is_of_application() && wait.contains(&op.invoked.seq)
         };
         let is_inside = faults.iter().any(|fault| fault.in_force(op.invoked.seq));
@@ -341,7 +337,6 @@ impl Tally {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::faults::faults;
     use checker_history::script::script;
 
     fn step(step: &str, more: &str) -> String {
@@ -367,9 +362,7 @@ mod tests {
             step("effective", aimed),
             step("verified", aimed),
         ));
-        let watermarks = Watermarks::collect(&history);
-        let faults = faults(&history, &watermarks);
-        let criteria = criteria(&history, &faults, &watermarks);
+        let criteria = criteria(&history, &Timeline::of(&history));
         criteria
             .into_iter()
             .map(|criterion| (criterion.name, criterion.met))
@@ -401,8 +394,9 @@ mod tests {
                 "sample x-0 hw=2 epoch=3 asked=1\n{asked}\n{effective}\n{verified}\n\
                  sample x-0 hw=9 epoch={epoch} asked=2"
             ));
-            let mut faults = faults(&history, &Watermarks::collect(&history));
-            (faults[0].window.effective, faults[0].window.healed) = (Some(0), Some(6_000_000_000));
+            let mut faults = Timeline::of(&history).faults;
+            let at = |time| Some(checker_history::Moment { seq: 0, time });
+            (faults[0].effective, faults[0].healed) = (at(0), at(6_000_000_000));
             too_short(&faults)
         };
         assert!(remedy(3).is_some_and(|it| it.contains("up to 6") && it.contains("for-ms")));
@@ -424,8 +418,7 @@ mod tests {
         let of_broker = fault("").join("\n").replace(r#""id":1"#, r#""id":2"#);
         let is_met = |more: &str| {
             let history = script(&format!("0 ok send x=1@0\n{of_service}\n{more}"));
-            let watermarks = Watermarks::collect(&history);
-            let all = criteria(&history, &faults(&history, &watermarks), &watermarks);
+            let all = criteria(&history, &Timeline::of(&history));
             let inside = all.iter().find(|it| it.name == "acks-in-faults");
             inside.map(|it| it.met)
         };
@@ -447,9 +440,7 @@ mod tests {
             step("effective", ""),
             step("verified", "")
         ));
-        let watermarks = Watermarks::collect(&history);
-        let faults = faults(&history, &watermarks);
-        let criteria = criteria(&history, &faults, &watermarks);
+        let criteria = criteria(&history, &Timeline::of(&history));
         let names: Vec<_> = criteria
             .iter()
             .filter(|c| !c.met)
@@ -467,9 +458,7 @@ mod tests {
         };
         let judged = |config: String, more: &str| {
             let history = script(&format!("{config}\n0 ok send x=2@0\n{more}"));
-            let watermarks = Watermarks::collect(&history);
-            let faults = faults(&history, &watermarks);
-            let criteria = criteria(&history, &faults, &watermarks);
+            let criteria = criteria(&history, &Timeline::of(&history));
             let named = |c: Criterion| (!c.met).then_some(c.name);
             criteria.into_iter().filter_map(named).collect::<Vec<_>>()
         };
@@ -495,7 +484,7 @@ mod tests {
         };
         let met = |code: &str| {
             let history = history(code);
-            let criteria = criteria(&history, &[], &Watermarks::collect(&history));
+            let criteria = criteria(&history, &Timeline::of(&history));
             criteria.iter().all(|criterion| criterion.met)
         };
         assert!(met("_ABORTED"));
@@ -505,9 +494,7 @@ mod tests {
     #[test]
     fn a_fault_without_effect() {
         let history = script(&step("asked", ""));
-        let watermarks = Watermarks::collect(&history);
-        let faults = faults(&history, &watermarks);
-        let criteria = criteria(&history, &faults, &watermarks);
+        let criteria = criteria(&history, &Timeline::of(&history));
         assert_eq!(
             (criteria[0].name.as_str(), criteria[0].met),
             ("faults-effective", false)

@@ -4,8 +4,8 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use checker_base::text::in_words as plain;
 use checker_base::text::{clip, plural};
-use checker_report::data::faults::people;
 use checker_report::digest::Digest;
 use checker_report::glossary;
 use checker_verdict::{Conclusion, Incident};
@@ -23,7 +23,9 @@ pub struct Group<'a> {
     pub runs: Vec<&'a Run>,
     /// Sentences on what the runs have in common.
     pub common: Vec<String>,
-    example: &'a Run,
+    pub example: &'a Run,
+    /// Whether another group has the same symptom.
+    shares_symptom: bool,
 }
 
 /// The most severe anomaly, the unmet coverage requirements, an interrupt, or else the verdict's
@@ -74,6 +76,10 @@ pub fn groups<'a>(all: &[&'a Run]) -> Vec<Group<'a>> {
         groups.push(Group::new(verdict, symptom, runs, &everybody));
     }
 
+    let symptoms: Vec<String> = groups.iter().map(|group| group.symptom.clone()).collect();
+    for group in &mut groups {
+        group.shares_symptom = symptoms.iter().filter(|one| **one == group.symptom).count() > 1;
+    }
     groups.sort_by_key(|group| {
         let severity = glossary::severity(&group.symptom);
         (group.verdict, severity, Reverse(group.runs.len()))
@@ -111,7 +117,7 @@ fn shared_settings(runs: &[&Run], everybody: &[(&Json, usize)]) -> Option<String
                 .filter(|one| has(one))
                 .map(|(_, runs)| runs)
                 .sum();
-            let value = clip(&people(value), 80);
+            let value = clip(&plain(value), 80);
             (telling && !value.is_empty()).then(|| (with, format!("{name} {value}")))
         });
     let shared: BTreeSet<(usize, String)> = shared.collect();
@@ -190,6 +196,7 @@ impl<'a> Group<'a> {
             verdict,
             fingerprint: None,
             example,
+            shares_symptom: false,
             common: common.into_iter().flatten().collect(),
             symptom,
             runs,
@@ -205,7 +212,17 @@ impl<'a> Group<'a> {
         let others = self.runs.iter().filter(lacks_symptom).count();
         let runs = plural((self.runs.len() - others) as u64, "run", "runs");
         let title = glossary::title(&self.symptom);
-        let heading = format!("{}: {runs}", title.trim_end_matches('.'));
+        let fingerprint = self
+            .incident()
+            .and_then(|incident| incident.fingerprint.as_ref());
+        let which = fingerprint
+            .filter(|_| self.shares_symptom)
+            .map(|own| format!(" ({own})"));
+        let heading = format!(
+            "{}{}: {runs}",
+            title.trim_end_matches('.'),
+            which.unwrap_or_default()
+        );
         match others {
             0 => heading,
             _ => format!("{heading}, and {others} more with related anomalies"),
@@ -224,7 +241,13 @@ impl<'a> Group<'a> {
             self.fingerprint.is_some() && own != self.fingerprint
         };
         let incidents = self.example().incidents.iter();
-        incidents.min_by_key(|incident| (incident.accepted.is_some(), is_of_other_bug(incident)))
+        incidents.min_by_key(|incident| {
+            (
+                incident.accepted.is_some(),
+                is_of_other_bug(incident),
+                !incident.has(&self.symptom),
+            )
+        })
     }
 
     pub fn story(&self) -> String {

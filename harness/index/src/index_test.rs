@@ -41,6 +41,7 @@ fn run(day: u32, seed: u64, acks: &str, verdict: Conclusion) -> Run {
         sort: Setup::new(json!({"settings": config, "builds": {"harness": day}})),
         sample: true,
         slight: false,
+        is_told_shrunk: false,
         folder: None,
     }
 }
@@ -118,7 +119,7 @@ fn a_bug_leads_to_its_newest_run_that_is_stored() {
         run.folder = Some("stored".into());
     }
     let all = overview(&runs);
-    let example = all.stored_run_with(&all.bugs[0]).unwrap();
+    let (example, _) = all.example_of(&all.bugs[0]).unwrap();
     assert_eq!(example.night(), "2026-01-02");
     assert_eq!(example.digest.verdict, Invalid);
 }

@@ -1,15 +1,18 @@
 //! Runs grouped by setup, night and symptom: the data behind the page, the summary and the JSON.
 
+use checker_base::text::capitalised;
+use checker_report::glossary;
+use checker_verdict::Incident;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use checker_base::text::in_words as plain;
 use checker_base::text::{clip, count, plural};
-use checker_report::data::faults::people;
 use checker_report::digest::{Digest, Excused};
 use checker_verdict::Conclusion;
 use serde_json::{Value as Json, json};
 
-use super::bugs::{self, Bug};
+use super::bugs::{self, Bug, State};
 use super::failures::{self, Group};
 use super::trends::{self, Point, Verdicts, verdicts_of};
 use harness_base::exit::exit_of;
@@ -62,7 +65,7 @@ fn name(run: &Run, setups: &[&Run]) -> String {
     for (setting, value) in own["settings"].as_object().into_iter().flatten() {
         let before = alike.len();
         alike.retain(|other| other["settings"][setting] == *value);
-        let value = clip(&people(value), 100);
+        let value = clip(&plain(value), 100);
         if alike.len() < before && !value.is_empty() {
             name += &format!(", {setting} {value}");
         }
@@ -112,7 +115,8 @@ impl<'a> Overview<'a> {
         for run in &runs {
             by_setup.entry(&run.sort.setup).or_default().push(run);
         }
-        let firsts: Vec<&Run> = by_setup.values().map(|runs| runs[0]).collect();
+        // The first run of a hunt may be its conformance pass, which does not describe the others.
+        let firsts: Vec<&Run> = by_setup.values().map(|runs| runs[runs.len() / 2]).collect();
         let names = firsts.iter().map(|run| name(run, &firsts));
         let named = names.zip(by_setup.into_values());
         let mut setups: Vec<_> = named.map(|(name, runs)| Setup::new(name, runs)).collect();
@@ -199,15 +203,35 @@ impl<'a> Overview<'a> {
             .collect()
     }
 
-    /// A stored run of the newest night that has one with this bug.
-    pub fn stored_run_with(&self, bug: &Bug) -> Option<&'a Run> {
-        let has_bug = |run: &&Run| {
-            let incidents = run.digest.incidents.iter();
-            let mut fingerprints = incidents.filter_map(|incident| incident.fingerprint.as_ref());
-            fingerprints.any(|fingerprint| fingerprint.to_string() == bug.fingerprint)
+    /// A run that shows a bug, with its incident: one of the newest stored night, if any.
+    pub fn example_of(&self, bug: &Bug) -> Option<(&'a Run, &'a Incident)> {
+        let is_it = |incident: &&Incident| {
+            incident
+                .fingerprint
+                .as_ref()
+                .is_some_and(|own| own.to_string() == bug.fingerprint)
         };
-        let runs = self.runs.iter().copied();
-        runs.filter(|run| run.folder.is_some()).find(has_bug)
+        let examples = self
+            .runs
+            .iter()
+            .filter_map(|run| Some((*run, run.digest.incidents.iter().find(is_it)?)));
+        examples.min_by_key(|(run, _)| run.folder.is_none())
+    }
+
+    /// The bugs that the last night has shown for the first time, or after a long absence.
+    pub fn news(&self) -> Vec<&Bug> {
+        let is_news = |bug: &&Bug| {
+            matches!(bug.state, State::New | State::BackAgain { .. }) && bug.accepted.is_none()
+        };
+        self.bugs.iter().filter(is_news).collect()
+    }
+
+    /// A bug in one sentence. The trends alone have only its anomaly.
+    pub fn sentence_of(&self, bug: &Bug) -> String {
+        match self.example_of(bug) {
+            Some((_, incident)) => capitalised(&incident.headline),
+            None => glossary::title(bug.fingerprint.split('/').next().unwrap_or_default()) + ".",
+        }
     }
 
     /// Describes the nights on which a group's bug occurred. `None` if there is only one night.
@@ -217,7 +241,8 @@ impl<'a> Overview<'a> {
             Some(fingerprint) => point.bugs.contains_key(fingerprint),
             None => point.symptoms.contains(&group.symptom),
         });
-        let with: BTreeSet<&str> = with.map(Point::night).collect();
+        let of_runs = group.runs.iter().map(|run| run.night());
+        let with: BTreeSet<&str> = with.map(Point::night).chain(of_runs).collect();
         let (first, last) = (with.first()?, with.last()?);
         (all.len() > 1).then(|| match with.len() {
             1 if all.last() == Some(first) => format!("New on {first}."),

@@ -1,14 +1,16 @@
 //! Builds the values for `templates/index.html`, which escapes them.
 
+use super::bugs::Bug;
+use harness_results::stored::SHRUNK;
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 
 use askama::Template;
+use checker_base::text::in_words as plain;
 use checker_base::text::{clip, count, millis};
 use checker_draw::svg;
 use checker_report::ci::MARK;
-use checker_report::data::faults::people;
 use checker_report::glossary;
 use checker_report::shell::Shell;
 use checker_verdict::Conclusion;
@@ -64,6 +66,19 @@ struct List<'a> {
     unlisted: usize,
 }
 
+impl List<'_> {
+    /// A hunt keeps none.
+    fn has_figures(&self) -> bool {
+        self.runs.iter().any(|run| run.digest.figures.is_some())
+    }
+}
+
+impl Trend<'_> {
+    fn has_throughput(&self) -> bool {
+        self.points.iter().any(|point| point.throughput.is_some())
+    }
+}
+
 pub fn render(dir: &Path, all: &Overview<'_>, hunts: &[Coverage]) -> askama::Result<String> {
     let nights = all.nights();
     let bars = charts::bars(&nights[nights.len().saturating_sub(NIGHTS)..]);
@@ -87,8 +102,8 @@ fn tiles(all: &Overview<'_>) -> Vec<(&'static str, String, bool)> {
         .runs
         .iter()
         .filter_map(|run| run.digest.figures.as_ref());
-    // A hunt keeps no figures, and zeros would be wrong.
-    let tiles = if figures.clone().next().is_some() {
+    // A hunt keeps no figures, and a sum without its runs would be wrong.
+    let tiles = if !all.runs.is_empty() && figures.clone().count() == all.runs.len() {
         5
     } else {
         3
@@ -230,17 +245,38 @@ fn settings<'a>(setup: &Setup<'a>) -> Vec<(&'a String, String)> {
         .as_object()
         .into_iter()
         .flatten();
-    let all = all.map(|(name, value)| (name, clip(&people(value), 300)));
+    let all = all.map(|(name, value)| (name, clip(&plain(value), 300)));
     all.filter(|(_, value)| !value.is_empty()).collect()
 }
 
 impl Page<'_> {
-    /// The URL of a run's report. It is relative, so that the folder can be moved.
+    /// The URL of a run's report.
     fn link(&self, run: &Run) -> Option<String> {
-        let folder = run.folder.as_ref()?;
-        let reports = [&folder.join(harness_results::stored::SHRUNK), folder]
-            .map(|it| it.join("report.html"));
-        let report = reports.into_iter().find(|path| path.exists())?;
+        self.report_in(run.folder.as_ref()?)
+    }
+
+    fn link_to_shrunk(&self, run: &Run) -> Option<String> {
+        self.report_in(&run.folder.as_ref()?.join(SHRUNK))
+    }
+
+    /// The URL of the incident that shows a bug.
+    fn link_to_bug(&self, bug: &Bug) -> Option<String> {
+        let (run, _) = self.all.example_of(bug)?;
+        let report = if run.is_told_shrunk {
+            self.link_to_shrunk(run)
+        } else {
+            self.link(run)
+        };
+        Some(format!(
+            "{}#{}",
+            report?,
+            checker_report::view::anchor(&bug.fingerprint)
+        ))
+    }
+
+    /// The URL is relative, so that the folder can be moved.
+    fn report_in(&self, folder: &Path) -> Option<String> {
+        let report = Some(folder.join("report.html")).filter(|path| path.exists())?;
         let mut address = String::new();
         for byte in report.strip_prefix(self.dir).ok()?.as_os_str().as_bytes() {
             match byte.is_ascii_alphanumeric() || b"/-._".contains(byte) {

@@ -32,6 +32,13 @@ pub fn document(all: &Overview<'_>) -> String {
             signs.join(" ")
         ));
     }
+    let news: String = all
+        .news()
+        .iter()
+        .take(SETUPS)
+        .map(|bug| format!("\n- {}", prose(&all.sentence_of(bug))))
+        .collect();
+    parts.extend((!news.is_empty()).then(|| format!("What is new:\n{news}")));
     parts.extend((!all.setups.is_empty()).then(|| setups(all)));
     parts.extend((!all.bugs.is_empty()).then(|| bugs(all)));
     parts.extend(all.failures.iter().map(|group| failure(all, group)));
@@ -108,7 +115,11 @@ fn failure(all: &Overview<'_>, group: &Group<'_>) -> String {
         "### {} {}\n\n{facts}\n{}\n\n{}",
         sign(group.verdict),
         prose(&group.heading()),
-        prose(&format!("For example, {}. {}", run.label(), run.sentence)),
+        prose(&format!(
+            "For example, {}. {}",
+            group.example.label_of_story(),
+            run.sentence
+        )),
         block("sh", &run.command),
     );
     if let Some(incident) = group.incident() {

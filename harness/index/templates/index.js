@@ -4,7 +4,7 @@
   const UNFOLDED = 300;
   const words = (text) => text.toLowerCase().split(/[\s,]+/).filter(Boolean);
   let lists = null;
-  const read = () => [...document.querySelectorAll(".list")].map((list) => {
+  const read = () => [...document.querySelectorAll("#runs .list")].map((list) => {
     const about = list.querySelector(".about").textContent;
     const rows = [...list.querySelectorAll("tbody tr")];
     return { list, open: list.open, rows: rows.map((row) => [row, words(`${about} ${row.cells[0].textContent} ${row.cells[1].textContent}`)]) };

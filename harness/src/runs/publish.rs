@@ -70,6 +70,7 @@ pub fn run_of(outcome: &Outcome, file: &RunFile, folder: Option<&Folder>) -> Run
         sort: Setup::new(outcome.summary.setup.clone().unwrap_or_default()),
         sample: true,
         slight: !outcome.summary.is_substantial(),
+        is_told_shrunk: false,
         folder: folder.map(|folder| folder.path().to_owned()),
     }
 }

@@ -60,7 +60,7 @@ pub fn stamped(seconds: f64, text: &str) -> String {
 
 /// `fault 4 (network partition)`
 pub fn fault_name(fault: &Fault) -> String {
-    checker_verdict::fault_label(&fault.id.to_string(), fault.action.kind().name())
+    checker_analysis::timeline::fault_label(&fault.id.to_string(), fault.action.kind().name())
 }
 
 /// The lasting line of a fault: what it did when it took effect, or why it does not count. One that

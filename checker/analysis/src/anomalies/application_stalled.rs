@@ -11,10 +11,10 @@ use super::shared::pipeline::{self, Pipeline};
 use super::{stale_value, wrong_aggregate};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
 use crate::evidence::full_reads::FullReads;
+use crate::findings::Findings;
 use crate::findings::losses::ProvenLosses;
-use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
-use crate::lookup::{Claim, Lookup, claim};
+use crate::lookup::{Claim, Listed, Lookup, claim};
 use crate::promise::{Allowed, rule, source};
 use crate::wording::has;
 
@@ -66,7 +66,7 @@ fn find_in(pipeline: &Pipeline, findings: &mut Findings) {
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     match finding.key {
         Some(_) => claim(
             pipeline::outputs_of(raw, finding)? == 0,

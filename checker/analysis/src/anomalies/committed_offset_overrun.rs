@@ -36,10 +36,10 @@ use crate::excuses::late_end_txn::blaming;
 use crate::excuses::removal::Reading;
 use crate::facts::Facts;
 use crate::facts::compaction::END;
-use crate::findings::{About, Details, Finding, Findings};
+use crate::findings::{About, Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::groups::{began_at, offsets_of};
-use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::lookup::{Claim, Listed, Lookup, claim, integer};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, has};
@@ -165,14 +165,14 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
             findings.add(Kind::CommittedOffsetOverrun, about, || {
                 let details = Details::new(facts.history)
                     .key(key)
-                    .json("group", group)
-                    .json("offset", entry.offset)
+                    .group(group.to_owned())
+                    .offset(entry.offset)
                     .json("delivered", delivered.min(entry.offset - 1))
                     .json("passed-by", skipped)
                     .json("committed", above.map(|(committed, _)| committed))
-                    .op("op", Some(entry.op));
+                    .op(Some(entry.op));
                 match failed_commit {
-                    Some(commit) => details.op("writer", Some(commit.op)).finish(),
+                    Some(commit) => details.writer(Some(commit.op)).finish(),
                     None => details.finish(),
                 }
             });
@@ -492,7 +492,7 @@ fn failed_commit(
 }
 
 /// Confirms that the committed offset is above everything delivered to the group before.
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let op = raw.op(finding, "op").ok_or("somebody committed it")?;
     let offset = integer(finding, "offset");
     let conclusive = offsets_of(raw, op, finding).contains(&offset)
@@ -578,8 +578,8 @@ mod tests {
             .get(Kind::CommittedOffsetOverrun)
             .expect("found")
             .listed[0];
-        assert_eq!(found.details["delivered"], json!(1));
-        assert_eq!(found.details["passed-by"], json!(4));
+        assert_eq!(found.details()["delivered"], json!(1));
+        assert_eq!(found.details()["passed-by"], json!(4));
     }
 
     #[test]
@@ -647,7 +647,7 @@ mod tests {
         };
         let findings = own(&lines(4));
         let found = findings.get(Kind::CommittedOffsetOverrun).expect("found");
-        let details = &found.listed[0].details;
+        let details = &found.listed[0].details();
         let (skipped, delivered) = (&details["passed-by"], &details["delivered"]);
         assert_eq!((skipped, delivered), (&json!(2), &json!(1)));
         assert_eq!(found.total, 1);
@@ -678,7 +678,7 @@ mod tests {
         };
         let findings = own(&lines("fail"));
         let found = findings.get(Kind::CommittedOffsetOverrun).expect("found");
-        assert_eq!(found.listed[0].details["offset"], json!(2));
+        assert_eq!(found.listed[0].details()["offset"], json!(2));
         assert!(names(&own(&lines("info"))).is_empty());
     }
 

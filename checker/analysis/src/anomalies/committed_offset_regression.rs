@@ -15,10 +15,10 @@ use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::evidence::group_offsets::{Entry, GroupOffsets, Source};
 use crate::excuses::late_commits::LateCommits;
 use crate::excuses::late_end_txn::blaming;
-use crate::findings::{Details, Finding, Findings};
+use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::groups::{began_at, offsets_of};
-use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::lookup::{Claim, Listed, Lookup, claim, integer};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, has, operations_of};
@@ -92,10 +92,10 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
             findings.add(Kind::CommittedOffsetRegression, about, || {
                 Details::new(facts.history)
                     .key(key)
-                    .json("group", group)
-                    .json("from", higher.offset)
-                    .json("to", (observed.offset >= 0).then_some(observed.offset))
-                    .ops("ops", &[higher.op, observed.op])
+                    .group(group.to_owned())
+                    .from(higher.offset)
+                    .to((observed.offset >= 0).then_some(observed.offset))
+                    .ops(&[higher.op, observed.op])
                     .finish()
             });
         }
@@ -125,7 +125,7 @@ fn auto_committed(
 
 /// Confirms that an offset was known to be committed, and that a later offset fetch returned a
 /// lower one or a consumer resumed at a lower one.
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let [earlier, later] = raw.ops(finding, "ops")[..] else {
         return Err("it names two operations");
     };
@@ -200,8 +200,8 @@ mod tests {
         let found = findings
             .get(Kind::CommittedOffsetRegression)
             .expect("found");
-        assert_eq!(found.listed[0].details["from"], json!(3));
-        assert_eq!(found.listed[0].details["to"], json!(1));
+        assert_eq!(found.listed[0].details()["from"], json!(3));
+        assert_eq!(found.listed[0].details()["to"], json!(1));
         let findings = script(&[
             ("ok", "fetch-offsets", "2"),
             ("ok", "fetch-offsets", "null"),

@@ -8,10 +8,10 @@ use serde_json::Value as Json;
 use super::shared::topics::contradiction_details;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
 use crate::evidence::topics;
-use crate::findings::{Finding, Findings};
+use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::lookup::logs::contradiction_holds;
-use crate::lookup::{Claim, Lookup};
+use crate::lookup::{Claim, Listed, Lookup};
 use crate::promise::{Allowed, rule};
 use crate::wording::{field, operations_of};
 
@@ -54,7 +54,7 @@ fn find(context: &Context, findings: &mut Findings) {
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     contradiction_holds(raw, finding, |wanted, reported| {
         (wanted.exists, reported.exists) == (Some(false), Some(true))
     })

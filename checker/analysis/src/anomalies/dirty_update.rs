@@ -4,17 +4,18 @@
 //! Indeterminate elements between them make no difference. As in Elle, and only for this anomaly, a
 //! failed transaction's read also determines the order if it is longer than all other reads.
 
+use crate::findings::Role;
 use checker_history::{OpId, Outcome};
 use rustc_hash::FxHashSet;
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, InLists, ListContext, ListSearch};
 use crate::facts::NONE;
-use crate::findings::{Details, Finding, Findings};
+use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::list_append::detail::elements;
 use crate::list_facts::{KeyLists, Lists};
-use crate::lookup::{Claim, Lookup, claim};
+use crate::lookup::{Claim, Listed, Lookup, claim};
 use crate::wording::{field, operations_of};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -83,14 +84,14 @@ fn find_in_order(lists: &Lists, key: &KeyLists, order: &[u32], findings: &mut Fi
                         "values",
                         elements(lists, key.key, &order[aborted.index..=last.index]),
                     )
-                    .ops("txns", &[aborted.writer, last.writer])
+                    .named(Role::Txns, [aborted.writer, last.writer].iter().copied())
                     .finish()
             });
         }
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     match raw.ops(finding, "txns")[..] {
         [first, second] => claim(
             first.outcome == Outcome::Fail && second.outcome == Outcome::Ok,

@@ -14,9 +14,9 @@ use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
 use crate::evidence::group_offsets::GroupOffsets;
 use crate::excuses::late_end_txn::blaming;
 use crate::facts::NONE;
-use crate::findings::{About, Details, Finding, Findings};
+use crate::findings::{About, Details, Findings};
 use crate::kind::Kind;
-use crate::lookup::{Claim, Lookup, claim, integers};
+use crate::lookup::{Claim, Listed, Lookup, claim, integers};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, message, operations_of};
@@ -126,15 +126,15 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
             Details::new(history)
                 .key(key)
                 .value(facts.key(key).messages[number as usize].value)
-                .json("offset", offset)
-                .json("group", group)
-                .ops("ops", &by)
+                .offset(offset)
+                .group(group.to_owned())
+                .ops(&by)
                 .finish()
         });
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let seen = raw.message(finding)?;
     let listed = finding
         .details
@@ -186,7 +186,7 @@ mod tests {
         let found = &findings.get(Kind::DoubleConsume).expect("found").listed;
         assert_eq!(found.len(), 1, "the first left the second record alone");
         assert_eq!(
-            (&found[0].details["value"], &found[0].details["offset"]),
+            (&found[0].details()["value"], &found[0].details()["offset"]),
             (&json!(1), &json!(0))
         );
     }

@@ -12,10 +12,10 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
-use crate::findings::{Details, Finding, Findings};
+use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::groups::offsets_of;
-use crate::lookup::{Claim, Lookup, claim, integer, text};
+use crate::lookup::{Claim, Listed, Lookup, claim, integer, text};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule, source};
 use crate::wording::{field, operations_of};
@@ -127,10 +127,10 @@ fn find(context: &Context, findings: &mut Findings) {
             let ops: Vec<_> = owners.iter().map(|owner| owner.op).collect();
             Details::new(history)
                 .key(key)
-                .json("group", group)
+                .group(group.to_owned())
                 .json("generation", generation)
                 .json("members", members)
-                .ops("ops", &ops)
+                .ops(&ops)
                 .finish()
         });
     }
@@ -145,7 +145,7 @@ fn shows_ownership(op: &Op, kind: RunKind, len: u32) -> bool {
 }
 
 /// Confirms that two members received or committed the same key in one generation.
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let members = finding.details.get("members").and_then(Json::as_array);
     let members = members.ok_or("it has members")?;
     let generation = integer(finding, "generation");
@@ -212,8 +212,8 @@ mod tests {
         ));
         let found = &findings.get(Kind::DoubleOwnership).expect("found").listed;
         assert_eq!(found.len(), 1);
-        assert_eq!(found[0].details["members"], json!(["a", "b"]));
-        assert_eq!(found[0].details["generation"], json!(1));
+        assert_eq!(found[0].details()["members"], json!(["a", "b"]));
+        assert_eq!(found[0].details()["generation"], json!(1));
     }
 
     #[test]

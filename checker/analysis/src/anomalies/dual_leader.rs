@@ -10,10 +10,10 @@ use checker_history::OpId;
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
-use crate::findings::{Details, Finding, Findings};
+use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::samples;
-use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::lookup::{Claim, Listed, Lookup, claim, integer};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule, source};
 use crate::wording::{field, operations_of};
@@ -74,7 +74,7 @@ fn find(context: &Context, findings: &mut Findings) {
                     .key(key)
                     .json("epoch", epoch)
                     .json("leaders", leaders)
-                    .ops("ops", &ops)
+                    .ops(&ops)
                     .finish()
             });
         }
@@ -82,7 +82,7 @@ fn find(context: &Context, findings: &mut Findings) {
 }
 
 /// Confirms that two responses name different leaders for one epoch.
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let epoch = integer(finding, "epoch").ok_or("it has an epoch")?;
     let leaders = finding.details.get("leaders").and_then(Json::as_array);
     let leaders = leaders.ok_or("it has leaders")?;
@@ -126,7 +126,7 @@ mod tests {
             sample x hw=0 epoch=3 leader=1 asked=1
             sample x hw=0 epoch=3 leader=2 asked=2
         ");
-        let found = &findings.get(Kind::DualLeader).expect("found").listed[0].details;
+        let found = &findings.get(Kind::DualLeader).expect("found").listed[0].details();
         assert_eq!(
             (&found["epoch"], &found["leaders"]),
             (&json!(3), &json!([1, 2]))

@@ -9,10 +9,10 @@ use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
 use crate::facts::Dialect;
-use crate::findings::{Details, Finding, Findings};
+use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::seen_at;
-use crate::lookup::{Claim, Lookup, claim};
+use crate::lookup::{Claim, Listed, Lookup, claim};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, value};
@@ -101,15 +101,15 @@ fn find(context: &Context, findings: &mut Findings) {
                 Details::new(facts.history)
                     .key(key.key)
                     .value(message.value)
-                    .json("count", offsets.len())
-                    .json("offsets", offsets.clone())
+                    .count(offsets.len())
+                    .offsets(offsets.clone())
                     .finish()
             });
         }
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let seen = raw.message(finding)?;
     let offsets: Vec<i64> = finding.details["offsets"]
         .as_array()
@@ -147,7 +147,7 @@ mod tests {
             0 ok send x=1@0 x=2@1
             1 ok poll x:1@0,2@1,1@2
         ");
-        let duplicate = &findings.get(Kind::Duplicate).expect("found").listed[0].details;
+        let duplicate = &findings.get(Kind::Duplicate).expect("found").listed[0].details();
         assert_eq!(duplicate["value"], json!(1));
         assert_eq!(
             (&duplicate["count"], &duplicate["offsets"]),

@@ -7,12 +7,12 @@ use rustc_hash::FxHashSet;
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, InLists, ListContext, ListSearch};
-use crate::findings::{Finding, Findings};
+use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::list_append::detail::{detail, element};
 use crate::list_facts::KeyLists;
 use crate::lookup::lists::named_read;
-use crate::lookup::{Claim, Lookup, claim};
+use crate::lookup::{Claim, Listed, Lookup, claim};
 use crate::wording::{field, micro_op, some};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -70,7 +70,7 @@ fn repeated(seen: &[u32]) -> Vec<u32> {
         .collect()
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let read = named_read(raw, finding)?;
     let list = read.list.as_array().ok_or("it is a list")?;
     let twice = list

@@ -7,8 +7,7 @@ use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Counted, InLists, InLogs, ListSearch, Search, Tag};
-use crate::findings::Finding;
-use crate::lookup::{Claim, Lookup, claim};
+use crate::lookup::{Claim, Listed, Lookup, claim};
 use crate::promise::{Allowed, ProfileId, rule, source};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -44,11 +43,11 @@ const IN_LOGS: InLogs = InLogs {
     ..InLogs::found_by(Search::Cycles, recheck)
 };
 
-fn recheck(raw: &Lookup, _: &Finding) -> Claim {
+fn recheck(raw: &Lookup, _: &Listed) -> Claim {
     no_flow(raw, RunKind::Send, RunKind::Poll)
 }
 
-fn recheck_in_lists(raw: &Lookup, _: &Finding) -> Claim {
+fn recheck_in_lists(raw: &Lookup, _: &Listed) -> Claim {
     no_flow(raw, RunKind::Append, RunKind::Read)
 }
 

@@ -7,13 +7,13 @@ use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
-use crate::evidence::watermarks::ListOffsetsResponse;
-use crate::findings::{Details, Finding, Findings};
+use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::regression_holds;
-use crate::lookup::{Claim, Lookup};
+use crate::lookup::{Claim, Listed, Lookup};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule, source};
+use crate::timeline::watermarks::ListOffsetsResponse;
 use crate::wording::{field, operations_of};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -75,17 +75,17 @@ fn find(context: &Context, findings: &mut Findings) {
             findings.add(Kind::EpochRegression, about, || {
                 Details::new(facts.history)
                     .key(key)
-                    .json("asked", response.sample.asked)
-                    .json("from", earlier.sample.epoch)
-                    .json("to", response.sample.epoch)
-                    .ops("ops", &[earlier.sample.op, response.sample.op])
+                    .asked(response.sample.asked)
+                    .from(earlier.sample.epoch)
+                    .to(response.sample.epoch)
+                    .ops(&[earlier.sample.op, response.sample.op])
                     .finish()
             });
         });
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     regression_holds(raw, finding, [|sample| sample.epoch; 2])
 }
 
@@ -114,7 +114,7 @@ mod tests {
             sample x hw=1 epoch=4 asked=1
             sample x hw=1 epoch=3 asked=1
         ");
-        let found = &findings.get(Kind::EpochRegression).expect("found").listed[0].details;
+        let found = &findings.get(Kind::EpochRegression).expect("found").listed[0].details();
         assert_eq!(
             (&found["from"], &found["to"], &found["asked"]),
             (&json!(4), &json!(3), &json!(1))

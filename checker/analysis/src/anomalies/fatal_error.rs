@@ -16,9 +16,9 @@ use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
-use crate::findings::{Details, Finding, Findings};
+use crate::findings::{Details, Findings};
 use crate::kind::Kind;
-use crate::lookup::{Claim, Lookup, claim, text};
+use crate::lookup::{Claim, Listed, Lookup, claim, text};
 use crate::promise::{Allowed, rule};
 use crate::wording::{field, has};
 use causes::Causes;
@@ -97,7 +97,7 @@ fn find(context: &Context, findings: &mut Findings) {
             let process = process.map(|id| history.client_name(history.op(id)));
             details(history, &error, &needed)
                 .json("client", process.as_deref().or(error.client))
-                .ops("ops", operation.filter(|id| *id != error.op).as_slice())
+                .ops(operation.filter(|id| *id != error.op).as_slice())
                 .finish()
         });
     }
@@ -107,16 +107,16 @@ fn details<'h>(history: &'h History, error: &ReceivedError, needed: &[Cause]) ->
     let apis = Vec::from_iter(error.apis.iter().map(|api| api.name()));
     let phrases = Vec::from_iter(needed.iter().map(|cause| cause.phrase()));
     Details::new(history)
-        .json("error", error.code)
-        .json("apis", apis)
+        .error(error.code.to_owned())
+        .apis(apis.into_iter().map(str::to_owned).collect::<Vec<_>>())
         .json("lacks", phrases)
-        .json("broker", error.broker)
-        .json("group", error.group)
-        .json("transactional-id", error.transactional_id)
-        .op("op", Some(error.op))
+        .broker(error.broker)
+        .group(error.group.map(str::to_owned))
+        .transactional_id(error.transactional_id.map(str::to_owned))
+        .op(Some(error.op))
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let op = raw.op(finding, "op").ok_or("it names an operation")?;
     let detail = raw.history.detail(op).ok_or("it has an error")?;
     let value = detail.other.get("value");

@@ -15,10 +15,10 @@ use super::shared::read_witnesses::{EXCEPTIONS, request};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::compaction::acknowledged_offsets;
 use crate::facts::Facts;
-use crate::findings::{Finding, Findings};
+use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::lookup::reads::{raw_read, was_stored};
-use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::lookup::{Claim, Listed, Lookup, claim, integer};
 use crate::promise::{Allowed, rule};
 use crate::wording::{field, message};
 
@@ -93,7 +93,7 @@ fn uncommitted_messages(facts: &Facts) -> BTreeMap<(KeyId, i64), u32> {
         .collect()
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let (fetch, offset) = (
         raw_read(raw, raw.op(finding, "op"))?,
         integer(finding, "offset"),

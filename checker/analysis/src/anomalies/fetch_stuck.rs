@@ -15,10 +15,10 @@ use super::shared::read_witnesses::{EXCEPTIONS, request};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::timeouts::{self, Timer};
 use crate::facts::random_reads::Read;
-use crate::findings::{Finding, Findings};
+use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::lookup::reads::{raw_read, was_stored};
-use crate::lookup::{Claim, Lookup, claim};
+use crate::lookup::{Claim, Listed, Lookup, claim};
 use crate::promise::{Allowed, rule};
 use crate::wording::{field, message};
 
@@ -103,9 +103,7 @@ fn find(context: &Context, findings: &mut Findings) {
         });
         if let Some((offset, _)) = due {
             findings.add(Kind::FetchStuck, context.about_read(last, offset), || {
-                let details = context
-                    .read_details(last, offset)
-                    .ops("ops", &[attempts[0].op]);
+                let details = context.read_details(last, offset).ops(&[attempts[0].op]);
                 details
                     .json("waited", waited)
                     .json("response", response(history, last))
@@ -124,7 +122,7 @@ fn response<'h>(history: &'h History, fetch: &Read) -> Option<&'h str> {
     error["code"].as_str().filter(|it| ERRORS.contains(it))
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let first = raw_read(raw, raw.ops(finding, "ops").pop())?;
     let last = raw_read(raw, raw.op(finding, "op"))?;
     claim(

@@ -6,12 +6,12 @@ use checker_history::{Op, Run, RunKind};
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, InLists, ListContext, ListSearch};
-use crate::findings::{Finding, Findings};
+use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::list_append::detail::{detail, element};
 use crate::list_facts::Lists;
 use crate::lookup::lists::named_read;
-use crate::lookup::{Claim, Lookup, claim};
+use crate::lookup::{Claim, Listed, Lookup, claim};
 use crate::wording::{field, micro_op};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -59,7 +59,7 @@ fn future(lists: &Lists, op: &Op) -> Option<(Run, u32)> {
         })
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let read = named_read(raw, finding)?;
     claim(
         read.shows_element() && read.element_is_of(raw, read.op),

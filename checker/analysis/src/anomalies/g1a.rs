@@ -16,13 +16,13 @@ use crate::definition::{
 };
 use crate::excuses::late_end_txn::blaming;
 use crate::facts::{Dialect, Message, NONE};
-use crate::findings::{About, Details, Finding, Findings};
+use crate::findings::{About, Details, Findings};
 use crate::kind::Kind;
 use crate::list_append::detail::{detail, element};
 use crate::list_facts::Lists;
 use crate::lookup::lists::named_read;
 use crate::lookup::logs::among;
-use crate::lookup::{Claim, Lookup, claim};
+use crate::lookup::{Claim, Listed, Lookup, claim};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, has, message, micro_op};
@@ -100,13 +100,13 @@ fn find(context: &Context, findings: &mut Findings) {
                     findings.add(Kind::G1a, about, || {
                         let mut details = Details::new(facts.history);
                         if about.transactional && facts.dialect == Dialect::Own {
-                            details = details.json("aborted", true);
+                            details = details.aborted(true);
                         }
                         details
                             .key(run.key)
                             .value(message.value)
-                            .op("writer", message.writer())
-                            .op("reader", Some(id))
+                            .writer(message.writer())
+                            .reader(Some(id))
                             .finish()
                     });
                 }
@@ -134,7 +134,7 @@ fn find_in_lists(context: &ListContext, findings: &mut Findings) {
                 if aborted[number as usize] != NONE {
                     findings.add(Kind::G1a, run.key, || {
                         detail(lists, id, run)
-                            .op("writer", Some(OpId(aborted[number as usize])))
+                            .writer(Some(OpId(aborted[number as usize])))
                             .json("element", element(lists, run.key, number))
                             .finish()
                     });
@@ -158,7 +158,7 @@ fn aborted(lists: &Lists) -> Vec<Vec<u32>> {
     aborted
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let seen = raw.message(finding)?;
     let failed = seen
         .sends
@@ -169,7 +169,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     claim(among(raw, reader, &seen.polls), "the reader polled it")
 }
 
-fn recheck_in_lists(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck_in_lists(raw: &Lookup, finding: &Listed) -> Claim {
     let read = named_read(raw, finding)?;
     let writer = raw.op(finding, "writer").ok_or("somebody appended it")?;
     claim(
@@ -261,7 +261,7 @@ mod tests {
             0 fail send x=1
             1 ok poll x:1@0
         ");
-        let found = &findings.get(Kind::G1a).expect("found").listed[0].details;
+        let found = &findings.get(Kind::G1a).expect("found").listed[0].details();
         assert_eq!((&found["writer"], &found["reader"]), (&json!(1), &json!(3)));
     }
 

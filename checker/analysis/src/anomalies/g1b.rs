@@ -7,11 +7,11 @@ use checker_history::RunKind;
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, InLists, ListContext, ListSearch};
-use crate::findings::{Finding, Findings};
+use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::list_append::detail::{detail, element};
 use crate::lookup::lists::{appends, named_read};
-use crate::lookup::{Claim, Lookup, claim};
+use crate::lookup::{Claim, Listed, Lookup, claim};
 use crate::wording::{field, micro_op};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -42,7 +42,7 @@ fn find(context: &ListContext, findings: &mut Findings) {
             if last_element.intermediate && last_element.writer != id.0 {
                 findings.add(Kind::G1b, run.key, || {
                     detail(lists, id, run)
-                        .op("writer", last_element.writer())
+                        .writer(last_element.writer())
                         .json("element", element(lists, run.key, last))
                         .finish()
                 });
@@ -51,7 +51,7 @@ fn find(context: &ListContext, findings: &mut Findings) {
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let read = named_read(raw, finding)?;
     let writer = raw.op(finding, "writer").ok_or("somebody appended it")?;
     let of_key = raw

@@ -12,13 +12,13 @@ use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::timeouts::{self, Timer};
-use crate::evidence::watermarks::{KeyResponses, ListOffsetsResponse};
-use crate::findings::{About, Details, Finding, Findings};
+use crate::findings::{About, Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::samples;
-use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::lookup::{Claim, Listed, Lookup, claim, integer};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
+use crate::timeline::watermarks::{KeyResponses, ListOffsetsResponse};
 use crate::wording::{field, operations_of};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -91,12 +91,12 @@ fn find(context: &Context, findings: &mut Findings) {
         findings.add(Kind::HangingTransaction, about, || {
             Details::new(history)
                 .key(key)
-                .json("lso", last.sample.last_stable)
-                .json("high-watermark", first.sample.high_watermark)
+                .lso(last.sample.last_stable)
+                .high_watermark(first.sample.high_watermark)
                 .json("waited", waited(history, first, last))
                 .json("timeout", timeout)
-                .json("asked", last.sample.asked)
-                .ops("ops", &[first.sample.op, last.sample.op])
+                .asked(last.sample.asked)
+                .ops(&[first.sample.op, last.sample.op])
                 .finish()
         });
     }
@@ -164,7 +164,7 @@ fn stuck<'r>(
     None
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let [first, last] = raw.ops(finding, "ops")[..] else {
         return Err("it names two ListOffsets requests");
     };

@@ -7,12 +7,12 @@ use checker_history::Op;
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, InLists, ListContext, ListSearch};
-use crate::findings::{Details, Finding, Findings};
+use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::list_append::detail::elements;
 use crate::list_facts::{KeyLists, Lists, Read};
 use crate::lookup::lists::reads;
-use crate::lookup::{Claim, Lookup, claim, text};
+use crate::lookup::{Claim, Listed, Lookup, claim, text};
 use crate::wording::field;
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -44,7 +44,7 @@ fn find(context: &ListContext, findings: &mut Findings) {
                 Details::new(lists.history)
                     .key(key.key)
                     .json("values", values.to_vec())
-                    .ops("ops", &reads.map(|read| read.txn))
+                    .ops(&reads.map(|read| read.txn))
                     .finish()
             });
         }
@@ -65,7 +65,7 @@ fn first_contradiction(lists: &Lists, key: &KeyLists) -> Option<[Read; 2]> {
 }
 
 /// Confirms that neither of the two reads is a prefix of the other.
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let values = finding.details.get("values").and_then(Json::as_array);
     let lists = values.and_then(|all| Some((all.first()?.as_array()?, all.get(1)?.as_array()?)));
     let (a, b) = lists.ok_or("it has two lists")?;

@@ -11,9 +11,9 @@ use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::full_reads::{FullRead, FullReads};
 use crate::evidence::presence::proven_at;
 use crate::findings::losses::ProvenLosses;
-use crate::findings::{Details, Finding, Findings};
+use crate::findings::{Details, Findings};
 use crate::kind::Kind;
-use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::lookup::{Claim, Listed, Lookup, claim, integer};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, message};
@@ -96,16 +96,16 @@ fn find(
             Details::new(history)
                 .key(key.key)
                 .value(message.value)
-                .json("offset", offset)
+                .offset(offset)
                 .json("reached", drain.to)
-                .op("reader", message.first_reader())
-                .op("op", Some(drain.op))
+                .reader(message.first_reader())
+                .op(Some(drain.op))
                 .finish()
         });
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let op = raw.op(finding, "op").ok_or("it names a final read")?;
     let (offset, reached) = (integer(finding, "offset"), integer(finding, "reached"));
     let mut drains = raw.history.drains.iter();

@@ -10,10 +10,10 @@ use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::presence::known_since;
 use crate::evidence::survivors::Acknowledgement;
 use crate::facts::Message;
-use crate::findings::{About, Details, Finding, Findings};
+use crate::findings::{About, Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::seen_at;
-use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::lookup::{Claim, Listed, Lookup, claim, integer};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::field;
@@ -109,7 +109,7 @@ fn find(context: &Context, findings: &mut Findings) {
             findings.add(Kind::InconsistentOffsets, about, || {
                 Details::new(facts.history)
                     .key(key.key)
-                    .json("offset", key.log.offsets.at(index))
+                    .offset(key.log.offsets.at(index))
                     .json("index", index)
                     .values("values", values)
                     .finish()
@@ -150,14 +150,14 @@ fn is_of_one_term(context: &Context, acknowledgement: Acknowledgement, about: &A
         .filter(|response| response.sample.asked == Some(broker));
     let confirmation = own.find(|response| response.invoked > about.missed);
     let until = confirmation.map_or(u32::MAX, |response| response.completed);
-    let faults = &context.excuses.timeline().faults;
+    let faults = &context.excuses.risks().disturbances;
     faults
         .restarts(Some(broker), about.sent, until)
         .next()
         .is_none()
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let offset = integer(finding, "offset").ok_or("it has an offset")?;
     let values = finding.details["values"]
         .as_array()
@@ -219,7 +219,7 @@ mod tests {
             .get(Kind::InconsistentOffsets)
             .expect("found")
             .listed[0]
-            .details;
+            .details();
         assert_eq!((&found["offset"], &found["index"]), (&json!(3), &json!(0)));
         assert_eq!(found["values"], json!([4, 5]));
     }

@@ -73,7 +73,7 @@ mod tests {
             .get(Kind::IntNonmonotonicPoll)
             .expect("found")
             .listed[0]
-            .details;
+            .details();
         assert_eq!(
             (&found["delta"], &found["values"]),
             (&json!(-1), &json!([2, 1]))

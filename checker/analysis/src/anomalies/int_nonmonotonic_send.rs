@@ -81,7 +81,7 @@ mod tests {
             .get(Kind::IntNonmonotonicSend)
             .expect("found")
             .listed[0]
-            .details;
+            .details();
         assert_eq!(
             (&found["delta"], &found["values"]),
             (&json!(-1), &json!([1, 2]))

@@ -62,8 +62,8 @@ fn find(context: &Context, _: &Jumps, findings: &mut Findings) {
                     .key(jump.key)
                     .values("values", [jump.from.0.value, jump.to.0.value])
                     .json("delta", jump.delta())
-                    .values("skipped", skipped(context, &context.excuses.skip_in(jump)))
-                    .op("op", Some(jump.to_op))
+                    .skipped(skipped(context, &context.excuses.skip_in(jump)))
+                    .op(Some(jump.to_op))
                     .finish()
             });
         }
@@ -83,7 +83,7 @@ mod tests {
             0 ok send x=1@0 x=2@1 x=3@2
             1 ok poll x:1@0,3@2
         ");
-        let found = &findings.get(Kind::IntPollSkip).expect("found").listed[0].details;
+        let found = &findings.get(Kind::IntPollSkip).expect("found").listed[0].details();
         assert_eq!(
             (&found["delta"], &found["skipped"]),
             (&json!(2), &json!([2]))

@@ -9,10 +9,10 @@ use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::jumps::Jumps;
-use crate::findings::{Finding, Findings};
+use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::lookup::logs::jump_holds;
-use crate::lookup::{Claim, Lookup};
+use crate::lookup::{Claim, Listed, Lookup};
 use crate::promise::{Allowed, rule, source};
 use crate::wording::{field, operations_of, pair, some};
 
@@ -50,7 +50,7 @@ fn find(context: &Context, jumps: &Jumps, findings: &mut Findings) {
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     jump_holds(raw, finding, RunKind::Send, |delta| delta > 1)
 }
 
@@ -78,7 +78,7 @@ mod tests {
             1 ok send x=3@1
             2 ok poll x:1@0,3@1,2@2
         ");
-        let found = &findings.get(Kind::IntSendSkip).expect("found").listed[0].details;
+        let found = &findings.get(Kind::IntSendSkip).expect("found").listed[0].details();
         assert_eq!(
             (&found["delta"], &found["skipped"]),
             (&json!(2), &json!([3]))

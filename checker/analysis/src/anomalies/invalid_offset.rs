@@ -12,9 +12,9 @@ use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
 use crate::facts::Offsets;
-use crate::findings::{Details, Finding, Findings};
+use crate::findings::{Details, Findings};
 use crate::kind::Kind;
-use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::lookup::{Claim, Listed, Lookup, claim, integer};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule, source};
 use crate::wording::{field, value};
@@ -86,8 +86,8 @@ fn find(context: &Context, findings: &mut Findings) {
                     Details::new(facts.history)
                         .key(run.key)
                         .value(record.value)
-                        .json("offset", offset)
-                        .op("op", Some(id))
+                        .offset(offset)
+                        .op(Some(id))
                         .finish()
                 });
             }
@@ -110,7 +110,7 @@ fn limit(offsets: &Offsets) -> Option<i64> {
 
 /// Confirms that the operation has the offset, and that it is negative, absurd, or follows an
 /// impossible gap.
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     const ABSURD: i64 = 1 << 53;
     const GAP: i64 = 1 << 32;
     let op = raw.op(finding, "op").ok_or("an operation has it")?;
@@ -136,7 +136,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
 }
 
 /// The offsets that an operation's sends and polls returned for the finding's key.
-fn offsets<'r>(raw: &'r Lookup, op: &'r Op, finding: &Finding) -> impl Iterator<Item = i64> + 'r {
+fn offsets<'r>(raw: &'r Lookup, op: &'r Op, finding: &Listed) -> impl Iterator<Item = i64> + 'r {
     let key = finding.key;
     let of_key =
         move |run: &&Run| Some(run.key) == key && matches!(run.kind, RunKind::Send | RunKind::Poll);
@@ -172,7 +172,7 @@ mod tests {
             .expect("found")
             .listed
             .iter()
-            .map(|found| found.details["offset"].as_i64().expect("an integer"))
+            .map(|found| found.details()["offset"].as_i64().expect("an integer"))
             .collect();
         assert_eq!(offsets, [-1, i64::MAX, 99_999_999_999]);
     }

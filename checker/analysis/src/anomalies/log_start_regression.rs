@@ -14,13 +14,13 @@ use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::visibility_delay::VisibilityDelay;
-use crate::evidence::watermarks::{KeyResponses, ListOffsetsResponse};
-use crate::findings::{Details, Finding, Findings};
+use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::samples;
-use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::lookup::{Claim, Listed, Lookup, claim, integer};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule};
+use crate::timeline::watermarks::{KeyResponses, ListOffsetsResponse};
 use crate::wording::{field, operations_of};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -101,10 +101,10 @@ fn find_within_terms(
         findings.add(Kind::LogStartRegression, about, || {
             Details::new(history)
                 .key(key)
-                .json("from", earlier.sample.log_start)
-                .json("to", later.sample.log_start)
-                .json("asked", later.sample.asked)
-                .ops("ops", &[earlier.sample.op, later.sample.op])
+                .from(earlier.sample.log_start)
+                .to(later.sample.log_start)
+                .asked(later.sample.asked)
+                .ops(&[earlier.sample.op, later.sample.op])
                 .finish()
         });
     }
@@ -161,13 +161,10 @@ fn find_after_requests(context: &Context, findings: &mut Findings) {
             let details = || {
                 Details::new(history)
                     .key(key)
-                    .json("from", deletion.before)
-                    .json("to", start)
-                    .json("asked", broker)
-                    .json(
-                        "ops",
-                        vec![deletion.op.index, history.op(response.sample.op).index],
-                    )
+                    .from(deletion.before)
+                    .to(start)
+                    .asked(broker)
+                    .ops(&[deletion.id, response.sample.op])
                     .finish()
             };
             let deleted = deletion.op.completed.seq;
@@ -187,7 +184,7 @@ fn find_after_requests(context: &Context, findings: &mut Findings) {
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let [request, response] = raw.ops(finding, "ops")[..] else {
         return Err("it names two operations");
     };

@@ -14,9 +14,9 @@ use crate::evidence::full_reads::{FullReads, read_is_proof};
 use crate::evidence::presence::known_since;
 use crate::facts::NONE;
 use crate::findings::losses::ProvenLosses;
-use crate::findings::{Details, Finding, Findings};
+use crate::findings::{Details, Findings};
 use crate::kind::Kind;
-use crate::lookup::{Claim, Lookup, claim};
+use crate::lookup::{Claim, Listed, Lookup, claim};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, message};
@@ -85,9 +85,9 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
                     Details::new(history)
                         .key(key)
                         .value(message.value)
-                        .json("offset", (first != NONE).then(|| log.log.offsets.at(first)))
-                        .op("writer", message.writer())
-                        .op("op", Some(recovery.id))
+                        .offset((first != NONE).then(|| log.log.offsets.at(first)))
+                        .writer(message.writer())
+                        .op(Some(recovery.id))
                         .finish()
                 });
                 losses.missed(&about, number, ruling);
@@ -96,7 +96,7 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let (seen, recovery) = (raw.message(finding)?, observed::named(raw, finding)?);
     let unknown = observed::unknown_partitions(raw.history, &recovery);
     claim(

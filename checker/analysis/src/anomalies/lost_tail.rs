@@ -26,15 +26,15 @@ use super::shared::observed;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::full_reads::{FullRead, FullReads, UNPROVEN};
 use crate::evidence::survivors::Survivors;
-use crate::evidence::watermarks::{ListOffsetsResponse, Watermarks};
 use crate::facts::{Message, NONE};
 use crate::findings::losses::ProvenLosses;
-use crate::findings::{Details, Finding, Findings};
+use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::samples;
-use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::lookup::{Claim, Listed, Lookup, claim, integer};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule, source};
+use crate::timeline::watermarks::{ListOffsetsResponse, Watermarks};
 use crate::wording::{field, message};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -140,12 +140,12 @@ fn find(
                 Details::new(facts.history)
                     .key(key.key)
                     .value(message.value)
-                    .json("offset", offset)
+                    .offset(offset)
                     .json("end", end)
                     .json("epoch", response.sample.epoch)
-                    .op("writer", message.writer())
-                    .op("reader", message.first_reader())
-                    .op("op", Some(response.sample.op))
+                    .writer(message.writer())
+                    .reader(message.first_reader())
+                    .op(Some(response.sample.op))
                     .finish()
             });
             losses.missed(&about, number, ruling);
@@ -192,7 +192,7 @@ pub fn final_end<'w>(
         .max_by_key(|&(response, end)| (end, response.sample.log_start.is_some()))
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let seen = raw.message(finding)?;
     let read_ok = |&(id, _): &(_, _)| raw.history.op(id).outcome == Outcome::Ok;
     let (offset, end) = (integer(finding, "offset"), integer(finding, "end"));
@@ -234,10 +234,10 @@ mod tests {
         let found = &findings.get(Kind::LostTail).expect("found").listed;
         assert_eq!(found.len(), 2, "one was read before, one never");
         assert_eq!(
-            (&found[0].details["value"], &found[0].details["end"]),
+            (&found[0].details()["value"], &found[0].details()["end"]),
             (&json!(2), &json!(1))
         );
-        assert_eq!(found[1].details["value"], json!(3));
+        assert_eq!(found[1].details()["value"], json!(3));
         assert_eq!(findings.total(Kind::Unseen), 0);
     }
 

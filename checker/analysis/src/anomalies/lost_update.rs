@@ -5,16 +5,17 @@
 //! skew). The read that counts is the transaction's first read of the key, if an append to that
 //! key follows it. A null read and an empty list are different states.
 
+use crate::findings::Role;
 use checker_history::{KeyId, Op, OpId, Outcome, Run, RunKind};
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, InLists, ListContext, ListSearch};
-use crate::findings::{Details, Finding, Findings};
+use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::list_append::detail::elements;
 use crate::list_facts::Lists;
 use crate::lookup::lists::{appends, reads};
-use crate::lookup::{Claim, Lookup, claim, text};
+use crate::lookup::{Claim, Listed, Lookup, claim, text};
 use crate::wording::{field, has};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -69,7 +70,7 @@ fn find(context: &ListContext, findings: &mut Findings) {
                     "value",
                     elements(lists, first.key, first.state.unwrap_or_default()),
                 )
-                .ops("txns", &txns)
+                .named(Role::Txns, txns.iter().copied())
                 .finish()
         });
     }
@@ -88,7 +89,7 @@ fn update_of<'l>(lists: &'l Lists, txn: OpId, on_key: &[Run]) -> Option<Update<'
 }
 
 /// Confirms that several committed transactions read one state, and that each appended to it.
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let (ops, key) = (raw.ops(finding, "txns"), text(finding, "key"));
     claim(ops.len() > 1, "several transactions collided")?;
     let value = finding.details.get("value").unwrap_or(&Json::Null);

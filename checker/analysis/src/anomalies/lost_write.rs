@@ -11,6 +11,7 @@
 //! looks. It must have been [removed](crate::excuses::removal) by the time when a consumer first
 //! skipped it. Messages beyond the bound are `lost-tail` or `unseen`.
 
+use crate::findings::Role;
 use std::cell::LazyCell;
 
 use checker_history::{KeyId, OpId, Outcome, RunKind};
@@ -26,10 +27,10 @@ use crate::excuses::Ruling;
 use crate::excuses::removal::Reading;
 use crate::facts::compaction::END;
 use crate::facts::{Dialect, Facts, KeyFacts, Message, NONE};
+use crate::findings::Findings;
 use crate::findings::losses::ProvenLosses;
-use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
-use crate::lookup::{Claim, Lookup, claim};
+use crate::lookup::{Claim, Listed, Lookup, claim};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, Rule, rule, source};
 use crate::wording::{despite_compaction, field, message};
@@ -142,8 +143,8 @@ fn find(
                     .value(message.value)
                     .json("index", key.first(message))
                     .json("max-read-index", bound)
-                    .op("writer", message.writer())
-                    .op("max-read", max_read)
+                    .writer(message.writer())
+                    .named(Role::MaxRead, max_read)
                     .finish()
             });
             losses.missed(&about, number, ruling);
@@ -237,7 +238,7 @@ fn reader_at(key: &KeyFacts, index: u32) -> Option<OpId> {
     ending_here.find_map(Message::first_reader)
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let seen = raw.message(finding)?;
     let read_ok = |&(id, _): &(_, _)| raw.history.op(id).outcome == Outcome::Ok;
     claim(!seen.polls.iter().any(read_ok), "no ok poll returned it")?;
@@ -271,9 +272,9 @@ mod tests {
     use super::*;
     use crate::testing::{names, own};
 
-    fn detail<'d>(findings: &'d Findings, field: &str) -> &'d Json {
+    fn detail(findings: &Findings, field: &str) -> Json {
         let found = findings.get(Kind::LostWrite).expect("a lost write");
-        &found.listed[0].details[field]
+        found.listed[0].details()[field].clone()
     }
 
     #[test]
@@ -283,11 +284,11 @@ mod tests {
             1 ok poll x:1@0,3@2
         ");
         assert_eq!(findings.total(Kind::LostWrite), 1);
-        assert_eq!(detail(&findings, "value"), &json!(2));
-        assert_eq!(detail(&findings, "index"), &json!(1));
-        assert_eq!(detail(&findings, "max-read-index"), &json!(2));
-        assert_eq!(detail(&findings, "writer"), &json!(1));
-        assert_eq!(detail(&findings, "max-read"), &json!(3));
+        assert_eq!(detail(&findings, "value"), json!(2));
+        assert_eq!(detail(&findings, "index"), json!(1));
+        assert_eq!(detail(&findings, "max-read-index"), json!(2));
+        assert_eq!(detail(&findings, "writer"), json!(1));
+        assert_eq!(detail(&findings, "max-read"), json!(3));
     }
 
     #[test]
@@ -307,7 +308,7 @@ mod tests {
             1 ok send x=3@2
             2 ok poll x:3@2
         ");
-        assert_eq!(detail(&findings, "value"), &json!(1));
+        assert_eq!(detail(&findings, "value"), json!(1));
         assert_eq!(
             findings.total(Kind::LostWrite),
             1,
@@ -335,7 +336,7 @@ mod tests {
             1 ok poll x:1@0,3@2
             sample x start=2 hw=3 epoch=0 asked=1"
         ));
-        assert_eq!(detail(&findings, "value"), &json!(2));
+        assert_eq!(detail(&findings, "value"), json!(2));
         let findings = own(&format!(
             "{nothing_is_deleted}
             0 ok send x=1@0 x=2@1 x=3@2

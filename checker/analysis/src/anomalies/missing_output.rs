@@ -11,10 +11,10 @@ use serde_json::Value as Json;
 use super::shared::pipeline::{self, Pipeline};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
 use crate::evidence::full_reads::FullReads;
+use crate::findings::Findings;
 use crate::findings::losses::ProvenLosses;
-use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
-use crate::lookup::{Claim, Lookup, claim};
+use crate::lookup::{Claim, Listed, Lookup, claim};
 use crate::promise::{Allowed, rule, source};
 use crate::wording::has;
 
@@ -79,7 +79,7 @@ fn find_in(pipeline: &Pipeline, findings: &mut Findings) {
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     claim(
         pipeline::outputs_of(raw, finding)? == 0,
         "no output names it",

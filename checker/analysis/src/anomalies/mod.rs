@@ -126,7 +126,14 @@ impl PartialOrd for Kind {
 pub fn sentence(name: &str, witness: &Json) -> String {
     match Kind::named(name).and_then(|kind| kind.definition().describe) {
         Some(describe) => capitalised(&describe(witness)),
-        None => fields(witness),
+        None => match witness["cycle"].as_array().map(Vec::as_slice) {
+            // Its first operation is also its last.
+            Some([_, ring @ ..]) => format!(
+                "Operations {} depend on each other in a cycle.",
+                crate::wording::few(&ring.into())
+            ),
+            _ => fields(witness),
+        },
     }
 }
 

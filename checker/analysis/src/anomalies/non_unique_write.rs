@@ -10,12 +10,12 @@ use crate::definition::{
     Anomaly, Context, Counted, InLists, InLogs, ListContext, ListSearch, Picture, Search,
 };
 use crate::facts::{Facts, Message};
-use crate::findings::{Details, Finding, Findings};
+use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::list_append::detail::report_elements;
 use crate::lookup::lists::appends;
 use crate::lookup::logs::among;
-use crate::lookup::{Claim, Lookup, claim, integer, text};
+use crate::lookup::{Claim, Listed, Lookup, claim, integer, text};
 use crate::promise::{Allowed, rule};
 use crate::wording::{field, has, value};
 
@@ -55,8 +55,8 @@ fn find(context: &Context, findings: &mut Findings) {
                 Details::new(facts.history)
                     .key(key.key)
                     .value(message.value)
-                    .json("count", times(facts, key.key, message))
-                    .op("writer", message.writer())
+                    .count(times(facts, key.key, message))
+                    .writer(message.writer())
                     .finish()
             });
         }
@@ -86,7 +86,7 @@ fn find_in_lists(context: &ListContext, findings: &mut Findings) {
     );
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let seen = raw.message(finding)?;
     let count = integer(finding, "count");
     let times = i64::try_from(seen.sends.len()).ok();
@@ -101,7 +101,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
 }
 
 /// Confirms that an element was appended more than once.
-fn recheck_in_lists(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck_in_lists(raw: &Lookup, finding: &Listed) -> Claim {
     let (key, value) = (text(finding, "key"), &finding.details["value"]);
     let runs = raw.history.ops().iter().flat_map(|op| raw.history.runs(op));
     let times = runs.filter(|run| {

@@ -7,9 +7,9 @@ use checker_history::conformance::{CaseResult, Status};
 
 use super::shared::observed;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
-use crate::findings::{Details, Finding, Findings};
+use crate::findings::{Details, Findings};
 use crate::kind::Kind;
-use crate::lookup::{Claim, Lookup, claim};
+use crate::lookup::{Claim, Listed, Lookup, claim};
 use crate::promise::{Allowed, rule};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -46,8 +46,8 @@ fn find(context: &Context, findings: &mut Findings) {
         );
         findings.add_whole(Kind::Nonconformance, 1, || {
             Details::new(history)
-                .op("op", Some(observation.id))
-                .json("message", message)
+                .op(Some(observation.id))
+                .message(message)
                 .finish()
         });
     }
@@ -60,7 +60,7 @@ fn how(case: &CaseResult) -> &'static str {
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let case = observed::named(raw, finding)?.value;
     let is_worse = match case["baseline"].as_str() {
         Some("passes") => case["status"] != "passes",

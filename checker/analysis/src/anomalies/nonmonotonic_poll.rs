@@ -9,10 +9,10 @@ use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::jumps::Jumps;
-use crate::findings::{Finding, Findings};
+use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::lookup::logs::jump_holds;
-use crate::lookup::{Claim, Lookup};
+use crate::lookup::{Claim, Listed, Lookup};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, operations_of, pair};
@@ -69,7 +69,7 @@ fn find(context: &Context, _: &Jumps, findings: &mut Findings) {
     }
 }
 
-pub(super) fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+pub(super) fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     jump_holds(raw, finding, RunKind::Poll, |delta| delta < 1)
 }
 
@@ -96,7 +96,7 @@ mod tests {
             1 ok poll x:1@0,2@1
             1 ok poll x:2@1
         ");
-        let found = &findings.get(Kind::NonmonotonicPoll).expect("found").listed[0].details;
+        let found = &findings.get(Kind::NonmonotonicPoll).expect("found").listed[0].details();
         assert_eq!(
             (&found["delta"], &found["values"]),
             (&json!(0), &json!([2, 2]))

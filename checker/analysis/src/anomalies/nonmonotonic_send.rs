@@ -10,10 +10,10 @@ use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::jumps::Jumps;
 use crate::excuses::About;
 use crate::excuses::Ruling;
-use crate::findings::{Finding, Findings};
+use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::lookup::logs::jump_holds;
-use crate::lookup::{Claim, Lookup};
+use crate::lookup::{Claim, Listed, Lookup};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, operations_of, pair};
@@ -116,7 +116,7 @@ pub(super) fn allowing_for_a_loss(
     all.min_by_key(severity).unwrap_or(without_loss)
 }
 
-pub(super) fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+pub(super) fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     jump_holds(raw, finding, RunKind::Send, |delta| delta < 1)
 }
 
@@ -142,7 +142,7 @@ mod tests {
             0 ok send x=1@7
             0 ok send x=2@3
         ");
-        let found = &findings.get(Kind::NonmonotonicSend).expect("found").listed[0].details;
+        let found = &findings.get(Kind::NonmonotonicSend).expect("found").listed[0].details();
         assert_eq!(
             (&found["delta"], &found["values"]),
             (&json!(-1), &json!([1, 2]))

@@ -14,9 +14,9 @@ use serde_json::Value as Json;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
 use crate::evidence::timeouts::{self, Timer};
 use crate::facts::{Facts, acknowledged};
-use crate::findings::{Details, Finding, Findings};
+use crate::findings::{Details, Findings};
 use crate::kind::Kind;
-use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::lookup::{Claim, Listed, Lookup, claim, integer};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule};
 use crate::wording::{field, has};
@@ -115,9 +115,9 @@ fn find(context: &Context, findings: &mut Findings) {
         findings.add(Kind::NotRecovered, about.key, || {
             Details::new(facts.history)
                 .key(about.key)
-                .json("healed", healed)
+                .healed(healed)
                 .json("first-attempt", first)
-                .json("recovered", key.recovered)
+                .recovered(key.recovered)
                 .json(
                     "waited",
                     key.recovered.unwrap_or(until).saturating_sub(first),
@@ -185,7 +185,7 @@ pub(super) fn last_verified(history: &History) -> Option<i64> {
 }
 
 /// Confirms that nothing was acknowledged within the limit after the first attempt.
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let field = |name: &str| integer(finding, name);
     let first = field("first-attempt").ok_or("somebody tried")?;
     let deadline = first.saturating_add(field("limit").ok_or("there is a limit")?);

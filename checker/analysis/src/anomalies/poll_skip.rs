@@ -20,10 +20,10 @@ use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::jumps::{Jump, Jumps, SKIPPED_MAX};
 use crate::excuses::skips::Skip;
 use crate::facts::{Dialect, Message};
-use crate::findings::{About, Details, Finding, Findings};
+use crate::findings::{About, Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::jump_holds;
-use crate::lookup::{Claim, Lookup};
+use crate::lookup::{Claim, Listed, Lookup};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, operations_of, some};
@@ -83,8 +83,8 @@ fn find(context: &Context, _: &Jumps, findings: &mut Findings) {
             Details::new(facts.history)
                 .key(jump.key)
                 .json("delta", jump.delta())
-                .values("skipped", skipped(context, &context.excuses.skip_in(jump)))
-                .ops("ops", &[jump.from_op, jump.to_op])
+                .skipped(skipped(context, &context.excuses.skip_in(jump)))
+                .ops(&[jump.from_op, jump.to_op])
                 .finish()
         });
     }
@@ -109,8 +109,8 @@ fn find_in_first_polls(context: &Context, findings: &mut Findings) {
             Details::new(context.facts.history)
                 .key(skip.key)
                 .json("delta", skip.indices.len() + 1)
-                .values("skipped", skipped(context, &skip))
-                .ops("ops", &[first.assign.op, first.poll])
+                .skipped(skipped(context, &skip))
+                .ops(&[first.assign.op, first.poll])
                 .finish()
         });
     }
@@ -136,7 +136,7 @@ pub(super) fn skipped(context: &Context, skip: &Skip) -> Vec<Value> {
     messages.map(|message| message.value).collect()
 }
 
-pub(super) fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+pub(super) fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     jump_holds(raw, finding, RunKind::Poll, |delta| delta > 1)
 }
 
@@ -163,7 +163,7 @@ mod tests {
             1 ok poll x:1@0
             1 ok poll x:3@2
         ");
-        let found = &findings.get(Kind::PollSkip).expect("found").listed[0].details;
+        let found = &findings.get(Kind::PollSkip).expect("found").listed[0].details();
         assert_eq!(
             (&found["delta"], &found["skipped"]),
             (&json!(2), &json!([2]))

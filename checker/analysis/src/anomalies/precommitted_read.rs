@@ -11,10 +11,10 @@ use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag}
 use crate::excuses::late_end_txn::blaming_for;
 use crate::facts::late_end_txn::End;
 use crate::facts::{Facts, NONE};
-use crate::findings::{About, Details, Finding, Findings};
+use crate::findings::{About, Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::among;
-use crate::lookup::{Claim, Lookup, claim};
+use crate::lookup::{Claim, Listed, Lookup, claim};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, message};
@@ -74,7 +74,7 @@ fn find(context: &Context, findings: &mut Findings) {
             let about = blaming_for(facts, About::from(key), &[id], end);
             findings.add(Kind::PrecommittedRead, about, || {
                 Details::new(facts.history)
-                    .op("op", Some(id))
+                    .op(Some(id))
                     .key(key)
                     .value(value)
                     .finish()
@@ -117,7 +117,7 @@ fn own_read(facts: &Facts, op: &Op) -> Option<(KeyId, Value)> {
     sends.find_map(|run| first_values.remove_entry(&run.key))
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let seen = raw.message(finding)?;
     let op = raw.op(finding, "op");
     claim(
@@ -145,14 +145,14 @@ mod tests {
     #[test]
     fn a_transaction_read_its_own_send() {
         let findings = own("0 ok txn y=9@4 x=1@0 x:1@0");
-        let found = &findings.get(Kind::PrecommittedRead).expect("found").listed[0].details;
+        let found = &findings.get(Kind::PrecommittedRead).expect("found").listed[0].details();
         assert_eq!((&found["key"], &found["value"]), (&json!("x"), &json!(1)));
     }
 
     #[test]
     fn of_several_messages_the_one_sent_first_is_shown() {
         let findings = own("0 ok txn y=8@0 x=3@0 x:3@0 y:8@0");
-        let found = &findings.get(Kind::PrecommittedRead).expect("found").listed[0].details;
+        let found = &findings.get(Kind::PrecommittedRead).expect("found").listed[0].details();
         assert_eq!((&found["key"], &found["value"]), (&json!("y"), &json!(8)));
     }
 
@@ -169,7 +169,7 @@ mod tests {
     #[test]
     fn a_send_that_was_not_polled_also_puts_its_key_first() {
         let findings = own("0 ok txn a=1@0 b=2@0 a=3@1 a:3@1 b:2@0");
-        let found = &findings.get(Kind::PrecommittedRead).expect("found").listed[0].details;
+        let found = &findings.get(Kind::PrecommittedRead).expect("found").listed[0].details();
         assert_eq!((&found["key"], &found["value"]), (&json!("a"), &json!(3)));
     }
 }

@@ -20,9 +20,9 @@ use serde_json::Value as Json;
 use super::not_recovered::last_verified;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
 use crate::evidence::timeouts::{self, Timer};
-use crate::findings::{Details, Finding, Findings};
+use crate::findings::{Details, Findings};
 use crate::kind::Kind;
-use crate::lookup::{Claim, Lookup, claim, integer, text};
+use crate::lookup::{Claim, Listed, Lookup, claim, integer, text};
 use crate::need::Need;
 use crate::promise::{Allowed, rule, source};
 use crate::wording::{field, operations_of};
@@ -83,11 +83,11 @@ fn find(context: &Context, findings: &mut Findings) {
         if is_overdue && only_others_succeeded(history, name, since) {
             findings.add_whole(Kind::ProducerStuck, 1, || {
                 Details::new(history)
-                    .json("transactional-id", name)
+                    .transactional_id(name.to_owned())
                     .json("first-attempt", since)
                     .json("waited", last.completed.time.saturating_sub(since))
                     .json("limit", limit)
-                    .ops("ops", &[failures.first, failures.last])
+                    .ops(&[failures.first, failures.last])
                     .finish()
             });
         }
@@ -153,7 +153,7 @@ fn only_others_succeeded(history: &History, name: &str, since: i64) -> bool {
     (has_recovered || successes().any(writes)) && !successes().any(is_own)
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let [first, last] = raw.ops(finding, "ops")[..] else {
         return Err("it names two transactions");
     };

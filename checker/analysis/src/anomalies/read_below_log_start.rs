@@ -18,14 +18,14 @@ use serde_json::Value as Json;
 use super::shared::read_witnesses::{request, who_read};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::visibility_delay::VisibilityDelay;
-use crate::evidence::watermarks::ListOffsetsResponse;
 use crate::facts::random_reads::Read;
-use crate::findings::{Details, Finding, Findings};
+use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::samples;
 use crate::lookup::reads::has_returned;
-use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::lookup::{Claim, Listed, Lookup, claim, integer};
 use crate::promise::{Allowed, rule};
+use crate::timeline::watermarks::ListOffsetsResponse;
 use crate::wording::field;
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -106,10 +106,10 @@ fn find_in_polls(context: &Context, findings: &mut Findings) {
             findings.add(Kind::ReadBelowLogStart, about, || {
                 Details::new(history)
                     .key(run.key)
-                    .json("offset", offset)
+                    .offset(offset)
                     .json("log-start", log_start)
-                    .ops("ops", &[response.sample.op])
-                    .op("op", Some(id))
+                    .ops(&[response.sample.op])
+                    .op(Some(id))
                     .finish()
             });
         }
@@ -206,13 +206,13 @@ fn find_in_requests(context: &Context, findings: &mut Findings) {
         findings.add(Kind::ReadBelowLogStart, about, || {
             Details::new(history)
                 .key(read.key)
-                .json("offset", offset)
+                .offset(offset)
                 .json("log-start", start.offset)
                 .json("request", history.function_name(op))
-                .json("asked", read.value.asked)
+                .asked(read.value.asked)
                 .json("version", read.value.version)
-                .ops("ops", &[start.shown_by])
-                .op("op", Some(read.op))
+                .ops(&[start.shown_by])
+                .op(Some(read.op))
                 .finish()
         });
     }
@@ -236,7 +236,7 @@ fn own_start(context: &Context, read: &Read, term: Option<i64>, offset: i64) -> 
     })
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let read = raw.op(finding, "op").ok_or("it names a read")?;
     let earlier = raw
         .ops(finding, "ops")

@@ -5,6 +5,7 @@
 //! (KIP-98). A record that the high watermark does not cover either is `visible-above-watermark`,
 //! and the same responses are excused as there.
 
+use crate::findings::Role;
 use serde_json::Value as Json;
 
 use super::shared::read_witnesses::who_read;
@@ -12,11 +13,11 @@ use super::shared::uncovered::{End, uncovered, uncovered_reads};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::evidence::reach::Reached;
 use crate::evidence::visibility_delay::VisibilityDelay;
-use crate::findings::{Finding, Findings};
+use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::lookup::logs::samples;
 use crate::lookup::reads::has_returned;
-use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::lookup::{Claim, Listed, Lookup, claim, integer};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::field;
@@ -84,13 +85,13 @@ fn find(context: &Context, reached: &Reached, findings: &mut Findings) {
         let about = response.about(context, end);
         reported = about.dismissal.is_none().then_some(read).or(reported);
         findings.add(Kind::ReadPastLso, about, || {
-            let details = response.details(history, "reader");
-            details.json("lso", sample.last_stable).finish()
+            let details = response.details(history, Role::Reader);
+            details.lso(sample.last_stable).finish()
         });
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let reader = raw.op(finding, "reader").ok_or("a consumer polled")?;
     let request = raw.op(finding, "op").ok_or("ListOffsets was sent")?;
     claim(reader.precedes(request), "the poll came first")?;

@@ -12,10 +12,10 @@ use serde_json::Value as Json;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::full_reads::{FullRead, FullReads};
 use crate::findings::losses::ProvenLosses;
-use crate::findings::{Details, Finding, Findings};
+use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::samples;
-use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::lookup::{Claim, Listed, Lookup, claim, integer};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule, source};
 use crate::wording::field;
@@ -75,17 +75,17 @@ fn find(context: &Context, full_reads: &FullReads, _: &mut ProvenLosses, finding
             findings.add(Kind::ReaderStuck, key.key, || {
                 Details::new(history)
                     .key(key.key)
-                    .json("offset", drain.to)
-                    .json("lso", sample.last_stable)
-                    .op("reader", Some(drain.op))
-                    .op("op", Some(sample.op))
+                    .offset(drain.to)
+                    .lso(sample.last_stable)
+                    .reader(Some(drain.op))
+                    .op(Some(sample.op))
                     .finish()
             });
         }
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let reader = raw.op(finding, "reader").ok_or("it names a final read")?;
     let (offset, lso) = (integer(finding, "offset"), integer(finding, "lso"));
     let ended_there = raw.history.drains.iter().any(|it| {

@@ -10,10 +10,10 @@ use serde_json::Value as Json;
 use super::shared::pipeline::{self, Order, Pipeline};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
 use crate::evidence::full_reads::FullReads;
+use crate::findings::Findings;
 use crate::findings::losses::ProvenLosses;
-use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
-use crate::lookup::{Claim, Lookup, claim};
+use crate::lookup::{Claim, Listed, Lookup, claim};
 use crate::promise::{Allowed, rule, source};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -62,7 +62,7 @@ fn find_in(pipeline: &Pipeline, findings: &mut Findings) {
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     claim(
         pipeline::outputs_of(raw, finding)? > 0,
         "an output names it",

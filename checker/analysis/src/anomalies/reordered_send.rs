@@ -16,15 +16,15 @@ use serde_json::Value as Json;
 use super::nonmonotonic_send::allowing_for_a_loss;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::settings::elects_uncleanly;
-use crate::evidence::watermarks::{KeyResponses, ListOffsetsResponse};
 use crate::excuses::About;
 use crate::facts::{KeyFacts, idempotent};
-use crate::findings::{Details, Finding, Findings};
+use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::{among, samples, seen_at};
-use crate::lookup::{Claim, Lookup, claim, integer, integers};
+use crate::lookup::{Claim, Listed, Lookup, claim, integer, integers};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
+use crate::timeline::watermarks::{KeyResponses, ListOffsetsResponse};
 use crate::wording::{field, has, operations_of, pair, value};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -232,8 +232,8 @@ fn report(context: &Context, key: &KeyFacts, both: [Stored; 2], findings: &mut F
         Details::new(context.facts.history)
             .key(key.key)
             .values("values", [first.value, second.value])
-            .json("offsets", offsets.to_vec())
-            .ops("ops", &[earlier.writer, later.writer])
+            .offsets(offsets.to_vec())
+            .ops(&[earlier.writer, later.writer])
             .finish()
     });
 }
@@ -266,15 +266,15 @@ fn report_watermark(
         Details::new(context.facts.history)
             .key(key.key)
             .value(message.value)
-            .json("offset", offset)
-            .json("high-watermark", committed_by(response))
-            .json("asked", response.sample.asked)
-            .ops("ops", &[response.sample.op, stored.writer])
+            .offset(offset)
+            .high_watermark(committed_by(response))
+            .asked(response.sample.asked)
+            .ops(&[response.sample.op, stored.writer])
             .finish()
     });
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let [earlier, later] = raw.ops(finding, "ops")[..] else {
         return Err("it names two operations");
     };
@@ -290,7 +290,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
 
 fn recheck_watermark(
     raw: &Lookup,
-    finding: &Finding,
+    finding: &Listed,
     [request, send]: [&Op; 2],
     offset: i64,
 ) -> Claim {
@@ -307,7 +307,7 @@ fn recheck_watermark(
     claim(seen_at(seen, offset), "it was seen at that offset")
 }
 
-fn recheck_sends(raw: &Lookup, finding: &Finding, [earlier, later]: [&Op; 2]) -> Claim {
+fn recheck_sends(raw: &Lookup, finding: &Listed, [earlier, later]: [&Op; 2]) -> Claim {
     let offsets = finding.details.get("offsets").into_iter();
     let [higher, lower] = Vec::from_iter(offsets.flat_map(integers))[..] else {
         return Err("it has two offsets");

@@ -16,9 +16,9 @@ use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::facts::{Facts, Message};
-use crate::findings::{About, Details, Finding, Findings};
+use crate::findings::{About, Details, Findings};
 use crate::kind::Kind;
-use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::lookup::{Claim, Listed, Lookup, claim, integer};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, operations_of};
@@ -103,22 +103,15 @@ fn compare(facts: &Facts, a: &Audit, b: &Audit, findings: &mut Findings) {
         if differ(x, y) && !compacted {
             let about = About::from(a.key).missed(facts.history.op(b.op).completed.seq);
             findings.add(Kind::ReplicaDivergence, about, || {
-                let values = facts.history.values();
-                let held = |record: Option<&AuditRecord>| {
-                    record.map(|record| (record.epoch, values.json(record.value)))
-                };
-                let ((x, y), mut ops) = ((held(x), held(y)), vec![a.op, b.op]);
+                let mut ops = vec![a.op, b.op];
                 ops.dedup();
                 Details::new(facts.history)
                     .key(a.key)
-                    .json("offset", offset)
-                    .json("brokers", vec![a.broker, b.broker])
-                    .json(
-                        "values",
-                        vec![x.clone().map(|x| x.1), y.clone().map(|y| y.1)],
-                    )
-                    .json("epochs", vec![x.map(|x| x.0), y.map(|y| y.0)])
-                    .ops("ops", &ops)
+                    .offset(offset)
+                    .brokers(vec![a.broker, b.broker])
+                    .held([x, y].map(|record| Some(record?.value)))
+                    .epochs([x, y].map(|record| Some(record?.epoch)))
+                    .ops(&ops)
                     .finish()
             });
         }
@@ -179,7 +172,7 @@ fn committed(audit: &Audit, from: i64, to: i64) -> &[AuditRecord] {
 }
 
 /// Confirms that two replicas differ at an offset below both high watermarks.
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let offset = integer(finding, "offset").ok_or("it has an offset")?;
     let ops = raw.ops(finding, "ops");
     let logs = raw.history.audits.iter().filter(|audit| {
@@ -236,15 +229,15 @@ mod tests {
         let found = &findings.get(Kind::ReplicaDivergence).expect("found").listed;
         assert_eq!(found.len(), 2);
         assert_eq!(
-            (&found[0].details["offset"], &found[0].details["values"]),
+            (&found[0].details()["offset"], &found[0].details()["values"]),
             (&json!(1), &json!([2, 9]))
         );
-        assert_eq!(found[0].details["epochs"], json!([0, 1]));
+        assert_eq!(found[0].details()["epochs"], json!([0, 1]));
         assert_eq!(
-            (&found[1].details["offset"], &found[1].details["values"]),
+            (&found[1].details()["offset"], &found[1].details()["values"]),
             (&json!(2), &json!([3, null]))
         );
-        assert_eq!(found[1].details["brokers"], json!([1, 2]));
+        assert_eq!(found[1].details()["brokers"], json!([1, 2]));
     }
 
     #[test]

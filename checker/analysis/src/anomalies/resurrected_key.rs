@@ -19,9 +19,9 @@ use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag}
 use crate::evidence::full_reads::read_is_proof;
 use crate::facts::compaction::CompactedLog;
 use crate::facts::{Facts, KeyFacts, Message, NONE};
-use crate::findings::{About, Details, Finding, Findings};
+use crate::findings::{About, Details, Findings};
 use crate::kind::Kind;
-use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::lookup::{Claim, Listed, Lookup, claim, integer};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, has};
@@ -308,7 +308,11 @@ fn time_of_stay(context: &Context, tombstone: &Message, until: Moment) -> i64 {
     let sent = tombstone
         .writer()
         .map_or(0, |writer| history.op(writer).invoked.seq);
-    let mut wrong_clocks = context.excuses.timeline().faults.of_clocks(sent, until.seq);
+    let mut wrong_clocks = context
+        .excuses
+        .risks()
+        .disturbances
+        .of_clocks(sent, until.seq);
     let stay = context.facts.compaction().tombstones_stay;
     stay.filter(|_| wrong_clocks.next().is_none()).unwrap_or(0)
 }
@@ -383,16 +387,16 @@ fn find(context: &Context, findings: &mut Findings) {
                 Details::new(history)
                     .key(pass.key)
                     .value(key.messages[message].value)
-                    .json("offset", offset)
-                    .json("record-key", log.names[record_key as usize].clone())
+                    .offset(offset)
+                    .record_key(log.names[record_key as usize].clone())
                     .json("tombstone", history.values().json(tombstone.value))
                     .json("tombstone-offset", deleted_at)
-                    .json("broker", pass.broker)
-                    .json("served-by", served_by)
-                    .op("writer", key.messages[message].writer())
-                    .ops("ops", tombstone.writer().as_slice())
-                    .op("reader", Some(reader))
-                    .op("op", Some(op))
+                    .broker(pass.broker)
+                    .served_by(served_by)
+                    .writer(key.messages[message].writer())
+                    .ops(tombstone.writer().as_slice())
+                    .reader(Some(reader))
+                    .op(Some(op))
                     .finish()
             });
         }
@@ -400,7 +404,7 @@ fn find(context: &Context, findings: &mut Findings) {
 }
 
 /// Confirms that the reader got the value and not the tombstone, and that they share a record key.
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let (history, seen) = (raw.history, raw.message(finding)?);
     let (offset, deleted_at) = (
         integer(finding, "offset"),

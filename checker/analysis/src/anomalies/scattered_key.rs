@@ -10,10 +10,10 @@ use serde_json::Value as Json;
 use super::shared::pipeline::{self, Pipeline};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
 use crate::evidence::full_reads::FullReads;
+use crate::findings::Findings;
 use crate::findings::losses::ProvenLosses;
-use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
-use crate::lookup::{Claim, Lookup, claim, text};
+use crate::lookup::{Claim, Listed, Lookup, claim, text};
 use crate::promise::{Allowed, rule, source};
 use crate::wording::field;
 
@@ -72,19 +72,19 @@ fn find_in<'h>(
         findings.add_whole(Kind::ScatteredKey, 1, || {
             pipeline
                 .details()
-                .json("record-key", key)
+                .record_key(serde_json::json!(key))
                 .json("partition", first.partition)
-                .json("offset", first.offset)
+                .offset(first.offset)
                 .json("other-partition", other.partition)
                 .json("other-offset", other.offset)
-                .op("op", Some(other.op))
-                .ops("ops", &[first.op, other.op])
+                .op(Some(other.op))
+                .ops(&[first.op, other.op])
                 .finish()
         });
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let key = Some(text(finding, "record-key"));
     let topic_with_key = |partition: &str| {
         let mut outputs = raw.history.outputs();

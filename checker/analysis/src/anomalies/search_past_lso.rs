@@ -9,10 +9,10 @@
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
-use crate::findings::{Details, Finding, Findings};
+use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::samples;
-use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::lookup::{Claim, Listed, Lookup, claim, integer};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule, source};
 use crate::wording::field;
@@ -65,17 +65,17 @@ fn find(context: &Context, findings: &mut Findings) {
             findings.add(Kind::SearchPastLso, key, || {
                 Details::new(history)
                     .key(key)
-                    .json("offset", found)
-                    .json("lso", stable)
-                    .json("asked", sample.asked)
-                    .op("op", Some(sample.op))
+                    .offset(found)
+                    .lso(stable)
+                    .asked(sample.asked)
+                    .op(Some(sample.op))
                     .finish()
             });
         }
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let request = raw.op(finding, "op").ok_or("ListOffsets was sent")?;
     let (offset, stable) = (integer(finding, "offset"), integer(finding, "lso"));
     let mut returned = samples(raw, request, finding);

@@ -9,10 +9,10 @@ use serde_json::Value as Json;
 
 use super::shared::read_witnesses::{EXCEPTIONS, request};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
-use crate::findings::{Finding, Findings};
+use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::lookup::reads::{raw_read, raw_record, was_stored};
-use crate::lookup::{Claim, Lookup, claim};
+use crate::lookup::{Claim, Listed, Lookup, claim};
 use crate::promise::{Allowed, rule};
 use crate::wording::{field, has, message};
 
@@ -71,7 +71,7 @@ fn find(context: &Context, findings: &mut Findings) {
             findings.add(Kind::SearchSkip, about, || {
                 let details = context
                     .read_details(search, record.offset)
-                    .ops("ops", &[record.op]);
+                    .ops(&[record.op]);
                 details
                     .json("timestamp", record.timestamp)
                     .json("returned-timestamp", result.timestamp)
@@ -81,7 +81,7 @@ fn find(context: &Context, findings: &mut Findings) {
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let search = raw_read(raw, raw.op(finding, "op"))?;
     let (offset, timestamp, _) = raw_record(raw, finding)?;
     let was_due = match search.at {

@@ -12,10 +12,10 @@ use serde_json::Value as Json;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::evidence::group_offsets::{Entry, GroupOffsets, Source};
 use crate::excuses::late_commits::LateCommits;
-use crate::findings::{Details, Finding, Findings};
+use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::groups::offsets_of;
-use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::lookup::{Claim, Listed, Lookup, claim, integer};
 use crate::promise::{Allowed, ProfileId, rule, source};
 use crate::wording::{field, has, operations_of};
 
@@ -74,10 +74,10 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
             findings.add(Kind::StaleCommittedOffset, about, || {
                 let details = Details::new(history)
                     .key(key)
-                    .json("group", group)
-                    .json("from", (proof.offset >= 0).then_some(proof.offset))
-                    .json("to", fetched.offset)
-                    .ops("ops", &[proof.op, fetched.op]);
+                    .group(group.to_owned())
+                    .from((proof.offset >= 0).then_some(proof.offset))
+                    .to(fetched.offset)
+                    .ops(&[proof.op, fetched.op]);
                 match proof.source {
                     Source::Fetched => details.json("raced", true).finish(),
                     _ => details.finish(),
@@ -136,7 +136,7 @@ fn winner_of_race(entries: &[Entry], position: usize) -> Option<&Entry> {
     losers.any(has_lost).then_some(shown)
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let [rewind, fetch] = raw.ops(finding, "ops")[..] else {
         return Err("it names two operations");
     };

@@ -14,10 +14,10 @@ use super::shared::aggregation::latest;
 use super::shared::pipeline;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
 use crate::evidence::full_reads::FullReads;
+use crate::findings::Findings;
 use crate::findings::losses::ProvenLosses;
-use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
-use crate::lookup::{Claim, Lookup, claim, integer, text};
+use crate::lookup::{Claim, Listed, Lookup, claim, integer, text};
 use crate::promise::{Allowed, rule, source};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -71,22 +71,22 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
             let (listed, latest) = (mismatch.listed, mismatch.latest);
             findings.add_whole(kind, 1, || {
                 pipeline::details_about(history, position, &destination)
-                    .json("record-key", name)
+                    .record_key(serde_json::json!(name))
                     .json("listed", listed.map(|row| row.total as i64))
                     .json("latest", latest.map(|update| update.number))
                     .json(
                         "deleted",
                         latest.is_some_and(|update| update.value == ABSENT),
                     )
-                    .op("writer", latest.map(|update| update.writer))
-                    .op("op", Some(end.id))
+                    .writer(latest.map(|update| update.writer))
+                    .op(Some(end.id))
                     .finish()
             });
         }
     }
 }
 
-pub(super) fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+pub(super) fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let position = pipeline::destination_of(finding);
     let key = text(finding, "record-key");
     let listed = integer(finding, "listed");

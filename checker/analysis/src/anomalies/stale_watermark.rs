@@ -10,6 +10,7 @@
 //! Without transactions the last stable offset is the high watermark (KIP-98), so the same holds
 //! for it.
 
+use crate::findings::Role;
 use checker_history::{Acks, History, RunKind};
 use serde_json::Value as Json;
 
@@ -17,10 +18,10 @@ use super::shared::uncovered::{End, Uncovered, uncovered};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::reach::Reached;
 use crate::evidence::visibility_delay::VisibilityDelay;
-use crate::findings::{Finding, Findings};
+use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::lookup::logs::uncovered_holds;
-use crate::lookup::{Claim, Lookup};
+use crate::lookup::{Claim, Listed, Lookup};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, low_watermark_response};
@@ -88,7 +89,7 @@ fn find(context: &Context, reached: &Reached, findings: &mut Findings) {
     let delay = VisibilityDelay::of(context.facts.history);
     for response in uncovered(context.watermarks, &reached.acknowledged, end, delay) {
         findings.add(Kind::StaleWatermark, response.about(context, end), || {
-            response.finding(context.facts.history, "writer")
+            response.finding(context.facts.history, Role::Writer)
         });
     }
     if has_no_transactions(context.facts.history) {
@@ -117,15 +118,15 @@ fn find_in_last_stable_offsets(
         |response: &Uncovered| response.sample.high_watermark > Some(response.offset);
     for response in responses.filter(has_right_high_watermark) {
         findings.add(Kind::StaleWatermark, response.about(context, end), || {
-            let details = response.details(context.facts.history, "writer");
-            let details = details.json("high-watermark", response.sample.high_watermark);
-            let details = details.json("lso", response.sample.last_stable);
-            details.json("field", "lso").finish()
+            let details = response.details(context.facts.history, Role::Writer);
+            let details = details.high_watermark(response.sample.high_watermark);
+            let details = details.lso(response.sample.last_stable);
+            details.field(crate::findings::End::Lso).finish()
         });
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     uncovered_holds(raw, finding, "writer", RunKind::Send)
 }
 
@@ -154,7 +155,7 @@ mod tests {
             sample x hw=2 epoch=0 asked=1
             1 ok poll x:1@0,2@1
         ");
-        let found = &findings.get(Kind::StaleWatermark).expect("found").listed[0].details;
+        let found = &findings.get(Kind::StaleWatermark).expect("found").listed[0].details();
         assert_eq!(
             (&found["offset"], &found["high-watermark"]),
             (&json!(1), &json!(1))

@@ -18,9 +18,9 @@ use crate::evidence::full_reads::FullReads;
 use crate::excuses::late_end_txn::blaming;
 use crate::facts::{Facts, NONE};
 use crate::findings::losses::ProvenLosses;
-use crate::findings::{About, Details, Finding, Findings};
+use crate::findings::{About, Details, Findings};
 use crate::kind::Kind;
-use crate::lookup::{Claim, Lookup, claim};
+use crate::lookup::{Claim, Listed, Lookup, claim};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::field;
@@ -246,16 +246,16 @@ fn report(
             details = details.value(value);
         }
         details
-            .json("offset", first.offset)
+            .offset(first.offset)
             .json("visible", visible)
             .json("missing", lost)
-            .op("writer", Some(id))
-            .op("op", Some(full_read))
+            .writer(Some(id))
+            .op(Some(full_read))
             .finish()
     });
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let seen = raw.message(finding)?;
     let writer = raw.op(finding, "writer").ok_or("somebody sent it")?;
     claim(
@@ -335,9 +335,9 @@ mod tests {
             let found = &found
                 .unwrap_or_else(|| panic!("{txn}: {:?}", names(&findings)))
                 .listed[0];
-            assert_eq!(found.details["visible"], json!([["x", 1]]));
-            assert_eq!(found.details["missing"], json!([["y", 1]]));
-            assert_eq!(found.details["writer"], json!(1));
+            assert_eq!(found.details()["visible"], json!([["x", 1]]));
+            assert_eq!(found.details()["missing"], json!([["y", 1]]));
+            assert_eq!(found.details()["writer"], json!(1));
         }
     }
 

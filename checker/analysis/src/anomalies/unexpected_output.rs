@@ -8,10 +8,10 @@ use serde_json::Value as Json;
 use super::shared::pipeline::Pipeline;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
 use crate::evidence::full_reads::FullReads;
+use crate::findings::Findings;
 use crate::findings::losses::ProvenLosses;
-use crate::findings::{Finding, Findings};
 use crate::kind::Kind;
-use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::lookup::{Claim, Listed, Lookup, claim, integer};
 use crate::promise::{Allowed, rule, source};
 use crate::wording::{field, has};
 
@@ -56,22 +56,20 @@ fn find_in(pipeline: &Pipeline, findings: &mut Findings) {
     if let Some(first) = unexpected.first() {
         findings.add_whole(Kind::UnexpectedOutput, unexpected.len() as u64, || {
             let details = pipeline.details().json("partition", first.partition);
-            let details = details
-                .json("offset", first.offset)
-                .json("number", first.number);
-            let mut details = details.json("count", unexpected.len());
+            let details = details.offset(first.offset).json("number", first.number);
+            let mut details = details.count(unexpected.len());
             if first.number.is_some_and(|it| filtered.contains(&it)) {
                 details = details.json("filtered", true);
             }
             if let Some(aggregate) = pipeline.destination.aggregate {
                 details = details.json("aggregate", aggregate.name());
             }
-            details.op("op", Some(first.op)).finish()
+            details.op(Some(first.op)).finish()
         });
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let named = (integer(finding, "offset"), integer(finding, "number"));
     let mut outputs = raw.history.outputs();
     let is_read = outputs.any(|it| (Some(it.offset), it.number) == named);

@@ -18,11 +18,11 @@ use crate::excuses::Excuse;
 use crate::excuses::late_end_txn::blaming;
 use crate::facts::NONE;
 use crate::facts::compaction::END;
-use crate::findings::{About, Details, Finding, Findings};
+use crate::findings::{About, Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::groups::offsets_of;
 use crate::lookup::logs::among;
-use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::lookup::{Claim, Listed, Lookup, claim, integer};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, message, operations_of};
@@ -114,11 +114,11 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
                 Details::new(history)
                     .key(key)
                     .value(*value)
-                    .json("offset", offset)
-                    .json("group", group)
+                    .offset(offset)
+                    .group(group.to_owned())
                     .json("committed", highest.offset)
-                    .ops("ops", ops)
-                    .op("op", Some(highest.op))
+                    .ops(ops)
+                    .op(Some(highest.op))
                     .finish()
             });
         }
@@ -223,7 +223,7 @@ fn is_aborted(context: &Context, id: OpId) -> bool {
     op.outcome == Outcome::Fail || is_passed && !history.partial
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let seen = raw.message(finding)?;
     let ops = raw.ops(finding, "ops");
     let is_undone = |op| among(raw, Some(op), &seen.polls) && op.outcome != Outcome::Ok;

@@ -24,9 +24,9 @@ use crate::evidence::full_reads::FullReads;
 use crate::excuses::{Lack, Ruling};
 use crate::facts::{Dialect, Facts, KeyFacts, NONE};
 use crate::findings::losses::ProvenLosses;
-use crate::findings::{About, Details, Finding, Findings};
+use crate::findings::{About, Details, Findings};
 use crate::kind::Kind;
-use crate::lookup::{Claim, Lookup, claim, unseen_messages};
+use crate::lookup::{Claim, Listed, Lookup, claim, unseen_messages};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{few, fields};
@@ -124,7 +124,7 @@ fn find(
         findings.add_several(Kind::Unseen, total, about, || {
             let (counts, messages) = detail(facts, unseen, limit);
             Details::new(facts.history)
-                .json("time", time)
+                .time(time)
                 .json("unseen", counts)
                 .json("messages", messages)
                 .finish()
@@ -256,7 +256,7 @@ fn add_keys_first_polled_by(facts: &Facts, last: OpId, unseen: &mut Unseen) {
 
 /// Confirms that each listed message was sent, and that no ok poll returned it. The last operation
 /// is excluded, because jepsen.tests.kafka counts messages that it was the first to read.
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let ok = |id: OpId| raw.history.op(id).outcome == Outcome::Ok;
     let data = raw
         .history
@@ -311,7 +311,7 @@ mod tests {
             0 ok send x=1@0 x=2@1 y=5@0
             1 ok poll x:1@0
         ");
-        let found = &findings.get(Kind::Unseen).expect("found").listed[0].details;
+        let found = &findings.get(Kind::Unseen).expect("found").listed[0].details();
         assert_eq!(found["unseen"], json!({"x": 1, "y": 1}));
         assert_eq!(found["messages"], json!({"x": [2], "y": [5]}));
         assert_eq!(findings.total(Kind::Unseen), 2);

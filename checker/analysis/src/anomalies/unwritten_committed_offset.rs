@@ -10,10 +10,10 @@ use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::evidence::group_offsets::{Entry, GroupOffsets, Source};
-use crate::findings::{About, Details, Finding, Findings};
+use crate::findings::{About, Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::groups::offsets_of;
-use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::lookup::{Claim, Listed, Lookup, claim, integer};
 use crate::promise::{Allowed, rule, source};
 use crate::wording::{field, operations_of};
 
@@ -71,9 +71,9 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
             findings.add(Kind::UnwrittenCommittedOffset, About::from(key), || {
                 Details::new(context.facts.history)
                     .key(key)
-                    .json("group", group)
-                    .json("offset", fetched.offset)
-                    .ops("ops", &[known.op, fetched.op])
+                    .group(group.to_owned())
+                    .offset(fetched.offset)
+                    .ops(&[known.op, fetched.op])
                     .finish()
             });
         }
@@ -95,7 +95,7 @@ fn origins(entries: &[Entry]) -> FxHashMap<i64, u32> {
     origins
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let [known, fetch] = raw.ops(finding, "ops")[..] else {
         return Err("it names two operations");
     };

@@ -11,11 +11,11 @@ use crate::definition::{
     Anomaly, Context, Counted, InLists, InLogs, ListContext, ListSearch, Picture, Search, Tag,
 };
 use crate::facts::{Facts, NONE};
-use crate::findings::{Details, Finding, Findings};
+use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::list_append::detail::report_elements;
 use crate::lookup::logs::among;
-use crate::lookup::{Claim, Lookup, claim, text};
+use crate::lookup::{Claim, Listed, Lookup, claim, text};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule};
 use crate::wording::{field, has, message};
@@ -64,8 +64,8 @@ fn find(context: &Context, findings: &mut Findings) {
                 Details::new(facts.history)
                     .key(key.key)
                     .value(message.value)
-                    .json("offset", offset)
-                    .op("reader", message.first_reader())
+                    .offset(offset)
+                    .reader(message.first_reader())
                     .finish()
             });
         }
@@ -102,9 +102,9 @@ fn damaged(
         Details::new(facts.history)
             .key(run.key)
             .value(Value::NULL)
-            .json("offset", record.offset())
-            .op("reader", Some(id))
-            .json("corrupt", why)
+            .offset(record.offset())
+            .reader(Some(id))
+            .corrupt(why.to_owned())
             .finish()
     });
 }
@@ -119,7 +119,7 @@ fn find_in_lists(context: &ListContext, findings: &mut Findings) {
     );
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     if finding.details.contains_key("corrupt") {
         return claim(raw.op(finding, "reader").is_some(), "a consumer polled it");
     }
@@ -132,7 +132,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
 }
 
 /// Confirms that an element was read and never appended.
-fn recheck_in_lists(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck_in_lists(raw: &Lookup, finding: &Listed) -> Claim {
     let ops = raw.history.ops().iter();
     let (key, value) = (text(finding, "key"), &finding.details["value"]);
     let (mut read, mut wrote) = (false, false);
@@ -181,12 +181,12 @@ mod tests {
         let found = &findings.get(Kind::UnwrittenRead).expect("found").listed;
         assert_eq!(found.len(), 2);
         assert_eq!(
-            (&found[0].details["value"], &found[0].details["reader"]),
+            (&found[0].details()["value"], &found[0].details()["reader"]),
             (&json!(77), &json!(3))
         );
-        assert_eq!(found[1].details["corrupt"], json!("crc"));
+        assert_eq!(found[1].details()["corrupt"], json!("crc"));
         assert_eq!(
-            (&found[1].details["key"], &found[1].details["offset"]),
+            (&found[1].details()["key"], &found[1].details()["offset"]),
             (&json!("x"), &json!(2))
         );
     }

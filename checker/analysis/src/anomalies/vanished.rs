@@ -30,15 +30,15 @@ use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::full_reads::{FullRead, FullReads, UNPROVEN};
 use crate::evidence::reported_watermarks::ReportedWatermarks;
 use crate::evidence::survivors::Survivors;
-use crate::evidence::watermarks::KeyResponses;
 use crate::excuses::removal::{Reader, Reading, Removal};
 use crate::facts::{Facts, Message, NONE};
 use crate::findings::losses::ProvenLosses;
-use crate::findings::{Finding, Findings, Repeats};
+use crate::findings::{Findings, Repeats};
 use crate::kind::Kind;
-use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::lookup::{Claim, Listed, Lookup, claim, integer};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule, source};
+use crate::timeline::watermarks::KeyResponses;
 use crate::wording::{despite_compaction, field, has, message};
 use taken_offsets::TakenOffsets;
 
@@ -232,16 +232,16 @@ fn detail(
     details_of_missing(facts, full_read.drain.key, number)
         .key(full_read.drain.key)
         .value(message.value)
-        .json("offset", offset)
+        .offset(offset)
         .json("range", vec![full_read.drain.from, full_read.drain.to])
-        .json("returned-later", again)
-        .op("writer", message.writer())
-        .op("reader", message.first_reader())
-        .op("op", Some(full_read.drain.op))
+        .returned_later(again)
+        .writer(message.writer())
+        .reader(message.first_reader())
+        .op(Some(full_read.drain.op))
         .finish()
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let seen = raw.message(finding)?;
     if finding.details.contains_key("brokers") {
         let value = finding.value.ok_or("it is about a message")?;
@@ -322,7 +322,7 @@ mod tests {
             2< ok drain x=0..3
         ");
         assert_eq!(findings.total(Kind::Vanished), 1);
-        let found = &findings.get(Kind::Vanished).expect("found").listed[0].details;
+        let found = &findings.get(Kind::Vanished).expect("found").listed[0].details();
         assert_eq!((&found["value"], &found["offset"]), (&json!(2), &json!(1)));
         assert_eq!((&found["writer"], &found["op"]), (&json!(1), &json!(9)));
     }
@@ -336,7 +336,7 @@ mod tests {
             1 ok poll x:1@0
             1< ok drain x=0..1
         ");
-        let found = &findings.get(Kind::Vanished).expect("found").listed[0].details;
+        let found = &findings.get(Kind::Vanished).expect("found").listed[0].details();
         assert_eq!(
             (&found["value"], &found["offset"]),
             (&json!(2), &json!(null))

@@ -6,6 +6,7 @@
 //! may come from a deposed leader is excused. If reported high watermarks lag
 //! ([`crate::evidence::reported_watermarks`]), the responses are at fault, not the deliveries.
 
+use crate::findings::Role;
 use checker_history::RunKind;
 use serde_json::Value as Json;
 
@@ -14,10 +15,10 @@ use super::shared::uncovered::{End, uncovered, uncovered_reads};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::evidence::reach::Reached;
 use crate::evidence::visibility_delay::VisibilityDelay;
-use crate::findings::{Finding, Findings};
+use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::lookup::logs::uncovered_holds;
-use crate::lookup::{Claim, Lookup};
+use crate::lookup::{Claim, Listed, Lookup};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, low_watermark_response};
@@ -81,13 +82,13 @@ fn find(context: &Context, reached: &Reached, findings: &mut Findings) {
             .is_data();
         if is_poll || reported.replace(response.known_by) != Some(response.known_by) {
             findings.add(Kind::VisibleAboveWatermark, about, || {
-                response.finding(context.facts.history, "reader")
+                response.finding(context.facts.history, Role::Reader)
             });
         }
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     uncovered_holds(raw, finding, "reader", RunKind::Poll)
 }
 
@@ -120,7 +121,7 @@ mod tests {
             .get(Kind::VisibleAboveWatermark)
             .expect("found")
             .listed[0]
-            .details;
+            .details();
         assert_eq!(
             (&found["offset"], &found["high-watermark"]),
             (&json!(0), &json!(0))

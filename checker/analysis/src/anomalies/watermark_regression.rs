@@ -8,20 +8,21 @@
 //! The last stable offset is at most the high watermark, so it bounds later high watermarks too.
 //! Within one sample it may be the higher, because they come from two requests.
 
+use crate::findings::End;
 use checker_history::{KeyId, Sample};
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::evidence::visibility_delay::VisibilityDelay;
-use crate::evidence::watermarks::{KeyResponses, ListOffsetsResponse};
 use crate::excuses::{Excuse, Ruling};
 use crate::facts::Facts;
-use crate::findings::{About, Details, Finding, Findings};
+use crate::findings::{About, Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::regression_holds;
-use crate::lookup::{Claim, Lookup, text};
+use crate::lookup::{Claim, Listed, Lookup, text};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
+use crate::timeline::watermarks::{KeyResponses, ListOffsetsResponse};
 use crate::wording::{field, has, operations_of};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -59,16 +60,16 @@ const IN_LOGS: InLogs = InLogs {
 };
 
 type Select = fn(&Sample) -> Option<i64>;
-/// A field's name, the least value that a sample proves for it, and its reported value.
-type Field = (&'static str, Select, Select);
+/// An end, the least value that a sample proves for it, and its reported value.
+type Field = (End, Select, Select);
 
 const FIELDS: [Field; 2] = [
     (
-        "high-watermark",
+        End::HighWatermark,
         |it| it.high_watermark.max(it.last_stable),
         |it| it.high_watermark,
     ),
-    ("lso", |it| it.last_stable, |it| it.last_stable),
+    (End::Lso, |it| it.last_stable, |it| it.last_stable),
 ];
 
 /// Finds watermarks that went back.
@@ -90,7 +91,7 @@ fn find(context: &Context, findings: &mut Findings) {
                     return;
                 };
                 let stable = match field.0 {
-                    "lso" => unless_log_start(responses, (earlier, response), settled),
+                    End::Lso => unless_log_start(responses, (earlier, response), settled),
                     _ => Some(earlier),
                 };
                 let excuse = Excuse::StableLogStart.because([Some(earlier.sample.op.into())]);
@@ -215,16 +216,16 @@ fn detail(
     }
     details
         .key(key)
-        .json("field", name)
-        .json("from", proven(&earlier.sample))
-        .json("to", field(&later.sample))
-        .json("epochs", vec![earlier.sample.epoch, later.sample.epoch])
-        .json("asked", vec![earlier.sample.asked, later.sample.asked])
-        .ops("ops", &[earlier.sample.op, later.sample.op])
+        .field(name)
+        .from(proven(&earlier.sample))
+        .to(field(&later.sample))
+        .epochs([earlier.sample.epoch, later.sample.epoch])
+        .asked_in_turn([earlier.sample.asked, later.sample.asked])
+        .ops(&[earlier.sample.op, later.sample.op])
         .finish()
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let (_, proven, field) = FIELDS[usize::from(text(finding, "field") == "lso")];
     regression_holds(raw, finding, [proven, field])
 }
@@ -270,12 +271,12 @@ mod tests {
             .expect("found")
             .listed;
         assert_eq!(found.len(), 1);
-        assert_eq!(found[0].details["field"], json!("high-watermark"));
+        assert_eq!(found[0].details()["field"], json!("high-watermark"));
         assert_eq!(
-            (&found[0].details["from"], &found[0].details["to"]),
+            (&found[0].details()["from"], &found[0].details()["to"]),
             (&json!(9), &json!(7))
         );
-        assert_eq!(found[0].details["epochs"], json!([3, 4]));
+        assert_eq!(found[0].details()["epochs"], json!([3, 4]));
     }
 
     #[test]

@@ -17,7 +17,7 @@ use crate::evidence::full_reads::FullReads;
 use crate::findings::losses::ProvenLosses;
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
-use crate::lookup::{Claim, Lookup, claim, integer, text};
+use crate::lookup::{Claim, Listed, Lookup, claim, integer, text};
 use crate::promise::{Allowed, rule, source};
 use crate::wording::field;
 
@@ -75,8 +75,8 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
             let shown = key.first_sign(facts).unwrap_or(end.id);
             let details = pipeline::details_about(history, position, &destination)
                 .json("aggregate", aggregate.name())
-                .json("record-key", name)
-                .op("op", Some(shown));
+                .record_key(serde_json::json!(name))
+                .op(Some(shown));
             findings.add_whole(kind, 1, || with_totals(details, &key));
         }
     }
@@ -88,12 +88,12 @@ fn with_totals(details: Details, key: &KeyTotals) -> Finding {
     details
         .json("total", last.map(|last| number(last.total)))
         .json("partition", last.map(|last| last.partition))
-        .json("offset", last.map(|last| last.offset))
+        .offset(last.map(|last| last.offset))
         .json("least", number(key.bounds.least))
         .json("most", number(key.bounds.most))
         .json("acknowledged", acknowledged)
         .json("in-doubt", key.inputs.len() - acknowledged)
-        .op("writer", key.inputs.first().map(|input| input.writer))
+        .writer(key.inputs.first().map(|input| input.writer))
         .finish()
 }
 
@@ -105,7 +105,7 @@ fn number(value: f64) -> Json {
     }
 }
 
-pub(super) fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+pub(super) fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let value = |name| finding.details.get(name).and_then(Json::as_f64);
     let totals = raw.history.totals(pipeline::destination_of(finding));
     let last = totals

@@ -13,10 +13,10 @@ use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::evidence::retention::LogEnds;
 use crate::facts::idempotent;
 use crate::facts::random_reads::{Fetched, Read};
-use crate::findings::{About, Finding, Findings};
+use crate::findings::{About, Findings};
 use crate::kind::Kind;
 use crate::lookup::reads::{raw_read, raw_record, was_stored};
-use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::lookup::{Claim, Listed, Lookup, claim, integer};
 use crate::need::Need;
 use crate::promise::{Allowed, rule, source};
 use crate::wording::{field, has, message};
@@ -89,9 +89,9 @@ fn find(context: &Context, findings: &mut Findings) {
             findings.add(Kind::WrongEpochEnd, about, || {
                 context
                     .read_details(read, witness.offset)
-                    .ops("ops", &[witness.shown_by])
+                    .ops(&[witness.shown_by])
                     .json("epoch", witness.epoch)
-                    .json("isolation", Json::Null)
+                    .isolation(None)
                     .finish()
             });
         } else if let Some(log_end) = response.exceeded_log_end() {
@@ -103,7 +103,7 @@ fn find(context: &Context, findings: &mut Findings) {
                 context
                     .read_details(read, end)
                     .json("log-end", log_end)
-                    .json("isolation", Json::Null)
+                    .isolation(None)
                     .finish()
             });
         }
@@ -214,7 +214,7 @@ fn are_all_records_known(context: &Context, key: KeyId) -> bool {
         && !facts.has_unknown_offsets(key)
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let read = raw_read(raw, raw.op(finding, "op"))?;
     if let Some(log_end) = integer(finding, "log-end") {
         claim(read.offset > Some(log_end), "the end offset is beyond that")?;
@@ -231,7 +231,7 @@ fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
     was_stored(raw, finding)
 }
 
-fn recheck_log_end(raw: &Lookup, finding: &Finding, log_end: i64) -> Claim {
+fn recheck_log_end(raw: &Lookup, finding: &Listed, log_end: i64) -> Claim {
     let history = raw.history;
     let request = raw.op(finding, "op").ok_or("it names a request")?;
     let earlier = history.ops().iter().filter(|op| op.precedes(request));
@@ -245,7 +245,7 @@ fn recheck_log_end(raw: &Lookup, finding: &Finding, log_end: i64) -> Claim {
     )
 }
 
-fn audited_record<'h>(raw: &Lookup<'h>, finding: &Finding) -> Option<&'h AuditRecord> {
+fn audited_record<'h>(raw: &Lookup<'h>, finding: &Listed) -> Option<&'h AuditRecord> {
     let op = raw.ops(finding, "ops").pop()?;
     let is_named = |audit: &&Audit| {
         raw.history.op(audit.op).index == op.index && Some(audit.key) == finding.key

@@ -11,6 +11,7 @@
 //!
 //! What a poll returned too is left to the anomalies of polls.
 
+use crate::findings::Role;
 use checker_history::{Acks, OpId};
 use serde_json::Value as Json;
 
@@ -21,10 +22,10 @@ use crate::evidence::full_reads::FullReads;
 use crate::facts::random_reads::Read;
 use crate::facts::{Message, NONE};
 use crate::findings::losses::ProvenLosses;
-use crate::findings::{About, Finding, Findings};
+use crate::findings::{About, Findings};
 use crate::kind::Kind;
 use crate::lookup::reads::raw_read;
-use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::lookup::{Claim, Listed, Lookup, claim, integer};
 use crate::promise::{Allowed, rule, source};
 use crate::wording::field;
 
@@ -60,7 +61,7 @@ struct Flaw {
     /// What the fetch returned, as the object of a sentence.
     difference: String,
     /// The field and the operation that show it.
-    shown_by: Option<(&'static str, OpId)>,
+    shown_by: Option<(Role, OpId)>,
     /// No log can ever have had that record there.
     is_invented: bool,
 }
@@ -81,8 +82,8 @@ impl Flaw {
         }
     }
 
-    fn shown_by(self, field: &'static str, op: Option<OpId>) -> Self {
-        let shown_by = op.map(|op| (field, op));
+    fn shown_by(self, role: Role, op: Option<OpId>) -> Self {
+        let shown_by = op.map(|op| (role, op));
         Self { shown_by, ..self }
     }
 }
@@ -127,11 +128,10 @@ fn find(context: &Context, full_reads: &FullReads, _: &mut ProvenLosses, finding
         findings.add(Kind::WrongFetch, about, || {
             let mut details = context.read_details(fetch, record.offset);
             if let Some(why) = record.json["corrupt"].as_str() {
-                details = details.json("corrupt", why);
+                details = details.corrupt(why.to_owned());
             }
             details = match flaw.shown_by {
-                Some(("ops", op)) => details.ops("ops", &[op]),
-                Some((field, op)) => details.op(field, Some(op)),
+                Some((role, op)) => details.named(role, [op]),
                 None => details,
             };
             let details = details.json("fetched", record.json.clone());
@@ -203,7 +203,7 @@ impl Fetched<'_, '_> {
         } else {
             return None;
         };
-        Some(Flaw::new(difference).shown_by("writer", Some(id)))
+        Some(Flaw::new(difference).shown_by(Role::Writer, Some(id)))
     }
 
     fn other_message(&self, message: &Message) -> Option<Flaw> {
@@ -224,7 +224,7 @@ impl Fetched<'_, '_> {
                 )));
             } else if is_committed && key.first(other) == key.last(other) {
                 let flaw = Flaw::new(format!("message {json}, where {value} was acknowledged"));
-                return Some(flaw.shown_by("writer", other.writer()));
+                return Some(flaw.shown_by(Role::Writer, other.writer()));
             }
         }
         let first = facts.random_reads().at(key.key, self.offset)?;
@@ -233,7 +233,7 @@ impl Fetched<'_, '_> {
             let flaw = Flaw::new(format!(
                 "message {json}, where a fetch had returned {value}"
             ));
-            flaw.shown_by("ops", Some(first.op))
+            flaw.shown_by(Role::Ops, Some(first.op))
         })
     }
 
@@ -251,7 +251,7 @@ impl Fetched<'_, '_> {
         let duplicate = (context.excuses).of_duplicate(key.key, message, &offsets);
         let difference = format!("message {}, which is at offset {known}", self.json);
         (duplicate.candidate.is_none())
-            .then(|| Flaw::new(difference).shown_by("writer", message.writer()))
+            .then(|| Flaw::new(difference).shown_by(Role::Writer, message.writer()))
     }
 
     /// The loss of an acknowledged message is reported as such.
@@ -273,7 +273,7 @@ impl Fetched<'_, '_> {
             "message {}, which a later final read did not find",
             self.json
         );
-        Some(Flaw::new(difference).shown_by("ops", Some(missed.drain.op)))
+        Some(Flaw::new(difference).shown_by(Role::Ops, Some(missed.drain.op)))
     }
 
     fn other_timestamp(&self, message: &Message) -> Option<Flaw> {
@@ -283,12 +283,12 @@ impl Fetched<'_, '_> {
             let now = self.timestamp;
             let before = first.timestamp;
             let flaw = Flaw::new(format!("the timestamp {now}, which had been {before}"));
-            flaw.shown_by("ops", Some(first.op))
+            flaw.shown_by(Role::Ops, Some(first.op))
         })
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let records = raw_read(raw, raw.op(finding, "op"))?.records;
     let named = (integer(finding, "offset"), finding.details.get("fetched"));
     claim(

@@ -14,17 +14,17 @@ use serde_json::Value as Json;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::evidence::full_reads::FullReads;
 use crate::evidence::presence::{known_since, proven_at};
-use crate::evidence::watermarks::ListOffsetsResponse;
 use crate::excuses::Ruling;
 use crate::excuses::removal::Removal;
 use crate::facts::Message;
 use crate::findings::losses::ProvenLosses;
-use crate::findings::{Details, Finding, Findings, Repeats};
+use crate::findings::{Details, Findings, Repeats};
 use crate::kind::Kind;
 use crate::lookup::logs::samples;
-use crate::lookup::{Claim, Lookup, claim, integer};
+use crate::lookup::{Claim, Listed, Lookup, claim, integer};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule, source};
+use crate::timeline::watermarks::ListOffsetsResponse;
 use crate::wording::{field, has, message};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -121,20 +121,20 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
             details
                 .key(key.key)
                 .value(message.value)
-                .json("offset", offset)
+                .offset(offset)
                 .json("log-start", response.sample.log_start)
                 .json("epoch", response.sample.epoch)
-                .json("asked", response.sample.asked)
-                .op("writer", message.writer())
-                .op("reader", message.first_reader())
-                .op("op", Some(response.sample.op))
+                .asked(response.sample.asked)
+                .writer(message.writer())
+                .reader(message.first_reader())
+                .op(Some(response.sample.op))
                 .finish()
         });
     }
 }
 
 /// Confirms that the message was known before a response put the log start offset above it.
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let seen = raw.message(finding)?;
     let offset = integer(finding, "offset").ok_or("it had an offset")?;
     let op = raw.op(finding, "op").ok_or("ListOffsets was sent")?;
@@ -214,7 +214,7 @@ mod tests {
             assert_eq!(names(&findings), ["wrong-log-start"]);
             let found = &findings.get(Kind::WrongLogStart).expect("found").listed;
             assert_eq!(found.len(), 1);
-            let found = &found[0].details;
+            let found = &found[0].details();
             assert_eq!(
                 (&found["value"], &found["log-start"]),
                 (&json!(1), &json!(1))
@@ -272,7 +272,7 @@ mod tests {
             assert_eq!(names(&lost), ["vanished"]);
             assert_eq!(lost.total(Kind::Vanished), 1);
             let skipped = after_deletion(&deletion, 2, 2);
-            let found = &skipped.get(Kind::WrongLogStart).expect("found").listed[0].details;
+            let found = &skipped.get(Kind::WrongLogStart).expect("found").listed[0].details();
             assert_eq!(
                 (&found["offset"], &found["requested"]),
                 (&json!(1), &json!(1))

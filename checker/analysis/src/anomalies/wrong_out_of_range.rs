@@ -12,11 +12,11 @@ use serde_json::Value as Json;
 use super::shared::read_witnesses::{EXCEPTIONS, request};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::facts::random_reads::Read;
-use crate::findings::{About, Details, Finding, Findings};
+use crate::findings::{About, Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::samples;
 use crate::lookup::reads::raw_read;
-use crate::lookup::{Claim, Lookup, claim};
+use crate::lookup::{Claim, Listed, Lookup, claim};
 use crate::promise::{Allowed, rule};
 use crate::wording::field;
 
@@ -90,18 +90,18 @@ fn find(context: &Context, findings: &mut Findings) {
         findings.add(Kind::WrongOutOfRange, about, || {
             Details::new(history)
                 .key(fetch.key)
-                .json("offset", offset)
-                .json("high-watermark", committed.sample.high_watermark)
-                .json("asked", fetch.value.asked)
+                .offset(offset)
+                .high_watermark(committed.sample.high_watermark)
+                .asked(fetch.value.asked)
                 .json("version", fetch.value.version)
-                .ops("ops", &[committed.sample.op])
-                .op("op", Some(fetch.op))
+                .ops(&[committed.sample.op])
+                .op(Some(fetch.op))
                 .finish()
         });
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let op = raw.op(finding, "op").ok_or("it names a fetch")?;
     let error = raw.history.detail(op).and_then(|it| it.error.as_ref());
     claim(

@@ -23,9 +23,9 @@ use super::fatal_error::named_api;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::timeouts;
 use crate::excuses::fencing::Fencing;
-use crate::findings::{Details, Finding, Findings};
+use crate::findings::{Details, Findings};
 use crate::kind::Kind;
-use crate::lookup::{Claim, Lookup, claim, integer, text};
+use crate::lookup::{Claim, Listed, Lookup, claim, integer, text};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::field;
@@ -100,18 +100,18 @@ fn find(context: &Context, findings: &mut Findings) {
             let detail = history.detail(history.op(id));
             let api = detail.and_then(|detail| named_api(detail.error.as_ref()?));
             Details::new(history)
-                .json("transactional-id", name)
-                .json("error", code)
-                .json("apis", api.map(|api| vec![api.name()]))
+                .transactional_id(name.to_owned())
+                .error(code.to_owned())
+                .apis(api.map(|api| vec![api.name().to_owned()]))
                 .json("age", age)
                 .json("timeout", timeout)
-                .op("op", Some(id))
+                .op(Some(id))
                 .finish()
         });
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let op = raw.op(finding, "op").ok_or("it names a transaction")?;
     let detail = raw.history.detail(op).ok_or("it has an error")?;
     let code = detail.error.as_ref().map(|error| &error["code"]);

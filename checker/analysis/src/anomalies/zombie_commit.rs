@@ -16,10 +16,10 @@ use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
-use crate::findings::{Details, Finding, Findings};
+use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::groups::offsets_of;
-use crate::lookup::{Claim, Lookup, claim, integer, text};
+use crate::lookup::{Claim, Listed, Lookup, claim, integer, text};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule};
 use crate::wording::{field, operations_of};
@@ -99,12 +99,12 @@ fn find(context: &Context, findings: &mut Findings) {
                 findings.add(Kind::ZombieCommit, key, || {
                     Details::new(history)
                         .key(key)
-                        .json("group", commit.group.as_str())
-                        .json("offset", offset)
+                        .group(commit.group.clone())
+                        .offset(offset)
                         .json("member", member)
                         .json("generation", generation)
                         .json("granted", successor.generation)
-                        .ops("ops", &[seen, successor.op, commit.op])
+                        .ops(&[seen, successor.op, commit.op])
                         .finish()
                 });
             }
@@ -145,7 +145,7 @@ fn membership<'h>(history: &'h History, op: &Op) -> Option<(&'h str, i64)> {
 }
 
 /// Confirms that a commit was accepted after another member's commit in a higher generation.
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let [seen, successor, zombie] = raw.ops(finding, "ops")[..] else {
         return Err("it names three operations");
     };

@@ -11,9 +11,9 @@ use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
 use crate::facts::NONE;
-use crate::findings::{About, Details, Finding, Findings};
+use crate::findings::{About, Details, Findings};
 use crate::kind::Kind;
-use crate::lookup::{Claim, Lookup, claim};
+use crate::lookup::{Claim, Listed, Lookup, claim};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule, source};
 use crate::wording::{field, message};
@@ -75,13 +75,13 @@ fn find(context: &Context, findings: &mut Findings) {
                     Details::new(facts.history)
                         .key(run.key)
                         .value(message.value)
-                        .json("offset", record.offset())
+                        .offset(record.offset())
                         .json("producer", producer)
                         .json("epoch", epoch)
                         .json("granted", granted)
-                        .op("writer", Some(id))
-                        .op("op", Some(by))
-                        .op("reader", message.first_reader())
+                        .writer(Some(id))
+                        .op(Some(by))
+                        .reader(message.first_reader())
                         .finish()
                 });
             }
@@ -119,7 +119,7 @@ fn grants(history: &History) -> FxHashMap<i64, Grants> {
     seen
 }
 
-fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let seen = raw.message(finding)?;
     let writer = raw.op(finding, "writer").ok_or("somebody sent it")?;
     let granted = raw.op(finding, "op").ok_or("a higher epoch was in use")?;
@@ -167,7 +167,7 @@ mod tests {
     fn the_old_epoch_still_writes() {
         let (old, new) = (sent(0, 3, 1), sent(1, 4, 0));
         let findings = own(&format!("{new}\n{old}\n2 ok poll x:0@0,1@1"));
-        let found = &findings.get(Kind::ZombieWrite).expect("found").listed[0].details;
+        let found = &findings.get(Kind::ZombieWrite).expect("found").listed[0].details();
         assert_eq!((&found["value"], &found["granted"]), (&json!(1), &json!(4)));
     }
 

@@ -286,7 +286,7 @@ mod tests {
             0< ok txn x=1@0 y:2@0
             1< ok txn y=2@0 x:1@0
         ");
-        let found = &findings.get(Kind::G1c).expect("found").listed[0].details;
+        let found = &findings.get(Kind::G1c).expect("found").listed[0].details();
         assert_eq!(found["cycle"].as_array().expect("a list").len(), 3);
         assert_eq!(found["steps"][0]["type"], json!("wr"));
     }
@@ -297,7 +297,7 @@ mod tests {
             1 ok poll x:1@0
             0 ok send x=1@0
         ");
-        let found = &findings.get(Kind::G1cRealtime).expect("found").listed[0].details;
+        let found = &findings.get(Kind::G1cRealtime).expect("found").listed[0].details();
         let types: Vec<_> = (0..2)
             .map(|at| found["steps"][at]["type"].clone())
             .collect();
@@ -314,7 +314,7 @@ mod tests {
             2 ok poll x:1@0,2@1,3@2
         ";
         let found = own_with_ww(text);
-        let step = &found.get(Kind::G0).expect("found").listed[0].details["steps"][0];
+        let step = &found.get(Kind::G0).expect("found").listed[0].details()["steps"][0];
         assert_eq!((&step["type"], &step["key"]), (&json!("ww"), &json!("x")));
         assert!(
             names(&own(text)).is_empty(),

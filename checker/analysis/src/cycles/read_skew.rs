@@ -174,7 +174,7 @@ mod tests {
             1 ok txn x=2@1 y=2@0
             2 ok poll x:1@0 y:2@0
         ");
-        let found = &findings.get(Kind::ReadSkew).expect("found").listed[0].details;
+        let found = &findings.get(Kind::ReadSkew).expect("found").listed[0].details();
         let types: Vec<_> = (0..2)
             .map(|at| found["steps"][at]["type"].clone())
             .collect();

@@ -13,6 +13,7 @@ mod reach;
 mod reduction;
 mod walks;
 
+use crate::findings::Role;
 use std::cell::LazyCell;
 
 use checker_history::{History, OpId};
@@ -54,7 +55,7 @@ impl Cycle {
         let edges = self.steps.iter().zip(ops.windows(2));
         let steps = edges.map(|(&(_, rel), pair)| explain(rel, pair[0], pair[1]));
         Details::new(history)
-            .ops("cycle", &ops)
+            .named(Role::Cycle, ops.iter().copied())
             .json("steps", steps.collect::<Json>())
             .finish()
     }

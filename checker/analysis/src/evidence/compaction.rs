@@ -11,9 +11,9 @@ mod stability;
 mod successors;
 
 use super::reported_watermarks::ReportedWatermarks;
-use super::watermarks::{KeyResponses, Watermarks};
 use crate::facts::compaction::record_keys;
 use crate::facts::{Compaction, Facts, KeyFacts, Message, NONE};
+use crate::timeline::watermarks::KeyResponses;
 use clocks::Clocks;
 use stability::Stability;
 pub(crate) use successors::acknowledged_offsets;
@@ -31,9 +31,9 @@ fn derive(facts: &Facts) -> Compaction {
     if !facts.has_record_keys {
         return Compaction::default();
     }
-    let clocks = Clocks::of(history);
-    let watermarks = Watermarks::collect(history);
-    let reported = ReportedWatermarks::new(facts, &watermarks);
+    let clocks = Clocks::of(history, &facts.timeline.disturbances);
+    let watermarks = &facts.timeline.watermarks;
+    let reported = ReportedWatermarks::new(facts, watermarks);
     let offsets = acknowledged_offsets(facts);
     let mut logs = record_keys(facts);
     for (log, key) in logs.iter_mut().zip(&facts.keys) {

@@ -7,9 +7,9 @@
 
 use checker_history::{Function, History, Op, OpId, Outcome, Record, RunKind};
 
-use super::watermarks::{Frontiers, Watermarks};
 use crate::facts::{Dialect, Facts};
 use crate::realtime_lag::{self, Reach, RealtimeLag, WorstLag};
+use crate::timeline::watermarks::{Frontiers, Watermarks};
 
 /// Calls `visit` for each operation that carries messages, in order.
 pub(crate) fn walk(

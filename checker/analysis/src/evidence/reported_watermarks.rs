@@ -11,8 +11,8 @@ use std::sync::OnceLock;
 use checker_history::{Acks, KeyId, Outcome, RunKind};
 
 use super::presence::known_since;
-use super::watermarks::{KeyResponses, Watermarks};
 use crate::facts::{Facts, KeyFacts, Message, NONE};
+use crate::timeline::watermarks::{KeyResponses, Watermarks};
 
 /// Reported high watermarks, compared with reads.
 #[derive(Debug)]

@@ -5,9 +5,9 @@
 use checker_history::{History, KeyId, Moment, Outcome};
 use serde_json::Value as Json;
 
-use super::faults::{ClockError, Faults};
 use super::settings::{changes, clock_rates, number};
 use crate::facts::{Facts, KeyFacts, NONE, idempotent};
+use crate::timeline::disturbances::{ClockError, Disturbances};
 
 /// The value of a topic setting that the cluster did not report.
 pub const UNKNOWN: &str = "unknown";
@@ -78,7 +78,11 @@ impl Period {
             let from = op.invoked.seq;
             let until = None;
             if op.outcome == Outcome::Ok {
-                let known = Faults::of(history).moment_of_recovery(history, op.completed, grace);
+                let known = Disturbances::from_history(history).moment_of_recovery(
+                    history,
+                    op.completed,
+                    grace,
+                );
                 for earlier in periods.iter_mut().filter(|it| it.until.is_none()) {
                     earlier.until = known;
                 }
@@ -112,7 +116,7 @@ fn default_retention(history: &History) -> Option<i64> {
     let span = history.time_span().map_or(0, |(first, last)| last - first);
     let (_, fastest_rate) = clock_rates(history);
     let by_fastest_clock = (span as f64 * fastest_rate) as i64;
-    let clock_error = ClockError::sum(Faults::of(history).of_clocks(0, u32::MAX));
+    let clock_error = ClockError::sum(Disturbances::from_history(history).of_clocks(0, u32::MAX));
     let greatest_age = by_fastest_clock.saturating_add(clock_error);
     (greatest_age >= DEFAULT_RETENTION - CLOCK_SKEW.1).then_some(DEFAULT_RETENTION)
 }

@@ -15,7 +15,7 @@ pub(crate) fn setting<'h>(history: &'h History, topic: &str, broker: &str) -> Op
 }
 
 /// The topic in a key such as `orders-0`.
-pub(super) fn topic_of(history: &History, key: KeyId) -> &str {
+pub(crate) fn topic_of(history: &History, key: KeyId) -> &str {
     let name = history.keys().name(key);
     name.rsplit_once('-').map_or(name, |(topic, _)| topic)
 }
@@ -67,7 +67,7 @@ pub fn elects_uncleanly(history: &History) -> bool {
         || switches_of_unclean_elections(history).any(|switch| switch.is_on)
 }
 
-pub(super) fn begins_with_unclean_elections(history: &History) -> bool {
+pub(crate) fn begins_with_unclean_elections(history: &History) -> bool {
     setting(history, UNCLEAN_ELECTIONS, UNCLEAN_ELECTIONS).is_some_and(is_true)
 }
 
@@ -81,13 +81,13 @@ pub(crate) fn elects_coordinators_uncleanly(history: &History) -> bool {
 }
 
 /// A `change-topic` operation that may have enabled or disabled unclean elections.
-pub(super) struct Switch<'h> {
+pub(crate) struct Switch<'h> {
     pub op: &'h Op,
     pub topic: &'h str,
     pub is_on: bool,
 }
 
-pub(super) fn switches_of_unclean_elections(history: &History) -> impl Iterator<Item = Switch<'_>> {
+pub(crate) fn switches_of_unclean_elections(history: &History) -> impl Iterator<Item = Switch<'_>> {
     all_changes(history).filter_map(|(op, change)| {
         Some(Switch {
             op,

@@ -7,10 +7,10 @@ use std::cell::OnceCell;
 
 use checker_history::{Acks, History, KeyId, Op};
 
-use super::elections::Election;
 use super::full_reads::FullRead;
-use super::watermarks::{Epochs, KeyResponses};
 use crate::facts::{Facts, KeyFacts, Message, NONE};
+use crate::timeline::elections::Election;
+use crate::timeline::watermarks::{Epochs, KeyResponses};
 
 /// The broker that acknowledged a send, and the leader epochs in which it can have done so.
 #[derive(Clone, Copy, Debug)]

@@ -4,8 +4,8 @@ use std::ops::RangeInclusive;
 
 use checker_history::{History, KeyId, Op, Outcome};
 
-use super::faults::Faults;
 use super::settings::{begins_with_unclean_elections, switches_of_unclean_elections, topic_of};
+use crate::timeline::disturbances::Disturbances;
 
 /// By key, the spans of events in which a replica outside the ISR could be elected.
 #[derive(Clone, Debug)]
@@ -14,7 +14,7 @@ pub(crate) struct UncleanElections(Vec<Vec<RangeInclusive<u32>>>);
 impl UncleanElections {
     /// A change may count from its invocation on. The setting that it replaces may count until no
     /// fault has been in effect for `recovery_limit` ns.
-    pub fn of(history: &History, faults: &Faults, recovery_limit: i64) -> Self {
+    pub fn of(history: &History, faults: &Disturbances, recovery_limit: i64) -> Self {
         let switches = Vec::from_iter(switches_of_unclean_elections(history));
         let of_key = |key| {
             let topic = topic_of(history, key);

@@ -8,9 +8,9 @@ use checker_history::{Acks, Function, History, NemesisStep, Op, OpId, Outcome, R
 
 use super::{About, Event, Excuse, Reason};
 use crate::claim::{Claim, claim};
-use crate::evidence::faults::Effect;
 use crate::evidence::retention::{Period, Retention};
 use crate::evidence::settings::{elects_coordinators_uncleanly, elects_uncleanly};
+use crate::timeline::disturbances::Effect;
 
 /// One reason, and what it is to excuse.
 struct Case<'h> {

@@ -3,11 +3,11 @@
 use checker_history::{KeyId, OpId, Sample};
 
 use super::{About, Excuse, Excuses, Lack, Ruling};
-use crate::evidence::elections::Election;
-use crate::evidence::faults::{Effect, Fault};
 use crate::evidence::presence::{known_since, proven_at};
 use crate::evidence::reported_watermarks::ReportedWatermarks;
-use crate::evidence::watermarks::ListOffsetsResponse;
+use crate::timeline::disturbances::{Disturbance, Effect};
+use crate::timeline::elections::Election;
+use crate::timeline::watermarks::ListOffsetsResponse;
 
 impl Excuses<'_> {
     /// About the response at `position`, in which the offset that `end` selects does not cover a
@@ -46,7 +46,7 @@ impl Excuses<'_> {
         let response = &self.watermarks.of(key).answers[position];
         // Terms that are inferred from the order of responses do not date an election.
         let next = self.election_after(key, response.sample.epoch);
-        let faults = &self.timeline().faults;
+        let faults = &self.risks().disturbances;
         let mut restarts = faults.restarts(response.sample.asked, known, response.completed);
         next.is_some_and(|election| known <= election.earliest)
             && !response.is_of_follower()
@@ -83,7 +83,7 @@ impl Excuses<'_> {
         });
         let message = &facts.key(key).messages[number as usize];
         // After a later fault, a replica that has never truncated the record may lead again.
-        let mut faults = self.timeline().faults.iter();
+        let mut faults = self.risks().disturbances.iter();
         let may_return = faults
             .any(|fault| !fault.is_planned && fault.overlaps(response.invoked, u32::MAX))
             && !responses.is_covered_later(position, offset, end);
@@ -105,7 +105,7 @@ impl Excuses<'_> {
     /// successor.
     fn is_overdue(&self, response: &ListOffsetsResponse, election: &Election) -> bool {
         let history = self.facts.history;
-        let faults = &self.timeline().faults;
+        let faults = &self.risks().disturbances;
         let Some(new) = election.new.filter(|_| faults.are_recorded) else {
             return false;
         };
@@ -115,7 +115,7 @@ impl Excuses<'_> {
 
     /// The election that ended a term.
     fn election_after(&self, key: KeyId, term: Option<i64>) -> Option<&Election> {
-        let elections = self.timeline().elections.of_key(key);
+        let elections = self.risks().elections.of_key(key);
         let old_term = |election: &Election| election.old.map(|old| old.term);
         let position = elections.partition_point(|election| old_term(election) < term);
         let next = elections.get(position);
@@ -164,7 +164,7 @@ impl Excuses<'_> {
         response: &ListOffsetsResponse,
     ) -> About {
         let history = self.facts.history;
-        let faults = &self.timeline().faults;
+        let faults = &self.risks().disturbances;
         let from = earlier.invoked;
         let to = response.completed;
         let restarts = faults.restarts(response.sample.asked, from, to);
@@ -189,7 +189,7 @@ impl Excuses<'_> {
         (from, to): (u32, u32),
         had_it: bool,
     ) -> About {
-        let timeline = self.timeline();
+        let risks = self.risks();
         let about = About::from(key).between(from, to);
         // A crash before the broker's own report is over, and one after it would end its epoch.
         let next = self.election_after(key, term).filter(|_| had_it);
@@ -200,14 +200,15 @@ impl Excuses<'_> {
                     .steady_span(key, election)
                     .is_some_and(|span| to < span.end)
         });
-        let is_over = |restart: &Fault| is_steady || had_it && restart.has_struck_before(from);
+        let is_over =
+            |restart: &Disturbance| is_steady || had_it && restart.has_struck_before(from);
         let restarts =
-            || (timeline.faults.restarts(broker, from, to)).filter(|fault| !is_over(fault));
+            || (risks.disturbances.restarts(broker, from, to)).filter(|fault| !is_over(fault));
         let crashes = Effect::Kill..Effect::Unknown;
         if let Some(crash) = restarts().find(|it| crashes.contains(&it.effect)) {
             return about.because(Excuse::LogStartInCrash.because([Some(crash.event)]));
         }
-        let elections = timeline.elections.of_key(key).iter();
+        let elections = risks.elections.of_key(key).iter();
         let mut takeovers = elections.filter(|it| {
             let is_not_later = match (it.new, term) {
                 (Some(new), Some(term)) => new.term <= term,
@@ -217,7 +218,7 @@ impl Excuses<'_> {
             !had_it && !it.keeps_broker && is_not_later && it.overlaps(from, to)
         });
         let has_one_replica = self.facts.history.replication_factor() == Some(1)
-            && timeline.move_of(key, from, to).is_none();
+            && risks.move_of(key, from, to).is_none();
         match takeovers.next().filter(|_| !has_one_replica) {
             Some(election) if election.new.is_some() => {
                 about.because(Excuse::LogStartOfNewLeader.because(election.events()))

@@ -10,9 +10,9 @@ use super::{About, Excuse, Excuses, Lack, Ruling};
 use crate::evidence::full_reads::FullReads;
 use crate::evidence::presence::proven_at;
 use crate::evidence::survivors::Acknowledgement;
-use crate::evidence::watermarks::ListOffsetsResponse;
 use crate::facts::compaction::END;
 use crate::facts::{Message, NONE};
+use crate::timeline::watermarks::ListOffsetsResponse;
 
 impl<'h> Excuses<'h> {
     /// About a message that is missing. No removal is considered.

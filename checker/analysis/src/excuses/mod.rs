@@ -29,7 +29,7 @@ pub(crate) mod skips;
 
 use std::sync::OnceLock;
 
-pub(crate) use crate::evidence::event::Event;
+pub(crate) use crate::timeline::event::Event;
 pub use about::About;
 pub(crate) use confirm::confirm;
 pub use definitions::{Definition, Excuse};
@@ -39,10 +39,10 @@ pub use ruling::{Reason, Ruling};
 
 use crate::evidence::consumer_starts::ConsumerStarts;
 use crate::evidence::group_offsets::GroupOffsets;
-use crate::evidence::watermarks::Watermarks;
 use crate::facts::Facts;
+use crate::timeline::watermarks::Watermarks;
 use removal::Deletions;
-use replication::Timeline;
+use replication::Risks;
 
 /// Looks for reasons in one history. It computes nothing until a check has seen something.
 pub(crate) struct Excuses<'h> {
@@ -51,20 +51,20 @@ pub(crate) struct Excuses<'h> {
     /// In ns.
     recovery_limit: i64,
     has_late_invocations: bool,
-    timeline: OnceLock<Timeline>,
+    risks: OnceLock<Risks>,
     deletions: OnceLock<Deletions>,
     consumer_starts: OnceLock<ConsumerStarts>,
     group_offsets: OnceLock<GroupOffsets>,
 }
 
 impl<'h> Excuses<'h> {
-    pub fn new(facts: &'h Facts<'h>, watermarks: &'h Watermarks, recovery_limit: i64) -> Self {
+    pub fn new(facts: &'h Facts<'h>, recovery_limit: i64) -> Self {
         Self {
             facts,
-            watermarks,
+            watermarks: &facts.timeline.watermarks,
             recovery_limit,
             has_late_invocations: facts.history.has_late_invocations(),
-            timeline: OnceLock::new(),
+            risks: OnceLock::new(),
             deletions: OnceLock::new(),
             consumer_starts: OnceLock::new(),
             group_offsets: OnceLock::new(),
@@ -79,9 +79,14 @@ impl<'h> Excuses<'h> {
         (self.group_offsets).get_or_init(|| GroupOffsets::collect(self.facts))
     }
 
-    /// The run's faults and elections.
-    pub fn timeline(&self) -> &Timeline {
-        let derive = || Timeline::of(self.facts.history, self.watermarks, self.recovery_limit);
-        self.timeline.get_or_init(derive)
+    pub fn risks(&self) -> &Risks {
+        let derive = || {
+            Risks::of(
+                self.facts.history,
+                &self.facts.timeline,
+                self.recovery_limit,
+            )
+        };
+        self.risks.get_or_init(derive)
     }
 }

@@ -3,9 +3,9 @@
 use checker_history::{KeyId, OpId, Outcome};
 
 use super::{About, Event, Excuse, Excuses, Reason, Ruling};
-use crate::evidence::faults::{ClockError, Effect, Fault};
-use crate::evidence::watermarks::ListOffsetsResponse;
 use crate::facts::{Message, idempotent};
+use crate::timeline::disturbances::{ClockError, Disturbance, Effect};
+use crate::timeline::watermarks::ListOffsetsResponse;
 
 /// How many records before a copy are examined. The first message of a late batch shows it at once.
 const NEIGHBOURS: usize = 64;
@@ -76,30 +76,31 @@ impl Excuses<'_> {
 
     /// A fault between two events that may have kept a broker from replicating a partition.
     fn absence(&self, key: KeyId, broker: i64, from: u32, to: u32) -> Option<Event> {
-        let timeline = self.timeline();
-        let keeps_away = |fault: &&Fault| match fault.effect {
+        let risks = self.risks();
+        let keeps_away = |fault: &&Disturbance| match fault.effect {
             Effect::None | Effect::Clock | Effect::Move | Effect::Election => false,
             Effect::Network => true,
             _ => fault.may_hit(Some(broker)),
         };
-        let mut faults = timeline.faults.iter().filter(keeps_away);
+        let mut faults = risks.disturbances.iter().filter(keeps_away);
         let fault = faults.find(|it| it.overlaps(from, to));
-        (fault.map(|it| it.event)).or_else(|| timeline.move_of(key, from, to))
+        (fault.map(|it| it.event)).or_else(|| risks.move_of(key, from, to))
     }
 
     /// Whether a follower may have missed a record for a cause that the history does not record.
     /// DeleteRecords waits for every live replica, but retention does not.
     fn may_have_lagged(&self, offset: i64, deletion: &ListOffsetsResponse) -> bool {
         let responses = self.watermarks.of(deletion.sample.key);
-        !self.timeline().faults.are_recorded && !responses.was_requested(offset, deletion.completed)
+        !self.risks().disturbances.are_recorded
+            && !responses.was_requested(offset, deletion.completed)
     }
 
     /// The reason why a coordinator may have misjudged a timeout by `error` ns between two
     /// events.
     pub fn wrong_clock(&self, from: u32, to: u32, error: i64) -> Option<Ruling> {
         let faults = || {
-            self.timeline()
-                .faults
+            self.risks()
+                .disturbances
                 .of_clocks(from, to)
                 .filter(|it| !it.is_of_clients)
         };

@@ -20,14 +20,14 @@ use checker_history::{Function, KeyId, Moment, OpId};
 
 use super::{Event, Excuse, Excuses, Lack, Ruling};
 use crate::evidence::consumer_starts::ConsumerStarts;
-use crate::evidence::elections::{Election, may_be_same};
-use crate::evidence::faults::Fault;
 use crate::evidence::retention::{Period, Retention};
 use crate::evidence::settings::{acknowledges_one_copy, changes, elects_uncleanly, setting};
 use crate::evidence::visibility_delay::VisibilityDelay;
-use crate::evidence::watermarks::ListOffsetsResponse;
 use crate::facts::compaction::END;
 use crate::facts::{Dialect, Facts, Message, NONE};
+use crate::timeline::disturbances::Disturbance;
+use crate::timeline::elections::{Election, may_be_same};
+use crate::timeline::watermarks::ListOffsetsResponse;
 use cleanable::Cleanable;
 use due::{Due, Sends};
 use later_reads::{LaterReads, polls_by_key};
@@ -358,12 +358,12 @@ impl<'h> Excuses<'h> {
         limit: i64,
     ) -> i64 {
         let responses = self.watermarks.of(key);
-        let timeline = self.timeline();
+        let risks = self.risks();
         let mut highest = responses.log_start_before(until).unwrap_or(0);
         if let Some(start) = broker.and_then(|id| self.next_log_start(key, id, (since, until))) {
             return limit.min(highest.max(start));
         }
-        let elections = timeline.elections.of_key(key);
+        let elections = risks.elections.of_key(key);
         let due_by_elections = self.deletions().due_by_elections[key.at()].get_or_init(|| {
             let due = |it: &Election| self.due_by(key, it.latest);
             elections.iter().map(due).collect()
@@ -395,12 +395,15 @@ impl<'h> Excuses<'h> {
                 let next = responses.next_with_log_start(leader.term, until);
                 // A crash may undo a deletion.
                 let undone = |it: &&ListOffsetsResponse| {
-                    let mut restarts = timeline.faults.restarts(leader.broker, since, it.completed);
+                    let mut restarts =
+                        risks
+                            .disturbances
+                            .restarts(leader.broker, since, it.completed);
                     let is_steady = || {
                         let span = self.steady_span(key, election);
                         span.is_some_and(|span| span.start <= until && it.completed < span.end)
                     };
-                    let may_follow_read = |restart: &Fault| {
+                    let may_follow_read = |restart: &Disturbance| {
                         restart.last_step >= until && !restart.has_struck_before(since)
                     };
                     restarts.any(may_follow_read) && !is_steady()
@@ -483,7 +486,7 @@ impl Removal<'_> {
         }
         let Reading { since, until, .. } = self.reading;
         let requests = self.excuses.requests(self.key);
-        let mut elections = self.excuses.timeline().elections.of_key(self.key).iter();
+        let mut elections = self.excuses.risks().elections.of_key(self.key).iter();
         requests.may_start_within(offsets, until.seq)
             || elections.any(|election| {
                 let first_response = election.new.map(|leader| leader.first.completed);

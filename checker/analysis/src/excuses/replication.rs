@@ -3,21 +3,22 @@
 use checker_history::{History, KeyId};
 
 use super::{About, Event, Excuse, Excuses, Lack, Ruling};
-use crate::evidence::elections::{Election, Elections};
-use crate::evidence::faults::{Effect, Fault, Faults};
 use crate::evidence::settings::{elects_coordinators_uncleanly, syncs_all_topics, syncs_records};
 use crate::evidence::survivors::{Acknowledgement, Survivors};
 use crate::evidence::unclean_elections::UncleanElections;
-use crate::evidence::watermarks::{Epochs, Watermarks};
+use crate::timeline::Timeline;
+use crate::timeline::disturbances::{Disturbance, Disturbances, Effect};
+use crate::timeline::elections::{Election, Elections};
+use crate::timeline::watermarks::Epochs;
 
-/// A run's faults and elections, and the settings that say what they can cost.
+/// What a run's disturbances and elections can have cost, under its settings.
 #[derive(Clone, Debug)]
-pub(crate) struct Timeline {
-    pub faults: Faults,
+pub(crate) struct Risks {
+    pub disturbances: Disturbances,
     pub elections: Elections,
     pub unclean_elections: UncleanElections,
     /// By key, the moves of its replicas.
-    moves: Vec<Vec<Fault>>,
+    moves: Vec<Vec<Disturbance>>,
     has_one_replica: bool,
     is_leaderless: bool,
     has_shared_storage: bool,
@@ -67,13 +68,13 @@ impl Excuses<'_> {
     }
 }
 
-impl Timeline {
-    pub fn of(history: &History, watermarks: &Watermarks, recovery_limit: i64) -> Self {
-        let faults = Faults::of(history);
+impl Risks {
+    pub fn of(history: &History, timeline: &Timeline, recovery_limit: i64) -> Self {
+        let faults = &timeline.disturbances;
         let moves = |key| Vec::from_iter(faults.moves(history, key).cloned());
         Self {
-            elections: Elections::of(history, watermarks, &faults, recovery_limit),
-            unclean_elections: UncleanElections::of(history, &faults, recovery_limit),
+            elections: Elections::of(history, timeline, recovery_limit),
+            unclean_elections: UncleanElections::of(history, faults, recovery_limit),
             moves: history.keys().iter().map(moves).collect(),
             has_one_replica: history.replication_factor() == Some(1),
             is_leaderless: history.is_leaderless(),
@@ -81,7 +82,7 @@ impl Timeline {
             elects_coordinators_uncleanly: elects_coordinators_uncleanly(history),
             syncs_records: syncs_records(history),
             syncs_all_topics: syncs_all_topics(history),
-            faults,
+            disturbances: faults.clone(),
         }
     }
 
@@ -167,13 +168,13 @@ impl Timeline {
     /// Whether all members of an ISR may have been unavailable at some time between two events.
     /// Only then does the controller elect another replica. `None` stands for any partition.
     fn may_lose_isr(&self, key: Option<KeyId>, from: u32, to: u32) -> bool {
-        let may_hit_isr = |fault: &&Fault| match fault.effect {
+        let may_hit_isr = |fault: &&Disturbance| match fault.effect {
             Effect::Clock | Effect::Election => false,
             Effect::Move => key.is_none(),
             _ => !fault.is_planned,
         };
-        let mut faults = self.faults.iter().filter(may_hit_isr);
-        !self.faults.are_recorded
+        let mut faults = self.disturbances.iter().filter(may_hit_isr);
+        !self.disturbances.are_recorded
             || faults.any(|fault| fault.overlaps(from, to))
             || key.is_some_and(|key| self.move_of(key, from, to).is_some())
     }
@@ -283,14 +284,14 @@ impl Timeline {
         excuse: Excuse,
         about: &About,
         least: Effect,
-        hits: impl Fn(&Fault) -> bool,
+        hits: impl Fn(&Disturbance) -> bool,
     ) -> Ruling {
-        let restarts = self.faults.restarts(None, about.sent, about.missed);
+        let restarts = self.disturbances.restarts(None, about.sent, about.missed);
         let crashes = restarts.filter(|it| it.effect >= least && !it.is_planned && hits(it));
         match crashes.min_by_key(|it| it.effect == Effect::Unknown) {
             Some(it) if it.effect == Effect::Unknown => Ruling::NotJudged(Lack::FaultEffect),
             Some(crash) => Ruling::Excused(excuse.because([Some(crash.event)])),
-            None if !self.faults.are_recorded && least == Effect::Kill => {
+            None if !self.disturbances.are_recorded && least == Effect::Kill => {
                 Ruling::NotJudged(Lack::Faults)
             }
             None => Ruling::Forbidden,

@@ -7,12 +7,12 @@
 use checker_history::{Acks, History, KeyId, Op, OpId, Outcome, Value};
 
 use super::{Event, Excuse, Excuses};
-use crate::evidence::faults::Effect;
 use crate::evidence::jumps::Jump;
 use crate::evidence::survivors::Acknowledgement;
-use crate::evidence::watermarks::Epochs;
 use crate::excuses::About;
 use crate::facts::{acknowledged, idempotent};
+use crate::timeline::disturbances::Effect;
+use crate::timeline::watermarks::Epochs;
 
 /// A send that is acknowledged in fewer ns has waited for no timeout and no backoff. This is half
 /// the default of `retry.backoff.ms`, which allows for jitter.
@@ -117,21 +117,22 @@ impl Excuses<'_> {
         let [Some(one), Some(other)] = known else {
             return false;
         };
-        let timeline = self.timeline();
+        let risks = self.risks();
         let span = (order.sent, order.missed);
-        let mut restarts = (timeline.faults).restarts(Some(one.broker), order.sent, order.missed);
+        let mut restarts =
+            (risks.disturbances).restarts(Some(one.broker), order.sent, order.missed);
         one.broker == other.broker
-            && timeline.faults.are_recorded
+            && risks.disturbances.are_recorded
             && !self.facts.history.is_leaderless()
             && restarts.next().is_none()
-            && !(timeline.elections).may_lead_twice(one.broker, order.key, span)
+            && !(risks.elections).may_lead_twice(one.broker, order.key, span)
     }
 
     /// Whether the leader can have changed between the acknowledgements of an earlier and a later
     /// message. `order` is about the finding that they are out of order.
     pub(crate) fn has_election_between(&self, order: About, values: [Value; 2]) -> bool {
         let [earlier, later] = values.map(|value| self.epochs_of_acknowledgement(order.key, value));
-        let elections = self.timeline().elections.of_key(order.key);
+        let elections = self.risks().elections.of_key(order.key);
         elections.iter().any(|election| {
             !election.keeps_broker
                 && election.overlaps(order.sent, order.missed)
@@ -156,7 +157,7 @@ impl Excuses<'_> {
         let was_retried = history.was_retried(op, about.key);
         let disturbance = match was_retried {
             Some(false) => {
-                let mut faults = self.timeline().faults.of_requests_during(op);
+                let mut faults = self.risks().disturbances.of_requests_during(op);
                 faults.next().map(|fault| fault.event)
             }
             _ => self.disturbance(about.key, op),
@@ -164,7 +165,7 @@ impl Excuses<'_> {
         // Some clients retry at once on a broken connection, which an unrecorded fault may cause.
         let may_have_retried = || {
             !self.succeeded_at_once(op)
-                || !self.timeline().faults.are_recorded && !was_stored_late()
+                || !self.risks().disturbances.are_recorded && !was_stored_late()
                 || !history.has_nanosecond_times()
         };
         let is_possible = disturbance.is_some() || was_retried.unwrap_or_else(may_have_retried);
@@ -195,7 +196,7 @@ impl Excuses<'_> {
     /// told the new leader retries without a backoff (KIP-951).
     fn disturbance(&self, key: KeyId, send: &Op) -> Option<Event> {
         let (began, ended) = (send.invoked.seq, send.completed.seq);
-        let mut faults = self.timeline().faults.iter();
+        let mut faults = self.risks().disturbances.iter();
         let fault =
             faults.find(|fault| fault.effect != Effect::Clock && fault.overlaps(began, ended));
         fault
@@ -204,7 +205,7 @@ impl Excuses<'_> {
     }
 
     fn election_during(&self, key: KeyId, send: &Op) -> Option<Event> {
-        let elections = self.timeline().elections.of_key(key).iter();
+        let elections = self.risks().elections.of_key(key).iter();
         let mut during =
             elections.filter(|election| election.overlaps(send.invoked.seq, send.completed.seq));
         during.find_map(|election| Some(election.new?.first.sample.op.into()))

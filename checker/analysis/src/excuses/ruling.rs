@@ -2,7 +2,7 @@
 
 use super::definitions::Excuse;
 use super::lack::Lack;
-use crate::evidence::event::Event;
+use crate::timeline::event::Event;
 
 /// An excuse, and the events on which it rests in one case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -22,7 +22,7 @@ pub use numbering::{NONE, Numbering, Span as ValueSpan};
 pub use offsets::Offsets;
 pub(crate) use shards::Shards;
 
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use checker_base::marks::Marks;
 use checker_base::parallel;
@@ -31,6 +31,8 @@ use checker_history::{
     Acks, Function, History, KeyId, Op, OpId, Outcome, Record, Run, RunKind, Value,
 };
 use rustc_hash::FxHashMap;
+
+use crate::timeline::Timeline;
 
 use late_end_txn::{End, LateEndTxn};
 use log::LogBuilder;
@@ -184,6 +186,8 @@ impl KeyFacts {
 pub struct Facts<'h> {
     /// The source history.
     pub history: &'h History,
+    /// Its faults, leaders and coordinators.
+    pub timeline: Arc<Timeline>,
     /// The definitions in use.
     pub dialect: Dialect,
     /// The producers' `acks` setting; `all` if unspecified.
@@ -211,6 +215,14 @@ pub struct Facts<'h> {
 impl<'h> Facts<'h> {
     /// Derives the facts in four scans of the records, in parallel by key.
     pub fn derive(history: &'h History, dialect: Dialect) -> Facts<'h> {
+        Self::with_timeline(history, dialect, Arc::new(Timeline::of(history)))
+    }
+
+    pub(crate) fn with_timeline(
+        history: &'h History,
+        dialect: Dialect,
+        timeline: Arc<Timeline>,
+    ) -> Facts<'h> {
         let shards = Shards::of(history);
         let numbered = parallel::each(shards.deal(history.keys().iter()), |keys| {
             let mut keys: Vec<_> = keys
@@ -230,6 +242,7 @@ impl<'h> Facts<'h> {
         let message_of = Column::of_keys(in_order);
         let mut facts = Facts {
             history,
+            timeline,
             dialect,
             acks: history.acks().unwrap_or(Acks::All),
             excuses_aborts: false,

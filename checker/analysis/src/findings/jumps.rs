@@ -7,13 +7,13 @@ use crate::facts::Facts;
 impl Jump {
     /// The finding for a jump within one operation.
     pub fn within(&self, facts: &Facts) -> Finding {
-        self.details(facts).op("op", Some(self.to_op)).finish()
+        self.details(facts).op(Some(self.to_op)).finish()
     }
 
     /// The finding for a jump between two operations.
     pub fn across(&self, facts: &Facts) -> Finding {
         self.details(facts)
-            .ops("ops", &[self.from_op, self.to_op])
+            .ops(&[self.from_op, self.to_op])
             .finish()
     }
 
@@ -23,7 +23,7 @@ impl Jump {
             .values("values", [self.from.0.value, self.to.0.value])
             .json("delta", self.delta());
         match self.delta() > 1 {
-            true => details.values("skipped", self.skipped(facts)),
+            true => details.skipped(self.skipped(facts)),
             false => details,
         }
     }

@@ -38,9 +38,7 @@ pub(crate) fn detail<'h>(lists: &Lists<'h>, id: OpId, run: &Run) -> Details<'h> 
             json!(["r", key, null])
         }
     };
-    Details::new(lists.history)
-        .op("op", Some(id))
-        .json("mop", mop)
+    Details::new(lists.history).op(Some(id)).json("mop", mop)
 }
 
 /// Reports each element that is `wrong`.
@@ -56,7 +54,7 @@ pub(crate) fn report_elements(
                 Details::new(lists.history)
                     .key(key.key)
                     .value(element.value)
-                    .op("writer", element.writer())
+                    .writer(element.writer())
                     .finish()
             });
         }

@@ -47,7 +47,7 @@ pub(crate) fn fields(text: &str, kind: Kind, name: &str) -> Vec<Json> {
     let findings = run(&script(text), &demand, &options);
     let listed = findings.get(kind).expect("found").listed.iter();
     listed
-        .map(|finding| finding.details[name].clone())
+        .map(|finding| finding.details()[name].clone())
         .collect()
 }
 

@@ -3,8 +3,7 @@
 use checker_history::{Op, Outcome, RunKind};
 use serde_json::Value as Json;
 
-use super::{Claim, Lookup, claim, integers};
-use crate::findings::Finding;
+use super::{Claim, Listed, Lookup, claim, integers};
 
 /// The run kinds that are writes and reads in a model.
 struct Accesses {
@@ -13,18 +12,18 @@ struct Accesses {
 }
 
 /// Checks a cycle of logs.
-pub fn of_logs(raw: &Lookup, finding: &Finding) -> Claim {
+pub fn of_logs(raw: &Lookup, finding: &Listed) -> Claim {
     let (write, read) = (RunKind::Send, RunKind::Poll);
     check(raw, finding, &Accesses { write, read })
 }
 
 /// Checks a cycle of lists.
-pub fn of_lists(raw: &Lookup, finding: &Finding) -> Claim {
+pub fn of_lists(raw: &Lookup, finding: &Listed) -> Claim {
     let (write, read) = (RunKind::Append, RunKind::Read);
     check(raw, finding, &Accesses { write, read })
 }
 
-fn check(raw: &Lookup, finding: &Finding, by: &Accesses) -> Claim {
+fn check(raw: &Lookup, finding: &Listed, by: &Accesses) -> Claim {
     let cycle = finding.details.get("cycle").ok_or("it has no cycle")?;
     let cycle: Vec<i64> = integers(cycle).collect();
     let steps = finding.details.get("steps").and_then(Json::as_array);

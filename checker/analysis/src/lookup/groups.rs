@@ -2,12 +2,11 @@
 
 use checker_history::{Op, RunKind};
 
-use super::{Lookup, text};
-use crate::findings::Finding;
+use super::{Listed, Lookup, text};
 
 /// The offsets that an operation committed or fetched for the finding's key and group. `None` is a
 /// response without a committed offset.
-pub fn offsets_of(raw: &Lookup, op: &Op, finding: &Finding) -> Vec<Option<i64>> {
+pub fn offsets_of(raw: &Lookup, op: &Op, finding: &Listed) -> Vec<Option<i64>> {
     let group = text(finding, "group");
     let mut all = Vec::new();
     let entries = raw.history.group_offsets.iter();
@@ -29,7 +28,7 @@ pub fn offsets_of(raw: &Lookup, op: &Op, finding: &Finding) -> Vec<Option<i64>> 
 }
 
 /// The first offset that an operation polled from the finding's key.
-pub fn began_at(raw: &Lookup, op: &Op, finding: &Finding) -> Option<i64> {
+pub fn began_at(raw: &Lookup, op: &Op, finding: &Listed) -> Option<i64> {
     let runs = raw.history.runs(op).iter();
     let polled = runs.filter(|run| run.kind == RunKind::Poll && Some(run.key) == finding.key);
     let mut records = polled.flat_map(|run| raw.history.records(run));

@@ -3,8 +3,8 @@
 use checker_history::{Op, Run, RunKind};
 use serde_json::Value as Json;
 
+use super::Listed;
 use super::{Lookup, claim};
-use crate::findings::Finding;
 
 /// Whether a run appends to that key.
 pub fn appends(raw: &Lookup, run: &Run, key: &str) -> bool {
@@ -35,10 +35,7 @@ pub struct NamedRead<'f> {
 }
 
 /// Looks up a finding's read in its operation.
-pub fn named_read<'f>(
-    raw: &'f Lookup,
-    finding: &'f Finding,
-) -> Result<NamedRead<'f>, &'static str> {
+pub fn named_read<'f>(raw: &'f Lookup, finding: &'f Listed) -> Result<NamedRead<'f>, &'static str> {
     let op = raw.op(finding, "op").ok_or("it names an operation")?;
     let mop = finding.details.get("mop").ok_or("it names a micro-op")?;
     let key = mop[1].as_str().unwrap_or("");

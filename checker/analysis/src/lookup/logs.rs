@@ -4,15 +4,14 @@ use checker_history::{Op, OpId, Outcome, RunKind, Sample, TopicState};
 use serde_json::Value as Json;
 
 use super::reads::has_returned;
-use super::{Claim, Lookup, Seen, claim, integer, text};
+use super::{Claim, Listed, Lookup, Seen, claim, integer, text};
 use crate::evidence::topics::SETTLED;
-use crate::findings::Finding;
 
 /// An operation's ListOffsets samples for the finding's key.
 pub fn samples<'r>(
     raw: &'r Lookup,
     op: &'r Op,
-    finding: &Finding,
+    finding: &Listed,
 ) -> impl Iterator<Item = &'r Sample> {
     let (key, index) = (finding.key, op.index);
     let samples = raw.history.samples.iter();
@@ -35,7 +34,7 @@ pub fn among(raw: &Lookup, op: Option<&Op>, all: &[(OpId, Option<i64>)]) -> bool
 }
 
 /// Confirms that one process stepped from one record to the next by a `wrong` distance.
-pub fn jump_holds(raw: &Lookup, finding: &Finding, run: RunKind, wrong: fn(i64) -> bool) -> Claim {
+pub fn jump_holds(raw: &Lookup, finding: &Listed, run: RunKind, wrong: fn(i64) -> bool) -> Claim {
     let delta = integer(finding, "delta").ok_or("it has a delta")?;
     claim(wrong(delta), "its delta is of its type")?;
     let (from, to) = match finding.details.get("ops") {
@@ -73,7 +72,7 @@ pub fn jump_holds(raw: &Lookup, finding: &Finding, run: RunKind, wrong: fn(i64) 
 
 /// Confirms that the operation in field `by` knew an offset that a later high watermark does not
 /// cover.
-pub fn uncovered_holds(raw: &Lookup, finding: &Finding, by: &str, run: RunKind) -> Claim {
+pub fn uncovered_holds(raw: &Lookup, finding: &Listed, by: &str, run: RunKind) -> Claim {
     let known = raw.op(finding, by).ok_or("somebody knew the offset")?;
     let queried = raw.op(finding, "op").ok_or("ListOffsets was sent")?;
     claim(
@@ -110,7 +109,7 @@ pub fn uncovered_holds(raw: &Lookup, finding: &Finding, by: &str, run: RunKind) 
 /// names one broker, both must come from it.
 pub fn regression_holds(
     raw: &Lookup,
-    finding: &Finding,
+    finding: &Listed,
     [from, to]: [fn(&Sample) -> Option<i64>; 2],
 ) -> Claim {
     let [earlier, later] = raw.ops(finding, "ops")[..] else {
@@ -140,7 +139,7 @@ pub fn regression_holds(
 /// enough apart.
 pub fn contradiction_holds(
     raw: &Lookup,
-    finding: &Finding,
+    finding: &Listed,
     contradicts: impl Fn(&TopicState, &TopicState) -> bool,
 ) -> Claim {
     let [change, first, last] = raw.ops(finding, "ops")[..] else {

@@ -10,10 +10,27 @@ pub mod reads;
 use checker_history::arena::Marked;
 use checker_history::{History, KeyId, Op, OpId, RunKind, Value};
 use rustc_hash::FxHashMap;
-use serde_json::Value as Json;
+use serde_json::{Map, Value as Json};
 
 pub use crate::claim::{Claim, claim};
-use crate::findings::{Finding, Findings, OPERATIONS};
+use crate::findings::{Finding, Role};
+
+/// A finding as the verdict lists it. That is what a recheck verifies.
+pub struct Listed {
+    pub details: Map<String, Json>,
+    pub key: Option<KeyId>,
+    pub value: Option<Value>,
+}
+
+impl From<&Finding> for Listed {
+    fn from(finding: &Finding) -> Self {
+        Self {
+            details: finding.details(),
+            key: finding.key,
+            value: finding.value,
+        }
+    }
+}
 
 /// Where one message was sent and polled: operations with offsets.
 #[derive(Debug, Default)]
@@ -54,21 +71,19 @@ pub struct Lookup<'h> {
 
 impl<'h> Lookup<'h> {
     /// Scans the history once, and indexes only what the findings name.
-    pub fn new(history: &'h History, findings: &Findings) -> Lookup<'h> {
+    pub fn new<'f>(history: &'h History, findings: impl Iterator<Item = &'f Listed>) -> Lookup<'h> {
         let mut raw = Lookup {
             history,
             by_index: FxHashMap::default(),
             seen: FxHashMap::default(),
         };
         let mut wanted: FxHashMap<i64, ()> = FxHashMap::default();
-        for (_, found) in findings.forbidden().chain(findings.allowed()) {
-            for finding in &found.listed {
-                let fields = OPERATIONS
-                    .iter()
-                    .filter_map(|name| finding.details.get(*name));
-                fields.for_each(|field| wanted.extend(integers(field).map(|index| (index, ()))));
-                raw.want(finding);
-            }
+        for finding in findings {
+            let fields = Role::ALL
+                .iter()
+                .filter_map(|role| finding.details.get(role.name()));
+            wanted.extend(fields.flat_map(integers).map(|index| (index, ())));
+            raw.want(finding);
         }
         if wanted.is_empty() && raw.seen.is_empty() {
             return raw;
@@ -93,7 +108,7 @@ impl<'h> Lookup<'h> {
         raw
     }
 
-    fn want(&mut self, finding: &Finding) {
+    fn want(&mut self, finding: &Listed) {
         let unseen = unseen_messages(self.history, finding);
         self.seen
             .extend(unseen.map(|message| (message, Seen::default())));
@@ -124,7 +139,7 @@ impl<'h> Lookup<'h> {
     }
 
     /// The operation that a field names.
-    pub fn op(&self, finding: &Finding, field: &str) -> Option<&'h Op> {
+    pub fn op(&self, finding: &Listed, field: &str) -> Option<&'h Op> {
         let index = finding.details.get(field)?.as_i64()?;
         self.by_index(index)
     }
@@ -134,13 +149,13 @@ impl<'h> Lookup<'h> {
     }
 
     /// The operations that a field lists, omitting any that are not in the history.
-    pub fn ops(&self, finding: &Finding, field: &str) -> Vec<&'h Op> {
+    pub fn ops(&self, finding: &Listed, field: &str) -> Vec<&'h Op> {
         let listed = finding.details.get(field).into_iter().flat_map(integers);
         listed.filter_map(|index| self.by_index(index)).collect()
     }
 
     /// The message that a finding is about.
-    pub fn message(&self, finding: &Finding) -> Result<&Seen, &'static str> {
+    pub fn message(&self, finding: &Listed) -> Result<&Seen, &'static str> {
         let message = finding.key.zip(finding.value);
         message
             .and_then(|message| self.seen.get(&message))
@@ -170,7 +185,7 @@ impl<'h> Lookup<'h> {
 /// A sample of the messages that `unseen` lists, two per key.
 pub fn unseen_messages(
     history: &History,
-    finding: &Finding,
+    finding: &Listed,
 ) -> impl Iterator<Item = (KeyId, Value)> {
     let by_key = finding.details.get("messages").and_then(Json::as_object);
     let by_key = by_key.into_iter().flatten();
@@ -192,7 +207,7 @@ pub fn integers(field: &Json) -> impl Iterator<Item = i64> {
     one.into_iter().chain(list)
 }
 
-pub fn text<'f>(finding: &'f Finding, field: &str) -> &'f str {
+pub fn text<'f>(finding: &'f Listed, field: &str) -> &'f str {
     finding
         .details
         .get(field)
@@ -200,6 +215,6 @@ pub fn text<'f>(finding: &'f Finding, field: &str) -> &'f str {
         .unwrap_or("")
 }
 
-pub fn integer(finding: &Finding, field: &str) -> Option<i64> {
+pub fn integer(finding: &Listed, field: &str) -> Option<i64> {
     finding.details.get(field)?.as_i64()
 }

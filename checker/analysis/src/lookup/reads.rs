@@ -3,8 +3,7 @@
 use checker_history::Op;
 use checker_history::random_reads::RandomRead;
 
-use super::{Claim, Lookup, claim, integer};
-use crate::findings::Finding;
+use super::{Claim, Listed, Lookup, claim, integer};
 
 /// The request and the result of an operation, for a recheck.
 pub fn raw_read(raw: &Lookup, op: Option<&Op>) -> Result<RandomRead, &'static str> {
@@ -13,7 +12,7 @@ pub fn raw_read(raw: &Lookup, op: Option<&Op>) -> Result<RandomRead, &'static st
 }
 
 /// The offset, timestamp and leader epoch of a finding's witness, in the fetch that it names.
-pub fn raw_record(raw: &Lookup, finding: &Finding) -> Result<(i64, i64, i64), &'static str> {
+pub fn raw_record(raw: &Lookup, finding: &Listed) -> Result<(i64, i64, i64), &'static str> {
     let records = raw_read(raw, raw.ops(finding, "ops").pop())?.records;
     let record = records
         .iter()
@@ -24,7 +23,7 @@ pub fn raw_record(raw: &Lookup, finding: &Finding) -> Result<(i64, i64, i64), &'
 }
 
 /// Confirms that the finding's message was polled or acknowledged at its offset.
-pub fn was_stored(raw: &Lookup, finding: &Finding) -> Claim {
+pub fn was_stored(raw: &Lookup, finding: &Listed) -> Claim {
     let seen = raw.message(finding)?;
     let mut all = seen.polls.iter().chain(&seen.sends);
     claim(
@@ -34,7 +33,7 @@ pub fn was_stored(raw: &Lookup, finding: &Finding) -> Claim {
 }
 
 /// Whether a poll, a fetch or a search returned a record at that offset of the finding's key.
-pub fn has_returned(raw: &Lookup, op: &Op, finding: &Finding, offset: Option<i64>) -> bool {
+pub fn has_returned(raw: &Lookup, op: &Op, finding: &Listed, offset: Option<i64>) -> bool {
     if let Ok(read) = raw_read(raw, Some(op)) {
         return read.offset == offset || read.records.iter().any(|it| Some(it.0) == offset);
     }

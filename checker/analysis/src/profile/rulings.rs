@@ -1,7 +1,7 @@
 //! Applies a profile's clause to one finding: which excuses it accepts, if they have a reason.
 
 use super::{AppliedProfile, PROFILES};
-use crate::excuses::replication::Timeline;
+use crate::excuses::replication::Risks;
 use crate::excuses::{Excuse, Lack, Ruling};
 use crate::findings::{About, Judge};
 use crate::kind::Kind;
@@ -29,7 +29,7 @@ impl Judge for AppliedProfile {
         }
         match (self.profile.clause(kind).allowed, self.profile.id) {
             (Allowed::Always, ProfileId::OneCopy) => {
-                self.by_timeline(about, Timeline::loss_by_coordinator)
+                self.by_risks(about, Risks::loss_by_coordinator)
             }
             (Allowed::Always, ProfileId::AtMostOnce) if kind == Kind::Unseen => {
                 Ruling::Excused(Excuse::NoAcknowledgement.because([]))
@@ -86,16 +86,16 @@ impl AppliedProfile {
             Allowed::LeaderChangedUnread if is(|it| it.was_read || it.inexcusable) => {
                 Ruling::Forbidden
             }
-            Allowed::LeaderChangedUnread => self.by_timeline(about, Timeline::loss_with_acks_1),
+            Allowed::LeaderChangedUnread => self.by_risks(about, Risks::loss_with_acks_1),
             Allowed::LeaderChanged | Allowed::LeaderChangedOrRebalanced => {
-                self.by_timeline(about, Timeline::loss_of_only_copy)
+                self.by_risks(about, Risks::loss_of_only_copy)
             }
         }
     }
 
-    fn by_timeline(&self, about: Option<&About>, rule: fn(&Timeline, &About) -> Ruling) -> Ruling {
-        match self.timeline.as_deref().zip(about) {
-            Some((timeline, about)) => rule(timeline, about),
+    fn by_risks(&self, about: Option<&About>, rule: fn(&Risks, &About) -> Ruling) -> Ruling {
+        match self.risks.as_deref().zip(about) {
+            Some((risks, about)) => rule(risks, about),
             None => Ruling::NotJudged(Lack::LeaderEpochs),
         }
     }

@@ -150,13 +150,14 @@ fn every_type_is_rechecked_and_a_tampered_witness_is_rejected() {
             looked_up(model, &history, kind, finding),
             "{model} {kind:?}"
         );
-        let refused = finding.details.keys().filter(|field| {
+        let details = finding.details();
+        let refused = details.keys().filter(|field| {
             let mut tampered = finding.clone();
-            let value = other(&tampered.details[*field]);
-            tampered.details.insert((*field).clone(), value);
+            let value = other(&details[*field]);
+            tampered.wording.insert((*field).clone(), value);
             !looked_up(model, &history, kind, &tampered)
         });
-        let fields = finding.details.len();
+        let fields = details.len();
         assert!(
             refused.count() > 0 || fields == 0,
             "{model} {kind:?}: {finding:?}"

@@ -5,7 +5,7 @@ use checker_base::text::{clip, duration, plural};
 use checker_draw::{Anchor, Dash, Fill, Frame, Ink, Shape, TextStyle};
 use checker_history::KeyId;
 
-use super::{Chart, Head, Key, Picture, Sample, Timeline, span};
+use super::{Chart, Head, Key, Picture, Sample, TimeAxis, span};
 use crate::data::availability::{Availability, Gap};
 use crate::data::names::Names;
 
@@ -16,7 +16,7 @@ const ROW: f64 = 19.0;
 const SLIVER: f64 = 1.5;
 
 /// Draws the gaps.
-pub fn availability(time: Timeline<'_>, names: &Names<'_>, available: &Availability) -> Picture {
+pub fn availability(time: TimeAxis<'_>, names: &Names<'_>, available: &Availability) -> Picture {
     let (rows, hidden) = rows(names, available);
     let floor = duration(available.floor);
     let hint = match hidden {

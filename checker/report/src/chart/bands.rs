@@ -1,195 +1,261 @@
-//! Draws faults as bands behind a plot, with a labelled strip above it.
+//! Draws faults in lanes above a plot. Overlapping faults get different lanes, and only the first
+//! lane tints the plot, so that tints never add up.
 //!
-//! Three shades show a fault's stage: requested (faint), effective (tinted and hatched), healing
-//! (faint, dotted edge). The strip shows the kind and number if there is room. Overlapping faults
-//! get separate strips.
+//! Three shades show a fault's stage: requested (faint), effective (tinted and hatched), and
+//! healing (faint).
 
+use checker_analysis::timeline::{Fault, fault_name};
 use checker_base::text::clip;
-use checker_draw::{Anchor, Dash, Fill, Frame, Ink, Scene, Shape, TextStyle};
-use checker_verdict::fault_name;
+use checker_draw::{Dash, Fill, Frame, Ink, Scene, Shape, TextStyle};
 
-use super::{Timeline, span};
-use crate::data::faults::Fault;
+use super::{RIGHT, TimeAxis, WIDTH, span};
+use crate::data::faults::{OnAxis, ns};
 
-const STRIP: f64 = 15.0;
-/// The maximum number of strips. Further overlapping faults share the last one.
-const MOST_STRIPS: usize = 3;
-/// With more faults than this, bands have no labels.
-const MOST_LABELLED: usize = 80;
+const LABELLED_LANE: f64 = 15.0;
+const THIN_LANE: f64 = 4.0;
+/// If the faults that no incident names need more lanes, those are thin.
+const LABELLED_LANES_MAX: usize = 2;
+const LABEL: TextStyle = TextStyle {
+    size: 10.0,
+    ink: Ink::Text,
+    bold: true,
+    halo: true,
+    ..TextStyle::SMALL
+};
 
-/// Assigns each fault a strip, using as few as possible.
-pub fn rows(time: &Timeline<'_>) -> Vec<usize> {
-    let mut busy_until = [i64::MIN; MOST_STRIPS];
-    let mut rows = Vec::with_capacity(time.faults.len());
-    for fault in time.faults {
-        let Some(from) = fault.asked.or(fault.effective) else {
-            rows.push(0);
-            continue;
-        };
-        let free = busy_until.iter().position(|until| *until <= from);
-        let row = free.unwrap_or(MOST_STRIPS - 1);
-        busy_until[row] = busy_until[row].max(fault.over(time.end));
-        rows.push(row);
-    }
-    rows
+/// A fault with its place on the x axis.
+pub struct Bar<'a> {
+    pub fault: &'a Fault,
+    is_suspect: bool,
+    /// Its extent, with that of its label.
+    left: f64,
+    right: f64,
+    label: Option<(f64, String)>,
 }
 
-/// Height of all strips.
-pub fn height(rows: &[usize]) -> f64 {
-    match rows.iter().max() {
-        None => 4.0,
-        Some(highest) => (highest + 1) as f64 * STRIP + 1.0,
+impl<'a> Bar<'a> {
+    /// It gets the first label that fits. A suspect gets its number even if that does not.
+    pub fn new(time: &TimeAxis<'_>, fault: &'a Fault, labels: Vec<String>) -> Option<Self> {
+        let (from, until) = (time.x(fault.start()?), time.x(fault.until(time.end)));
+        let is_suspect = time.suspects.contains(&fault.id);
+        let number = format!("#{}", clip(&fault.id, 12));
+        let mut labels = labels.into_iter().chain([number.clone()]);
+        let mut bar = Self {
+            fault,
+            is_suspect,
+            left: time.x(fault.injected()?),
+            right: time.x(fault.ceased(time.end)),
+            label: None,
+        };
+        if let Some(label) = labels.find(|label| LABEL.width(label) + 6.0 <= until - from) {
+            bar.label = Some(((from + until - LABEL.width(&label)) / 2.0, label));
+        } else if is_suspect {
+            let width = LABEL.width(&number) + 4.0;
+            let has_room = until + width <= WIDTH - RIGHT;
+            let x = if has_room { until + 3.0 } else { from - width };
+            (bar.left, bar.right) = (bar.left.min(x), bar.right.max(x + width));
+            bar.label = Some((x, number));
+        }
+        Some(bar)
+    }
+
+    /// Draws it between the top and the bottom of a lane.
+    pub fn draw(&self, scene: &mut Scene, time: &TimeAxis<'_>, top: f64, height: f64) {
+        let fault = self.fault;
+        let ink = Ink::Fault(fault.ink());
+        for stage in stages(fault, time.end) {
+            let is_thin = height <= THIN_LANE;
+            let fill = Fill {
+                ink,
+                alpha: if is_thin {
+                    stage.alpha * 2.0
+                } else {
+                    stage.alpha
+                },
+                hatch: (stage.is_effective && !is_thin).then(|| fault.ink().hatch()),
+            };
+            let shape = Shape::Rect(stage.frame(time, top, height), fill);
+            scene.noted(shape, note(fault, time.end), Some(fault.position as usize));
+        }
+        if self.is_suspect
+            && let Some(from) = fault.start()
+        {
+            let (left, right) = (time.x(from), time.x(fault.until(time.end)));
+            let bottom = top + height;
+            let corners = [
+                (left, top),
+                (right, top),
+                (right, bottom),
+                (left, bottom),
+                (left, top),
+            ];
+            scene.timed(super::line(&corners, Ink::Alarm, 1.6));
+        }
+        if let Some((x, label)) = self.label.as_ref().filter(|_| height > THIN_LANE) {
+            let style = if self.is_suspect {
+                LABEL.inked(Ink::Alarm)
+            } else {
+                LABEL
+            };
+            scene.timed(style.at((*x, top + height / 2.0 + 3.5), label));
+        }
+    }
+}
+
+/// Puts bars into as few lanes as possible.
+pub fn lanes<'a>(mut bars: Vec<Bar<'a>>) -> Vec<Vec<Bar<'a>>> {
+    bars.sort_by(|a, b| a.left.total_cmp(&b.left));
+    let mut lanes: Vec<Vec<Bar>> = Vec::new();
+    for bar in bars {
+        let is_free = |lane: &&mut Vec<Bar>| lane.last().is_none_or(|last| last.right <= bar.left);
+        match lanes.iter_mut().find(is_free) {
+            Some(lane) => lane.push(bar),
+            None => lanes.push(vec![bar]),
+        }
+    }
+    lanes
+}
+
+/// The lanes above one plot, each with its height. The suspects' lanes are next to the plot.
+pub struct Bands<'a> {
+    time: TimeAxis<'a>,
+    lanes: Vec<(f64, Vec<Bar<'a>>)>,
+}
+
+impl<'a> Bands<'a> {
+    pub fn of(time: TimeAxis<'a>) -> Self {
+        let bar = |fault: &'a Fault| {
+            let short = format!("#{} {}", fault.id, fault_name(&fault.kind));
+            Bar::new(&time, fault, vec![fault.label(), short])
+        };
+        let bars = time
+            .faults
+            .iter()
+            .filter(|fault| !fault.skipped)
+            .filter_map(bar);
+        let (suspects, others) = bars.partition(|bar| bar.is_suspect);
+        let (suspects, others) = (lanes(suspects), lanes(others));
+        let height = if others.len() <= LABELLED_LANES_MAX {
+            LABELLED_LANE
+        } else {
+            THIN_LANE
+        };
+        let suspects = suspects.into_iter().map(|lane| (LABELLED_LANE, lane));
+        let others = others.into_iter().map(|lane| (height, lane));
+        Self {
+            time,
+            lanes: suspects.chain(others).collect(),
+        }
+    }
+
+    pub fn height(&self) -> f64 {
+        self.lanes.iter().map(|(height, _)| height).sum::<f64>() + 2.0
+    }
+
+    pub fn draw(&self, scene: &mut Scene, plot: &Frame) {
+        let tinting = self.lanes.first().filter(|(height, _)| *height > THIN_LANE);
+        for bar in tinting.iter().flat_map(|(_, lane)| lane) {
+            self.tint(scene, bar.fault, plot);
+        }
+        let mut top = plot.y;
+        for (height, lane) in &self.lanes {
+            top -= height;
+            lane.iter()
+                .for_each(|bar| bar.draw(scene, &self.time, top, height - 1.0));
+        }
+    }
+
+    /// Tints the plot, with lines where the fault takes effect and where it is healed.
+    fn tint(&self, scene: &mut Scene, fault: &Fault, plot: &Frame) {
+        let ink = Ink::Fault(fault.ink());
+        for stage in stages(fault, self.time.end) {
+            let frame = stage.frame(&self.time, plot.y, plot.h);
+            scene.banded(
+                Shape::Rect(frame, Fill::plain(ink, stage.alpha * 0.4)),
+                fault.position as usize,
+            );
+        }
+        for (at, dash) in [
+            (fault.start(), Dash::Solid),
+            (ns(fault.healed), Dash::Short),
+        ] {
+            if let Some(x) = at.map(|at| self.time.x(at)) {
+                let parts = vec![vec![(x, plot.y), (x, plot.bottom())]];
+                scene.timed(Shape::Path {
+                    parts,
+                    ink,
+                    width: 0.8,
+                    dash,
+                });
+            }
+        }
     }
 }
 
 /// A fault's one-line tooltip.
-pub fn note(fault: &Fault, end: i64) -> String {
+fn note(fault: &Fault, end: i64) -> String {
     let mut note = clip(&fault.label(), 80);
-    if let Some(role) = &fault.role {
-        note.push_str(&format!(", aimed at the {}", clip(role, 80)));
+    note.extend(
+        fault
+            .role()
+            .map(|role| format!(", aimed at the {}", clip(&role, 80))),
+    );
+    let targets = fault.targets_in_words();
+    if !targets.is_empty() {
+        note += &format!(" ({})", clip(&targets, 120));
     }
-    if !fault.targets.is_empty() {
-        note.push_str(&format!(" ({})", clip(&fault.targets, 120)));
-    }
-    match fault.from() {
-        Some(from) => note.push_str(&format!(": {}", span(from, fault.until(end)))),
-        None => note.push_str(": not applied"),
-    }
-    if let Some(trouble) = &fault.trouble {
-        note.push_str(&format!(" [{}]", clip(trouble, 200)));
-    }
+    note.extend(
+        fault
+            .start()
+            .map(|from| format!(": {}", span(from, fault.until(end)))),
+    );
+    note.extend(
+        fault
+            .trouble()
+            .map(|trouble| format!(" [{}]", clip(&trouble, 200))),
+    );
     note
 }
 
-/// Draws all bands behind the plot, and their strips starting at `top`.
-pub fn draw(scene: &mut Scene, time: &Timeline<'_>, plot: &Frame, rows: &[usize], top: f64) {
-    if time.faults.len() > MOST_LABELLED {
-        plain(scene, time, plot, rows, top);
-        return;
-    }
-    let drawn = time
-        .faults
-        .iter()
-        .zip(rows)
-        .filter(|(fault, _)| !fault.skipped);
-    for (fault, row) in drawn {
-        let ink = Ink::Fault(fault.ink());
-        for (from, until, alpha, hatched) in stages(fault, time.end) {
-            let (x0, x1) = (time.x(from), time.x(until));
-            let frame = Frame {
-                x: x0,
-                y: plot.y,
-                w: (x1 - x0).max(0.5),
-                h: plot.h,
-            };
-            let fill = Fill {
-                ink,
-                alpha: alpha * 0.42,
-                hatch: None,
-            };
-            scene.banded(Shape::Rect(frame, fill), fault.number);
-            let strip = Frame {
-                y: top + *row as f64 * STRIP,
-                h: STRIP - 1.0,
-                ..frame
-            };
-            let fill = Fill {
-                ink,
-                alpha,
-                hatch: hatched.then(|| fault.ink().hatch()),
-            };
-            scene.noted(
-                Shape::Rect(strip, fill),
-                note(fault, time.end),
-                Some(fault.number),
-            );
+struct Stage {
+    from: i64,
+    until: i64,
+    alpha: f64,
+    is_effective: bool,
+}
+
+impl Stage {
+    fn frame(&self, time: &TimeAxis<'_>, y: f64, h: f64) -> Frame {
+        let x = time.x(self.from);
+        Frame {
+            x,
+            y,
+            w: (time.x(self.until) - x).max(1.0),
+            h,
         }
-        edge(scene, time, fault, plot, top + *row as f64 * STRIP);
-        label(scene, time, fault, top + *row as f64 * STRIP);
     }
 }
 
-/// Draws many faults as unlabelled tints. The lanes chart has the details.
-fn plain(scene: &mut Scene, time: &Timeline<'_>, plot: &Frame, rows: &[usize], top: f64) {
-    for (fault, row) in time.faults.iter().zip(rows) {
-        let Some(from) = fault.from() else {
-            continue;
-        };
-        let (x0, x1) = (time.x(from), time.x(fault.until(time.end)));
-        let ink = Ink::Fault(fault.ink());
-        let width = (x1 - x0).max(0.5);
-        let band = Frame {
-            x: x0,
-            w: width,
-            ..*plot
-        };
-        scene.timed(Shape::Rect(band, Fill::plain(ink, 0.13)));
-        let strip = Frame {
-            x: x0,
-            y: top + *row as f64 * STRIP,
-            w: width,
-            h: STRIP - 1.0,
-        };
-        scene.timed(Shape::Rect(strip, Fill::plain(ink, 0.45)));
-    }
-}
-
-/// The stages of a fault, as (from, until, opacity, hatched).
-pub fn stages(fault: &Fault, end: i64) -> Vec<(i64, i64, f64, bool)> {
-    let mut stages = Vec::new();
-    if fault.skipped {
-        return stages;
-    }
+fn stages(fault: &Fault, end: i64) -> impl Iterator<Item = Stage> {
     let healed = fault.until(end);
-    match (fault.asked, fault.effective) {
-        (Some(asked), Some(effective)) => {
-            stages.push((asked, effective, 0.10, false));
-            stages.push((effective, healed, 0.30, true));
-        }
-        (Some(asked), None) => stages.push((asked, healed, 0.10, false)),
-        (None, Some(effective)) => stages.push((effective, healed, 0.30, true)),
-        (None, None) => {}
-    }
-    if let (Some(healed), Some(verified)) = (fault.healed, fault.verified) {
-        stages.push((healed, verified, 0.15, false));
-    }
-    stages.retain(|(from, until, ..)| until >= from);
-    stages
-}
-
-/// Draws vertical lines where a fault takes effect and where it is healed.
-fn edge(scene: &mut Scene, time: &Timeline<'_>, fault: &Fault, plot: &Frame, top: f64) {
-    let ink = Ink::Fault(fault.ink());
-    let edges = [(fault.from(), Dash::Solid), (fault.healed, Dash::Short)];
-    for (at, dash) in edges {
-        if let Some(at) = at {
-            let x = time.x(at);
-            scene.timed(Shape::Path {
-                parts: vec![vec![(x, top), (x, plot.bottom())]],
-                ink,
-                width: 0.8,
-                dash,
-            });
-        }
-    }
-}
-
-fn label(scene: &mut Scene, time: &Timeline<'_>, fault: &Fault, top: f64) {
-    let Some(from) = fault.from() else {
-        return;
+    let stage = |from: Option<i64>, until, alpha, is_effective| {
+        let from = from.filter(|from| *from < until || is_effective && *from == until)?;
+        Some(Stage {
+            from,
+            until,
+            alpha,
+            is_effective,
+        })
     };
-    let (x0, x1) = (time.x(from), time.x(fault.until(time.end)));
-    let room = x1 - x0 - 4.0;
-    let number = format!("#{}", fault.number);
-    let words = TextStyle::SMALL.sized(10.0).inked(Ink::Text).bold();
-    let full = fault.label();
-    let name = fault_name(&fault.kind);
-    let candidates = [full, format!("{number} {name}"), number];
-    let mut fitting = candidates.into_iter();
-    let Some(text) = fitting.find(|text| words.width(text) <= room) else {
-        return;
-    };
-    let middle = f64::midpoint(x0, x1);
-    let at = (middle, top + STRIP - 4.5);
-    scene.timed(words.anchored(Anchor::Middle).haloed().at(at, text));
+    let stages = [
+        stage(
+            ns(fault.asked),
+            ns(fault.effective).unwrap_or(healed),
+            0.10,
+            false,
+        ),
+        stage(ns(fault.effective), healed, 0.30, true),
+        stage(Some(healed), fault.ceased(end), 0.15, false),
+    ];
+    stages.into_iter().flatten()
 }

@@ -2,12 +2,13 @@
 
 use checker_base::text::{clip, visible};
 use checker_draw::{Anchor, Dash, Fill, Frame, Ink, Mark, Point, Scene, Shape, TextStyle, font};
+use checker_history::Moment;
 
 use super::scale::Scale;
-use super::{Chart, Head, Key, RIGHT, Sample, Timeline, WIDTH, line};
+use super::{Chart, Head, Key, RIGHT, Sample, TimeAxis, WIDTH, line};
 use crate::cause::{Effect, Experiments, Fork, Forks};
 use crate::data::faults::DRAWN;
-use crate::data::faults::Fault;
+use checker_analysis::timeline::Fault;
 
 /// Room for the conditions' names.
 const NAMES: f64 = 380.0;
@@ -93,12 +94,14 @@ pub(crate) fn conditions(experiments: &Experiments) -> Scene {
 pub(crate) fn timeline(forks: &Forks) -> Scene {
     let bands = forks.faults.iter().take(DRAWN);
     let faults: Vec<Fault> = bands
-        .map(|band| Fault {
-            number: band.id,
-            kind: visible(&clip(&band.kind, 40)),
-            effective: Some(ns(band.from_ms)),
-            healed: band.to_ms.map(ns),
-            ..Fault::default()
+        .map(|band| {
+            let at = |ms| Moment {
+                time: ns(ms),
+                ..Moment::NEVER
+            };
+            let mut fault = Fault::named(&band.id.to_string(), &visible(&clip(&band.kind, 40)));
+            (fault.effective, fault.healed) = (Some(at(band.from_ms)), band.to_ms.map(at));
+            fault
         })
         .collect();
     let curves = forks.curves();
@@ -108,13 +111,14 @@ pub(crate) fn timeline(forks: &Forks) -> Scene {
         .chain(
             faults
                 .iter()
-                .filter_map(|fault| fault.healed.or(fault.effective)),
+                .filter_map(|fault| fault.healed.or(fault.effective)?.ns()),
         )
         .chain(forks.moment.map(|moment| ns(moment.to_ms)));
-    let time = Timeline {
+    let time = TimeAxis {
         end: times.max().unwrap_or(0).max(ns(1.0)),
         faults: &faults,
         phases: &[],
+        suspects: &[],
     };
     let styles = [(Ink::Series(0), Dash::Solid), (Ink::Series(2), Dash::Long)];
     let decisive = Fill::plain(Ink::Alarm, 0.45);

@@ -1,19 +1,21 @@
 //! Draws an incident on its own stretch of the time axis: the numbered steps of its story, its
 //! faults, the partition's leaders, and the high watermark beside the offsets that it concerns.
 
-use std::collections::BTreeMap;
-
+use crate::data::faults::OnAxis;
+use checker_analysis::timeline::{Timeline, fault_name};
 use checker_base::text::{clip, moment};
 use checker_draw::{Anchor, Fill, Frame, Ink, Mark, Scene, Shape, TextStyle, font};
 use checker_history::History;
-use checker_verdict::{Incident, fault_name};
+use checker_history::KeyId;
+use checker_verdict::Incident;
+use std::ops::RangeInclusive;
 
 use super::line;
-use crate::data::faults::Fault;
+use checker_analysis::timeline::Fault;
 
 /// Narrow enough to stay legible on a phone.
 const WIDTH: f64 = 560.0;
-const LEFT: f64 = 64.0;
+const LEFT: f64 = 72.0;
 const RIGHT: f64 = WIDTH - 12.0;
 const ROW: f64 = 24.0;
 const PLOT: f64 = 150.0;
@@ -22,7 +24,7 @@ const TEXT: TextStyle = TextStyle {
     ..TextStyle::SMALL
 };
 /// No story is longer, but `verdict.json` is untrusted.
-pub(crate) const STEPS_MAX: usize = 20;
+pub(crate) const STEPS_MAX: usize = 30;
 const MARGIN_NS: i64 = 400_000_000;
 
 /// The ListOffsets responses of one leader's term: time and high watermark.
@@ -41,7 +43,12 @@ struct Drawing {
 }
 
 /// Draws the picture; `None` if the history has no times.
-pub(crate) fn picture(incident: &Incident, history: &History, faults: &[Fault]) -> Option<Scene> {
+pub(crate) fn picture(
+    incident: &Incident,
+    history: &History,
+    timeline: &Timeline,
+    faults: &[Fault],
+) -> Option<Scene> {
     let times = incident.story.iter().filter_map(|step| step.time);
     let times = times
         .chain(incident.from)
@@ -57,7 +64,13 @@ pub(crate) fn picture(incident: &Incident, history: &History, faults: &[Fault]) 
     };
     let named = faults.iter().filter(|it| incident.faults.contains(&it.id));
     named.take(STEPS_MAX).for_each(|fault| drawing.fault(fault));
-    let terms = terms(incident, history, (drawing.from, drawing.until));
+    let key = incident
+        .key
+        .as_ref()
+        .and_then(|name| history.keys().find(name));
+    let terms = key.map_or_else(Vec::new, |key| {
+        terms(history, timeline, key, drawing.from..=drawing.until)
+    });
     if !terms.is_empty() {
         drawing.leaders(&terms);
         drawing.watermarks(&terms, incident.offsets);
@@ -72,30 +85,29 @@ pub(crate) fn picture(incident: &Incident, history: &History, faults: &[Fault]) 
     Some(scene)
 }
 
-fn terms(incident: &Incident, history: &History, (from, until): (i64, i64)) -> Vec<Term> {
-    let key = incident.key.as_ref().and_then(|it| history.keys().find(it));
-    let mut terms: Vec<Term> = Vec::new();
-    let mut latest: BTreeMap<i64, usize> = BTreeMap::new();
-    for sample in history.samples.iter().filter(|it| Some(it.key) == key) {
-        let time = history.op(sample.op).completed.time;
-        let broker = sample.asked.or(sample.leader);
-        let broker = broker.filter(|it| sample.leader.is_none_or(|leader| leader == *it));
-        let response = broker.zip(sample.high_watermark);
-        let Some((broker, watermark)) = response.filter(|_| (from..=until).contains(&time)) else {
-            continue;
-        };
-        let known = latest.get(&broker).copied();
-        let at = known.filter(|at| terms[*at].epoch == sample.epoch);
-        let at = at.unwrap_or_else(|| {
-            terms.push(Term {
-                broker,
-                epoch: sample.epoch,
-                responses: Vec::new(),
-            });
-            terms.len() - 1
+fn terms(
+    history: &History,
+    timeline: &Timeline,
+    key: KeyId,
+    times: RangeInclusive<i64>,
+) -> Vec<Term> {
+    let mut terms = Vec::new();
+    for term in &timeline.leaders(key).terms {
+        let all = timeline.watermarks.of(key).answers.iter();
+        let own =
+            all.filter(|response| response.term == Some(term.number) && !response.is_of_follower());
+        let dated = own.filter_map(|response| {
+            let time = history.op(response.sample.op).completed.time;
+            Some((time, response.sample.high_watermark?))
         });
-        latest.insert(broker, at);
-        terms[at].responses.push((time, watermark));
+        let responses: Vec<_> = dated.filter(|(time, _)| times.contains(time)).collect();
+        if !responses.is_empty() {
+            terms.push(Term {
+                broker: term.broker,
+                epoch: term.epoch,
+                responses,
+            });
+        }
     }
     terms
 }
@@ -135,10 +147,10 @@ impl Drawing {
     }
 
     fn fault(&mut self, fault: &Fault) {
-        let Some(from) = fault.asked.or(fault.effective) else {
+        let Some(from) = fault.injected() else {
             return;
         };
-        let label = format!("{}: {}", fault_name(&fault.kind), fault.targets);
+        let label = format!("{}: {}", fault_name(&fault.kind), fault.targets_in_words());
         let label = font::fit(label.trim_end_matches(": "), TEXT.size, false, RIGHT - LEFT);
         self.name_row(&format!("fault {}", fault.id), self.y + 16.5);
         let span = (from, fault.until(self.until));
@@ -156,7 +168,7 @@ impl Drawing {
                 continue;
             };
             let row = row_ends.iter().position(|end| *end < first.0);
-            let row = row.unwrap_or(row_ends.len()).min(2);
+            let row = row.unwrap_or(row_ends.len());
             row_ends.resize(row_ends.len().max(row + 1), 0);
             (row_ends[row], self.y) = (last.0, top + row as f64 * ROW);
             let (broker, epoch) = (term.broker, term.epoch);
@@ -178,10 +190,10 @@ impl Drawing {
         let (top, bottom) = (self.y + 20.0, self.y + PLOT - 6.0);
         let span = (most as f64 - least as f64).max(1.0);
         let y = |offset: i64| bottom - (offset as f64 - least as f64) / span * (bottom - top);
-        let title = "high watermark, as each leader reported it";
+        let title = "each leader's high watermark";
         self.scene
             .words((LEFT, self.y + 13.0), title, TEXT.haloed());
-        for offset in [least, most] {
+        for offset in std::collections::BTreeSet::from([least, most]) {
             self.name_row(&offset.to_string(), y(offset) + 4.0);
             let grid = [(LEFT, y(offset)), (RIGHT, y(offset))];
             self.scene.fixed(line(&grid, Ink::Grid, 1.0));
@@ -220,8 +232,10 @@ impl Drawing {
     /// Numbers the steps as the story does. Numbers move aside where they would overlap.
     fn steps(&mut self, incident: &Incident) {
         const APART: f64 = 20.0;
+        /// More would not fit side by side.
+        const NUMBERED_MAX: usize = 24;
         self.name_row("step", 17.0);
-        let numbered = (1..=STEPS_MAX).zip(&incident.story);
+        let numbered = (1..=NUMBERED_MAX).zip(&incident.story);
         let timed = Vec::from_iter(numbered.filter_map(|(number, it)| Some((number, it.time?))));
         let mut previous = f64::MIN;
         for (at, (number, time)) in timed.iter().enumerate() {

@@ -1,32 +1,31 @@
 //! The run at a glance: its phases, its faults in lanes by kind, and the times of anomalies.
 
+use super::bands::Bar;
+use crate::data::faults::OnAxis;
+use checker_analysis::timeline::fault_name;
 use checker_base::text::{moment, plural};
-use checker_draw::{Anchor, Dash, Fill, Frame, Ink, Mark, Shape, TextStyle, font};
-use checker_verdict::fault_name;
+use checker_draw::{Anchor, Fill, Frame, Ink, Mark, Shape, TextStyle, font};
 
-use super::{Chart, Head, Key, Picture, Sample, Timeline, bands};
-use crate::data::faults::Fault;
+use super::{Chart, Head, Key, Picture, Sample, TimeAxis, bands};
 pub use crate::witness::Sighting;
+use checker_analysis::timeline::Fault;
 
 const ROW: f64 = 20.0;
-/// Faults of one kind that overlap get rows of their own, up to this many.
-const MOST_ROWS: usize = 4;
-
-/// A lane: faults of one kind.
+/// The faults of one kind. Those that overlap are in different rows.
 struct Lane<'a> {
     kind: &'a str,
-    rows: Vec<Vec<&'a Fault>>,
+    rows: Vec<Vec<Bar<'a>>>,
 }
 
 /// Draws phases, lanes and sightings.
-pub fn lanes(time: Timeline<'_>, sightings: &[Sighting]) -> Picture {
+pub fn lanes(time: TimeAxis<'_>, sightings: &[Sighting]) -> Picture {
     titled(("faults", "The run"), time, sightings)
 }
 
 /// Like [`lanes`], with the given identifier and title.
 pub(crate) fn titled(
     (id, title): (&'static str, &str),
-    time: Timeline<'_>,
+    time: TimeAxis<'_>,
     sightings: &[Sighting],
 ) -> Picture {
     let lanes = sort(&time);
@@ -45,7 +44,7 @@ pub(crate) fn titled(
         scale: None,
     };
     // The lanes already show the faults, so draw no bands behind them.
-    let bare = Timeline {
+    let bare = TimeAxis {
         faults: &[],
         ..time
     };
@@ -58,8 +57,8 @@ pub(crate) fn titled(
             if at == 0 {
                 name(&mut chart, &fault_name(lane.kind), top);
             }
-            for fault in row {
-                bar(&mut chart, fault, top, time.end);
+            for bar in row {
+                bar.draw(&mut chart.scene, &time, top + 2.0, ROW - 4.0);
             }
             top += ROW;
         }
@@ -76,43 +75,47 @@ pub(crate) fn titled(
             chart.scene.noted(mark, note, None);
         }
     }
-    let summary = format!(
-        "The run of {}: {}, of which {effective} took effect.",
-        moment(time.end),
-        plural(time.faults.len() as u64, "fault", "faults")
+    let skipped = time.faults.iter().filter(|fault| fault.skipped).count();
+    let requested = plural((time.faults.len() - skipped) as u64, "fault", "faults");
+    let mut summary = format!(
+        "The run of {}: {requested}, of which {effective} took effect.",
+        moment(time.end)
     );
+    if skipped > 0 {
+        summary += &format!(" Not drawn: {skipped} that did not count.");
+    }
     chart.finish(id, title, summary)
 }
 
-fn sort<'a>(time: &Timeline<'a>) -> Vec<Lane<'a>> {
-    let mut lanes: Vec<Lane<'a>> = Vec::new();
-    for fault in time.faults.iter().filter(|fault| !fault.skipped) {
-        let Some(from) = fault.asked.or(fault.effective) else {
-            continue;
-        };
-        let found = lanes.iter().position(|lane| lane.kind == fault.kind);
-        let at = found.unwrap_or_else(|| {
-            lanes.push(Lane {
-                kind: &fault.kind,
-                rows: Vec::new(),
-            });
-            lanes.len() - 1
-        });
-        let rows = &mut lanes[at].rows;
-        let free = rows
-            .iter()
-            .position(|row| row.last().is_none_or(|last| last.over(time.end) <= from));
-        match free {
-            Some(row) => rows[row].push(fault),
-            None if rows.len() < MOST_ROWS => rows.push(vec![fault]),
-            None => rows[MOST_ROWS - 1].push(fault),
+fn sort<'a>(time: &TimeAxis<'a>) -> Vec<Lane<'a>> {
+    let mut by_kind: Vec<(&str, Vec<Bar>)> = Vec::new();
+    let applied = time.faults.iter().filter(|fault| !fault.skipped);
+    for bar in applied.filter_map(|fault| Bar::new(time, fault, labels(fault))) {
+        match by_kind.iter_mut().find(|(kind, _)| *kind == bar.fault.kind) {
+            Some((_, bars)) => bars.push(bar),
+            None => by_kind.push((&bar.fault.kind, vec![bar])),
         }
     }
-    lanes
+    let lane = |(kind, bars)| Lane {
+        kind,
+        rows: bands::lanes(bars),
+    };
+    by_kind.into_iter().map(lane).collect()
 }
 
-fn legend(time: &Timeline<'_>) -> Vec<Key> {
-    let Some(first) = time.faults.first() else {
+/// The longest first.
+fn labels(fault: &Fault) -> Vec<String> {
+    let targets = Some(fault.targets_in_words()).filter(|targets| !targets.is_empty());
+    let both = fault
+        .role()
+        .zip(targets.as_ref())
+        .map(|(role, targets)| format!("{role} → {targets}"));
+    let all = [both, fault.role(), targets].into_iter().flatten();
+    all.map(|whom| format!("#{} {whom}", fault.id)).collect()
+}
+
+fn legend(time: &TimeAxis<'_>) -> Vec<Key> {
+    let Some(first) = time.faults.iter().find(|fault| !fault.skipped) else {
         return Vec::new();
     };
     let ink = Ink::Fault(first.ink());
@@ -121,26 +124,36 @@ fn legend(time: &Timeline<'_>) -> Vec<Key> {
         alpha: 0.30,
         hatch: Some(first.ink().hatch()),
     };
-    vec![
+    let mut legend = vec![
         Key::new(Sample::Surface(Fill::plain(ink, 0.10)), "injected"),
         Key::new(Sample::Surface(hatched), "in effect"),
         Key::new(Sample::Surface(Fill::plain(ink, 0.18)), "healing"),
-    ]
+    ];
+    if !time.suspects.is_empty() {
+        legend.push(Key::new(
+            Sample::Line(Ink::Alarm, checker_draw::Dash::Solid),
+            "named by the incident",
+        ));
+    }
+    legend
 }
 
 fn name(chart: &mut Chart<'_>, text: &str, top: f64) {
     let room = super::LEFT - 9.0;
     let words = TextStyle::SMALL.anchored(Anchor::End).inked(Ink::Text);
-    // A long name gets two smaller lines, because its last word is the one that says most.
-    let (lines, words) = match text.rsplit_once(' ') {
-        Some((first, last)) if words.width(text) > room => (vec![first, last], words.sized(9.0)),
-        _ => (vec![text], words),
+    // A long name gets two smaller lines.
+    let words = if words.width(text) > room {
+        words.sized(8.0)
+    } else {
+        words
     };
+    let lines = checker_base::text::wrap(text, |line| words.width(line) <= room);
+    let lines = &lines[..lines.len().min(2)];
     let mut y = top + ROW / 2.0 + 3.5 - (lines.len() - 1) as f64 * words.size / 2.0;
     for line in lines {
         let line = font::fit(line, words.size, false, room);
         chart.scene.words((super::LEFT - 7.0, y), line, words);
-        y += words.size;
+        y += words.size + 1.5;
     }
 }
 
@@ -165,59 +178,6 @@ fn phases(chart: &mut Chart<'_>, top: f64) {
             chart.scene.timed(words.at(at, word.clone()));
         }
     }
-}
-
-fn bar(chart: &mut Chart<'_>, fault: &Fault, top: f64, end: i64) {
-    let ink = Ink::Fault(fault.ink());
-    for (from, until, alpha, hatched) in bands::stages(fault, end) {
-        let (x0, x1) = (chart.x(from), chart.x(until));
-        let frame = Frame {
-            x: x0,
-            y: top + 2.0,
-            w: (x1 - x0).max(1.0),
-            h: ROW - 4.0,
-        };
-        let fill = Fill {
-            ink,
-            alpha,
-            hatch: hatched.then(|| fault.ink().hatch()),
-        };
-        let shape = Shape::Rect(frame, fill);
-        let note = bands::note(fault, end);
-        chart.scene.noted(shape, note, Some(fault.number));
-    }
-    let Some(from) = fault.from() else {
-        return;
-    };
-    for at in [Some(from), fault.healed].into_iter().flatten() {
-        let x = chart.x(at);
-        chart.scene.timed(Shape::Path {
-            parts: vec![vec![(x, top + 2.0), (x, top + ROW - 2.0)]],
-            ink,
-            width: 1.4,
-            dash: Dash::Solid,
-        });
-    }
-    let (x0, x1) = (chart.x(from), chart.x(fault.until(end)));
-    let words = TextStyle::SMALL.inked(Ink::Text).sized(10.0).bold();
-    let room = x1 - x0 - 8.0;
-    let number = format!("#{}", fault.number);
-    let whom = fault.role.as_deref().unwrap_or(&fault.targets);
-    let candidates = [
-        format!("{number} {whom} → {}", fault.targets),
-        format!("{number} {whom}"),
-        format!("{number} → {}", fault.targets),
-        number,
-    ];
-    let skip = usize::from(fault.role.is_none() || fault.targets.is_empty());
-    let fitting = candidates.iter().skip(skip);
-    let Some(text) = fitting.clone().find(|text| words.width(text) <= room) else {
-        return;
-    };
-    let middle = f64::midpoint(x0, x1);
-    let at = (middle, top + ROW / 2.0 + 3.5);
-    let label = words.anchored(Anchor::Middle).haloed().at(at, text.clone());
-    chart.scene.timed(label);
 }
 
 /// Merges sightings within the same 6 pixels into one marker with a count.

@@ -6,7 +6,7 @@ use checker_history::Outcome;
 use rustc_hash::FxHashSet;
 
 use super::scale::Scale;
-use super::{Chart, Head, Key, Picture, Readout, Sample, Timeline};
+use super::{Chart, Head, Key, Picture, Readout, Sample, TimeAxis};
 use crate::data::Bins;
 use crate::data::latency::{Latency, Quantiles};
 
@@ -21,7 +21,7 @@ const LINES: [Line; 4] = [
 ];
 
 /// Quantiles by bin.
-pub fn quantiles(time: Timeline<'_>, bins: &Bins, latency: &Latency) -> Picture {
+pub fn quantiles(time: TimeAxis<'_>, bins: &Bins, latency: &Latency) -> Picture {
     let known = || latency.bins.iter().flatten();
     let low = known().map(|q| q.p50).min().unwrap_or(1_000_000);
     let high = known().map(|q| q.max).max().unwrap_or(1_000_000_000);
@@ -66,12 +66,17 @@ pub fn quantiles(time: Timeline<'_>, bins: &Bins, latency: &Latency) -> Picture 
         None => "Latency of writes: nothing was acknowledged.".to_owned(),
         Some(q) => format!(
             "Latency of acknowledged writes over time: median {}, p95 {}, p99 {}, at most {} over \
-             {} acknowledgements.",
+             {} {}.",
             duration(q.p50),
             duration(q.p95),
             duration(q.p99),
             duration(q.max),
-            count(q.count as u64)
+            count(q.count as u64),
+            if latency.by_message {
+                "messages"
+            } else {
+                "sends and transactions"
+            }
         ),
     };
     let mut picture = chart.finish("latency-quantiles", "Latency", summary);
@@ -135,7 +140,7 @@ fn spread(chart: &mut Chart<'_>, bins: &Bins, latency: &Latency) {
 const CELL: f64 = 2.5;
 
 /// Draws every operation as a marker whose shape shows its outcome.
-pub fn raw(time: Timeline<'_>, latency: &Latency) -> Picture {
+pub fn raw(time: TimeAxis<'_>, latency: &Latency) -> Picture {
     let low = latency.points.iter().map(|p| p.took).filter(|t| *t > 0);
     let high = latency.points.iter().map(|p| p.took).max();
     let kinds = [

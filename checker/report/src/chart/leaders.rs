@@ -4,9 +4,9 @@ use checker_base::text::{clip, plural};
 use checker_draw::{Dash, Fill, Frame, Ink, Shape, TextStyle};
 use checker_history::KeyId;
 
-use super::{Chart, Head, Key, Picture, Sample, Timeline, span};
-use crate::data::leaders::{LeaderTerm, Leaders};
+use super::{Chart, Head, Key, Picture, Sample, TimeAxis, span};
 use crate::data::names::Names;
+use checker_analysis::timeline::{Term, Timeline};
 
 /// Rows drawn; with more partitions, those with the most changes.
 const MOST_ROWS: usize = 16;
@@ -15,9 +15,9 @@ const ROW: f64 = 19.0;
 const SLIVER: f64 = 2.0;
 
 /// Draws the strips.
-pub fn leaders(time: Timeline<'_>, names: &Names<'_>, leaders: &Leaders) -> Picture {
-    let (rows, hidden) = rows(names, leaders);
-    let brokers = brokers(leaders);
+pub fn leaders(time: TimeAxis<'_>, names: &Names<'_>, timeline: &Timeline) -> Picture {
+    let (rows, hidden) = rows(names, timeline);
+    let brokers = brokers(names, timeline);
     let legend = brokers.iter().take(8);
     let hint = match hidden {
         0 => "one block per leader epoch: broker · epoch".to_owned(),
@@ -28,7 +28,7 @@ pub fn leaders(time: Timeline<'_>, names: &Names<'_>, leaders: &Leaders) -> Pict
         hint: &hint,
         legend: legend
             .map(|broker| {
-                let fill = Fill::plain(ink(&brokers, Some(*broker)), 0.38);
+                let fill = Fill::plain(ink(&brokers, *broker), 0.38);
                 Key::new(Sample::Surface(fill), format!("broker {broker}"))
             })
             .collect(),
@@ -43,79 +43,92 @@ pub fn leaders(time: Timeline<'_>, names: &Names<'_>, leaders: &Leaders) -> Pict
         let top = chart.plot().y + at as f64 * ROW;
         chart.name_row(names.short(*key), top + ROW / 2.0);
         let mut drawn_to = f64::MIN;
-        for term in &leaders.keys[key.at()] {
+        let terms = &timeline.leaders(*key).terms;
+        let ends = terms
+            .iter()
+            .skip(1)
+            .map(|next| next.first.time)
+            .chain([time.end]);
+        for (term, until) in terms.iter().zip(ends) {
             // Of several adjacent very narrow blocks, draw only the first.
-            let (x0, x1) = (chart.x(term.from), chart.x(term.until));
+            let (x0, x1) = (chart.x(term.first.time), chart.x(until));
             if x1 - x0 >= SLIVER || x0 - drawn_to >= SLIVER {
-                block(&mut chart, names.full(*key), term, top, &brokers);
+                block(
+                    &mut chart,
+                    names.full(*key),
+                    (term, until),
+                    top,
+                    ink(&brokers, term.broker),
+                );
                 drawn_to = x0;
             }
         }
     }
-    let summary = format!(
-        "Leaders over time, one row per partition: {} after the first leader was known.",
-        plural(
-            leaders.changes_in_all(),
-            "leader epoch change",
-            "leader epoch changes"
-        )
-    );
+    let changes = names
+        .keys
+        .iter()
+        .flat_map(|key| timeline.leader_changes(key));
+    let changes = plural(changes.count() as u64, "leader change", "leader changes");
+    let until = match timeline.final_restart {
+        Some(_) => ", not counting the final restart of all brokers",
+        None => "",
+    };
+    let summary = format!("Leaders over time, one row per partition: {changes}{until}.");
     chart.finish("leaders", "Leaders", summary)
 }
 
-fn rows(names: &Names<'_>, leaders: &Leaders) -> (Vec<KeyId>, usize) {
+fn rows(names: &Names<'_>, timeline: &Timeline) -> (Vec<KeyId>, usize) {
     let mut rows: Vec<KeyId> = names
         .keys
         .iter()
-        .filter(|key| !leaders.keys[key.at()].is_empty())
+        .filter(|key| !timeline.leaders(*key).terms.is_empty())
         .collect();
     rows = names.sorted(rows);
-    rows.sort_by_key(|key| std::cmp::Reverse(leaders.changes(*key)));
+    rows.sort_by_key(|key| std::cmp::Reverse(timeline.leaders(*key).terms.len()));
     let hidden = rows.len().saturating_sub(MOST_ROWS);
     rows.truncate(MOST_ROWS);
     (names.sorted(rows), hidden)
 }
 
-fn brokers(leaders: &Leaders) -> Vec<i64> {
-    let terms = leaders.keys.iter().flatten();
-    let mut brokers: Vec<i64> = terms.filter_map(|term| term.leader).collect();
+fn brokers(names: &Names<'_>, timeline: &Timeline) -> Vec<i64> {
+    let terms = names
+        .keys
+        .iter()
+        .flat_map(|key| &timeline.leaders(key).terms);
+    let mut brokers: Vec<i64> = terms.map(|term| term.broker).collect();
     brokers.sort_unstable();
     brokers.dedup();
     brokers
 }
 
-fn ink(brokers: &[i64], leader: Option<i64>) -> Ink {
-    let at = leader.and_then(|leader| brokers.iter().position(|broker| *broker == leader));
-    at.map_or(Ink::Alarm, Ink::Series)
+fn ink(brokers: &[i64], leader: i64) -> Ink {
+    Ink::Series(brokers.partition_point(|broker| *broker < leader))
 }
 
-fn block(chart: &mut Chart<'_>, key: &str, term: &LeaderTerm, top: f64, brokers: &[i64]) {
-    let (x0, x1) = (chart.x(term.from), chart.x(term.until));
+fn block(chart: &mut Chart<'_>, key: &str, (term, until): (&Term, i64), top: f64, ink: Ink) {
+    let (x0, x1) = (chart.x(term.first.time), chart.x(until));
     let frame = Frame {
         x: x0,
         y: top + 1.5,
         w: (x1 - x0).max(1.0),
         h: ROW - 3.0,
     };
-    let ink = ink(brokers, term.leader);
+
     let epoch = term
         .epoch
         .map_or_else(|| "?".to_owned(), |epoch| epoch.to_string());
-    let leader = term.leader.map_or_else(
-        || "no leader".to_owned(),
-        |leader| format!("broker {leader}"),
-    );
+    let leader = format!("broker {}", term.broker);
     let note = format!(
         "{}: {leader}, epoch {epoch}, {}",
         clip(key, 100),
-        span(term.from, term.until)
+        span(term.first.time.max(0), until)
     );
-    let alpha = if term.leader.is_some() { 0.38 } else { 0.15 };
+
     let ground = Shape::Rect(frame, Fill::plain(Ink::Ground, 1.0));
     chart.scene.timed(ground);
     chart
         .scene
-        .noted(Shape::Rect(frame, Fill::plain(ink, alpha)), note, None);
+        .noted(Shape::Rect(frame, Fill::plain(ink, 0.38)), note, None);
     chart.scene.timed(Shape::Path {
         parts: vec![vec![(x0, top + 1.5), (x0, top + ROW - 1.5)]],
         ink,
@@ -123,10 +136,7 @@ fn block(chart: &mut Chart<'_>, key: &str, term: &LeaderTerm, top: f64, brokers:
         dash: Dash::Solid,
     });
     let words = TextStyle::SMALL.inked(Ink::Text).sized(10.0);
-    let short = term.leader.map_or_else(
-        || "none".to_owned(),
-        |leader| format!("{leader} · e{epoch}"),
-    );
+    let short = format!("{} · e{epoch}", term.broker);
     let long = format!("{leader} · epoch {epoch}");
     let room = x1 - x0 - 8.0;
     let fitting = [long, short]

@@ -3,7 +3,7 @@
 use checker_draw::{Dash, Ink, Mark, Point, Shape, font};
 
 use super::scale::Scale;
-use super::{Chart, Head, Key, Picture, Readout, Sample, Timeline};
+use super::{Chart, Head, Key, Picture, Readout, Sample, TimeAxis};
 use crate::data::Bins;
 
 /// A named series: values by bin.
@@ -43,7 +43,7 @@ pub struct About<'a> {
 
 /// Draws the first [`MOST_LINES`] series as lines.
 pub fn lines(
-    time: Timeline<'_>,
+    time: TimeAxis<'_>,
     bins: &Bins,
     about: About<'_>,
     mut series: Vec<Series>,

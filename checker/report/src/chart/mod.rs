@@ -21,7 +21,7 @@ pub mod watermark;
 use checker_base::text::moment;
 use checker_draw::{Anchor, Dash, Fill, Frame, Ink, Mark, Scene, Shape, TextStyle, font};
 
-use crate::data::faults::Fault;
+use checker_analysis::timeline::Fault;
 use scale::Scale;
 
 /// Width of every picture, in CSS pixels.
@@ -57,16 +57,18 @@ pub struct Readout {
 
 /// The time axis that all charts share.
 #[derive(Clone, Copy, Debug)]
-pub struct Timeline<'a> {
+pub struct TimeAxis<'a> {
     /// End of the run in ns.
     pub end: i64,
     /// Faults, in order.
     pub faults: &'a [Fault],
     /// Beginnings of phases, in order.
     pub phases: &'a [(i64, String)],
+    /// The ids of the faults that stand out, because the first incident names them.
+    pub suspects: &'a [String],
 }
 
-impl Timeline<'_> {
+impl TimeAxis<'_> {
     /// The x coordinate of a time.
     pub fn x(&self, ns: i64) -> f64 {
         let share = ns.clamp(0, self.end) as f64 / self.end.max(1) as f64;
@@ -123,13 +125,13 @@ pub struct Chart<'a> {
     /// The drawing so far.
     pub scene: Scene,
     /// The time axis.
-    pub time: Timeline<'a>,
+    pub time: TimeAxis<'a>,
     scale: Option<Scale>,
 }
 
 impl<'a> Chart<'a> {
     /// Draws title, legend, bands, grid and axes.
-    pub fn begin(time: Timeline<'a>, head: Head<'_>) -> Chart<'a> {
+    pub fn begin(time: TimeAxis<'a>, head: Head<'_>) -> Chart<'a> {
         let mut scene = Scene::default();
         scene.words((4.0, 17.0), head.title, TextStyle::TITLE);
         let title = TextStyle::TITLE.width(head.title);
@@ -148,10 +150,10 @@ impl<'a> Chart<'a> {
         }
         let hint = font::fit(head.hint, TextStyle::SMALL.size, false, hint_room);
         scene.words((hint_from, 17.0), hint, TextStyle::SMALL);
-        let strips = bands::rows(&time);
+        let bands = bands::Bands::of(time);
         let plot = Frame {
             x: LEFT,
-            y: below + bands::height(&strips),
+            y: below + bands.height(),
             w: WIDTH - LEFT - RIGHT,
             h: head.height,
         };
@@ -160,7 +162,7 @@ impl<'a> Chart<'a> {
             h: plot.bottom() - below,
             ..plot
         };
-        bands::draw(&mut scene, &time, &plot, &strips, below);
+        bands.draw(&mut scene, &plot);
         let mut chart = Chart {
             scene,
             time,
@@ -192,7 +194,7 @@ impl<'a> Chart<'a> {
     /// Finishes the picture. The clip area includes the bands' labels, which move on zoom.
     pub fn finish(mut self, id: &'static str, title: &str, summary: String) -> Picture {
         let plot = self.scene.plot;
-        let top = plot.y - bands::height(&bands::rows(&self.time));
+        let top = plot.y - bands::Bands::of(self.time).height();
         self.scene.plot = Frame {
             y: top,
             h: plot.bottom() - top,
@@ -209,7 +211,7 @@ impl<'a> Chart<'a> {
 
     /// Writes the name of a row to the left of the plot.
     fn name_row(&mut self, name: &str, middle: f64) {
-        let name = font::fit(name, TextStyle::SMALL.size, false, LEFT - 14.0);
+        let name = ending(name, LEFT - 9.0);
         let words = TextStyle::SMALL.anchored(Anchor::End);
         self.scene.words((LEFT - 7.0, middle + 3.5), name, words);
     }
@@ -261,6 +263,13 @@ impl<'a> Chart<'a> {
             self.scene.tick(label);
         }
     }
+}
+
+/// Shortens a partition's name at its beginning, because its end tells it from the others.
+fn ending(name: &str, room: f64) -> String {
+    let backwards: String = name.chars().rev().collect();
+    let fitted = font::fit(&backwards, TextStyle::SMALL.size, false, room);
+    fitted.chars().rev().collect()
 }
 
 /// A solid line.

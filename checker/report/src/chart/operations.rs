@@ -2,10 +2,10 @@
 
 use checker_draw::{Fill, Ink, Mark};
 
-use super::{Chart, Head, Key, Picture, Sample, Timeline};
+use super::{Chart, Head, Key, Picture, Sample, TimeAxis};
 
 /// Draws title, legend, faults and the time axis.
-pub fn frame(time: Timeline<'_>) -> Picture {
+pub fn frame(time: TimeAxis<'_>) -> Picture {
     let head = Head {
         title: "Operations by client",
         hint: "from invocation to completion",

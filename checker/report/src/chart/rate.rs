@@ -7,7 +7,7 @@
 use checker_base::text::{axis_number, count};
 use checker_draw::{Anchor, Fill, Frame, Ink, Point, Shape, TextStyle};
 
-use super::{Chart, Head, Key, Picture, Readout, Sample, Timeline, line};
+use super::{Chart, Head, Key, Picture, Readout, Sample, TimeAxis, line};
 use crate::data::Bins;
 use crate::data::rate::Rates;
 
@@ -59,7 +59,7 @@ impl Axis {
 }
 
 /// Messages acknowledged per second, and below the axis those that were not.
-pub fn written(time: Timeline<'_>, bins: &Bins, rates: &Rates) -> Picture {
+pub fn written(time: TimeAxis<'_>, bins: &Bins, rates: &Rates) -> Picture {
     let per_second = |values: &[u64]| per_second(bins, values);
     let (ok, info, fail) = (
         per_second(&rates.ok),
@@ -134,7 +134,7 @@ pub fn written(time: Timeline<'_>, bins: &Bins, rates: &Rates) -> Picture {
 }
 
 /// Messages returned by polls per second.
-pub fn read(time: Timeline<'_>, bins: &Bins, rates: &Rates) -> Picture {
+pub fn read(time: TimeAxis<'_>, bins: &Bins, rates: &Rates) -> Picture {
     let values = per_second(bins, &rates.read);
     let high = values.iter().copied().fold(0.0, f64::max);
     let head = Head {

@@ -4,14 +4,14 @@ use checker_base::text::duration;
 use checker_history::{Function, History};
 
 use super::lines::{About, lines, worst_first};
-use super::{Picture, Timeline};
+use super::{Picture, TimeAxis};
 use crate::data::Bins;
 use crate::data::names::Names;
 use crate::data::realtime_lag::RealtimeLag;
 
 /// By partition.
 pub fn by_partition(
-    time: Timeline<'_>,
+    time: TimeAxis<'_>,
     bins: &Bins,
     names: &Names<'_>,
     lag: &RealtimeLag,
@@ -44,7 +44,7 @@ pub fn by_partition(
 
 /// By consumer.
 pub(crate) fn by_consumer(
-    time: Timeline<'_>,
+    time: TimeAxis<'_>,
     bins: &Bins,
     history: &History,
     lag: &RealtimeLag,

@@ -1,20 +1,24 @@
 //! Draws an incident's requests as a sequence diagram, with the faults of that time. Its rows are
 //! in the order of time, and not to scale.
 
-use checker_base::text::{clip, moment};
+use crate::data::faults::{OnAxis, ns};
+use checker_analysis::timeline::Fault;
+use checker_base::text::{clip, moment, wrap};
 use checker_draw::{Anchor, Dash, Fill, Frame, Ink, Scene, Shape, TextStyle, font};
 use checker_history::requests::Request;
-use checker_verdict::{FaultWindow, Incident, fault_label};
+use checker_verdict::Incident;
 
 use super::line;
 
-const WIDTH: f64 = 900.0;
+/// Narrow enough to show all parties on a phone.
+const WIDTH: f64 = 560.0;
 const RIGHT: f64 = WIDTH - 12.0;
-/// The times end here.
-const MARGIN: f64 = 62.0;
-const FIRST_LIFELINE: f64 = 116.0;
-const TOP: f64 = 30.0;
-const ROW: f64 = 27.0;
+/// The times end here, and the labels begin after a gap.
+const MARGIN: f64 = 66.0;
+const LABELS: f64 = MARGIN + 10.0;
+const LINE: f64 = 15.0;
+/// Between an arrow and the next label.
+const GAP: f64 = 12.0;
 const BAND: f64 = 22.0;
 const ARROWHEAD: f64 = 7.0;
 const TEXT: TextStyle = TextStyle {
@@ -28,20 +32,27 @@ const FAULTS_MAX: usize = 4;
 enum Event<'a> {
     Request(&'a Request),
     Response(&'a Request),
-    FaultBegan(&'a FaultWindow),
-    FaultEnded(&'a FaultWindow),
+    FaultBegan(&'a Fault),
+    FaultEnded(&'a Fault),
 }
 
 struct Diagram<'a> {
     scene: Scene,
     /// Each party's name, and the position of its lifeline.
     lifelines: Vec<(String, f64)>,
-    /// With their times.
-    events: Vec<(i64, Event<'a>)>,
+    rows: Vec<Row<'a>>,
+}
+
+struct Row<'a> {
+    time: i64,
+    event: Event<'a>,
+    lines: Vec<String>,
+    /// That of its arrow, below those lines.
+    y: f64,
 }
 
 /// Returns `None` if the incident has no requests.
-pub(crate) fn picture(incident: &Incident, faults: &[FaultWindow]) -> Option<Scene> {
+pub(crate) fn picture(incident: &Incident, faults: &[Fault]) -> Option<Scene> {
     let requests = &incident.requests[..incident.requests.len().min(REQUESTS_MAX)];
     let mut events = Vec::new();
     for request in requests {
@@ -56,21 +67,43 @@ pub(crate) fn picture(incident: &Incident, faults: &[FaultWindow]) -> Option<Sce
     let (first, last) = times().min().zip(times().max())?;
     let faults = faults_between(incident, faults, (first, last));
     for fault in &faults {
-        events.extend(fault.asked.map(|time| (time, Event::FaultBegan(fault))));
-        let ended = fault.healed.filter(|time| *time <= last);
+        events.extend(
+            fault
+                .injected()
+                .map(|time| (time, Event::FaultBegan(fault))),
+        );
+        let ended = ns(fault.healed).filter(|time| *time <= last);
         events.extend(ended.map(|time| (time, Event::FaultEnded(fault))));
     }
     events.sort_by_key(|(time, _)| *time);
 
+    let lifelines = lifelines(requests, &faults);
+    let mut y = (name_rows(&lifelines) + 1) as f64 * LINE;
+    let row = |(time, event): (i64, _)| {
+        let (label, style) = Event::label(&event);
+        let lines = wrap(&clip(&label, 600), |line| {
+            style.width(line) <= RIGHT - LABELS
+        });
+        y += GAP + lines.len() as f64 * LINE;
+        Row {
+            time,
+            event,
+            lines,
+            y,
+        }
+    };
+    let rows = events.into_iter().map(row).collect();
     let mut diagram = Diagram {
         scene: Scene::default(),
-        lifelines: lifelines(requests, &faults),
-        events,
+        lifelines,
+        rows,
     };
     faults.iter().for_each(|fault| diagram.band(fault));
     diagram.parties();
-    diagram.rows();
     let height = diagram.bottom() + 6.0;
+    for row in std::mem::take(&mut diagram.rows) {
+        diagram.row(&row);
+    }
     let mut scene = diagram.scene;
     scene.size = (WIDTH, height);
     (scene.plot.w, scene.plot.h) = scene.size;
@@ -81,30 +114,29 @@ pub(crate) fn picture(incident: &Incident, faults: &[FaultWindow]) -> Option<Sce
     Some(scene)
 }
 
-/// Those of the incident's story come first.
+/// Those of the incident's story come first, and then restarts.
 fn faults_between<'a>(
     incident: &Incident,
-    faults: &'a [FaultWindow],
+    faults: &'a [Fault],
     (first, last): (i64, i64),
-) -> Vec<&'a FaultWindow> {
-    let overlaps = |fault: &&FaultWindow| {
-        let has_begun = fault.effective.is_some() && fault.asked.is_some_and(|it| it <= last);
-        has_begun && fault.healed.is_none_or(|time| time >= first)
+) -> Vec<&'a Fault> {
+    let overlaps = |fault: &&Fault| {
+        let has_begun = fault.took_effect() && fault.injected().is_some_and(|time| time <= last);
+        has_begun && fault.until(last) >= first
     };
     let mut overlapping = Vec::from_iter(faults.iter().filter(overlaps));
-    overlapping.sort_by_key(|fault| !incident.faults.contains(&fault.id));
+    overlapping.sort_by_key(|fault| (!incident.faults.contains(&fault.id), !fault.is_restart()));
     overlapping.truncate(FAULTS_MAX);
     overlapping
 }
 
-fn targets(fault: &FaultWindow) -> Vec<String> {
-    let all = fault.targets.as_array().into_iter().flatten();
-    let ids = all.filter_map(serde_json::Value::as_i64).take(REQUESTS_MAX);
+fn targets(fault: &Fault) -> Vec<String> {
+    let ids = fault.brokers().into_iter().take(REQUESTS_MAX);
     ids.map(|id| format!("broker {id}")).collect()
 }
 
-/// The clients stand close together on the left, so that the labels have the rest of the width.
-fn lifelines(requests: &[Request], faults: &[&FaultWindow]) -> Vec<(String, f64)> {
+/// The clients stand on the left.
+fn lifelines(requests: &[Request], faults: &[&Fault]) -> Vec<(String, f64)> {
     let mut clients = Vec::from_iter(requests.iter().map(Request::sender));
     let mut brokers = Vec::from_iter(requests.iter().map(Request::receiver));
     brokers.extend(faults.iter().flat_map(|fault| targets(fault)));
@@ -112,23 +144,40 @@ fn lifelines(requests: &[Request], faults: &[&FaultWindow]) -> Vec<(String, f64)
         names.sort();
         names.dedup();
     }
-    let spread = |names: Vec<String>, left: f64, widest_gap: f64, room: f64| {
-        let gap = (room / names.len().max(1) as f64).min(widest_gap);
-        let positions = (0..).map(move |number| left + f64::from(number) * gap);
-        names.into_iter().zip(positions)
-    };
-    let clients = spread(clients, FIRST_LIFELINE, 92.0, 400.0);
-    let brokers = spread(brokers, 580.0, 130.0, 390.0);
-    clients.chain(brokers).collect()
+    let gap = (RIGHT - LABELS) / (clients.len() + brokers.len()) as f64;
+    let positions = (0..).map(|number| LABELS + (f64::from(number) + 0.4) * gap);
+    clients.into_iter().chain(brokers).zip(positions).collect()
+}
+
+/// Names that are wider than the gap between two lifelines take turns in this many rows.
+fn name_rows(lifelines: &[(String, f64)]) -> usize {
+    let widths = lifelines.iter().map(|(name, _)| TEXT.bold().width(name));
+    let widest = widths.fold(0.0, f64::max) + 8.0;
+    (widest * lifelines.len() as f64 / (RIGHT - LABELS)).ceil() as usize
+}
+
+impl Event<'_> {
+    fn label(&self) -> (String, TextStyle) {
+        let plain = TEXT.inked(Ink::Text);
+        match self {
+            Self::Request(request) if request.responded.is_some() => (request.question(), plain),
+            Self::Request(request) => (
+                request.question() + ", without a response",
+                TEXT.inked(Ink::Alarm),
+            ),
+            Self::Response(request) if request.has_failed() => {
+                (request.answer(), TEXT.inked(Ink::Alarm))
+            }
+            Self::Response(request) => (request.answer(), TEXT),
+            Self::FaultBegan(fault) => (format!("{} begins", fault.label()), plain.bold()),
+            Self::FaultEnded(fault) => (format!("{} ends", fault.label()), plain.bold()),
+        }
+    }
 }
 
 impl Diagram<'_> {
-    fn y(row: usize) -> f64 {
-        TOP + (row + 1) as f64 * ROW
-    }
-
     fn bottom(&self) -> f64 {
-        Self::y(self.events.len()) - ROW / 2.0
+        self.rows.last().map_or(0.0, |row| row.y + GAP)
     }
 
     fn x(&self, party: &str) -> f64 {
@@ -137,26 +186,27 @@ impl Diagram<'_> {
     }
 
     fn parties(&mut self) {
-        let style = TEXT.inked(Ink::Text).bold().anchored(Anchor::Middle);
-        let bottom = self.bottom();
-        for (name, x) in &self.lifelines {
-            let name = font::fit(name, TEXT.size, true, 90.0);
-            self.scene.words((*x, TOP - 10.0), name, style);
-            let lifeline = [(*x, TOP - 4.0), (*x, bottom)];
-            self.scene.fixed(line(&lifeline, Ink::Axis, 1.0));
+        let style = TEXT.inked(Ink::Text).bold();
+        let (rows, bottom) = (name_rows(&self.lifelines), self.bottom());
+        for (at, (name, x)) in self.lifelines.iter().enumerate() {
+            let y = (at % rows + 1) as f64 * LINE;
+            self.scene
+                .fixed(line(&[(*x, y + 4.0), (*x, bottom)], Ink::Axis, 1.0));
+            let width = style.width(name);
+            let left = (x - width / 2.0).min(WIDTH - width).max(0.0);
+            self.scene.words((left, y), name, style.haloed());
         }
     }
 
     /// Shades the lifelines of a fault's targets for as long as it lasts.
-    fn band(&mut self, fault: &FaultWindow) {
-        let is_own = |event: &Event| match event {
-            Event::FaultBegan(other) | Event::FaultEnded(other) => std::ptr::eq(*other, fault),
+    fn band(&mut self, fault: &Fault) {
+        let is_own = |row: &&Row| match row.event {
+            Event::FaultBegan(other) | Event::FaultEnded(other) => std::ptr::eq(other, fault),
             Event::Request(_) | Event::Response(_) => false,
         };
-        let rows = self.events.iter().enumerate();
-        let mut own = rows.filter(|(_, (_, event))| is_own(event));
-        let top = own.next().map_or(TOP, |(row, _)| Self::y(row));
-        let bottom = own.next().map_or(self.bottom(), |(row, _)| Self::y(row));
+        let mut own = self.rows.iter().filter(is_own).map(|row| row.y);
+        let top = own.next().unwrap_or(LINE);
+        let bottom = own.next().unwrap_or(self.bottom());
         for target in targets(fault) {
             let frame = Frame {
                 x: self.x(&target) - BAND / 2.0,
@@ -164,56 +214,37 @@ impl Diagram<'_> {
                 w: BAND,
                 h: bottom - top,
             };
-            let fill = Fill::plain(Ink::Muted, 0.25);
-            self.scene.fixed(Shape::Rect(frame, fill));
+            self.scene
+                .fixed(Shape::Rect(frame, Fill::plain(Ink::Muted, 0.12)));
         }
     }
 
-    fn rows(&mut self) {
-        for (row, (time, event)) in std::mem::take(&mut self.events).into_iter().enumerate() {
-            let y = Self::y(row);
-            let style = TEXT.anchored(Anchor::End);
-            self.scene.words((MARGIN, y), moment(time), style);
-            match event {
-                Event::Request(request) => self.request(request, y),
-                Event::Response(request) => self.response(request, y),
-                Event::FaultBegan(fault) => self.fault(fault, "begins", y),
-                Event::FaultEnded(fault) => self.fault(fault, "ends", y),
+    fn row(&mut self, row: &Row) {
+        let (_, style) = row.event.label();
+        self.scene.words(
+            (MARGIN, row.y),
+            moment(row.time),
+            TEXT.anchored(Anchor::End),
+        );
+        let ends = |request: &Request| (self.x(&request.sender()), self.x(&request.receiver()));
+        match row.event {
+            Event::Request(request) => self.arrow(ends(request), row.y, style.ink, Dash::Solid),
+            Event::Response(request) => {
+                let (client, broker) = ends(request);
+                self.arrow((broker, client), row.y, style.ink, Dash::Short);
             }
-            self.events.push((time, event));
+            Event::FaultBegan(_) | Event::FaultEnded(_) => self.scene.fixed(Shape::Path {
+                parts: vec![vec![(LABELS, row.y), (RIGHT, row.y)]],
+                ink: Ink::Muted,
+                width: 1.0,
+                dash: Dash::Dots,
+            }),
         }
-    }
-
-    fn request(&mut self, request: &Request, y: f64) {
-        let (client, broker) = (self.x(&request.sender()), self.x(&request.receiver()));
-        let (label, ink) = match request.responded {
-            Some(_) => (request.question(), Ink::Text),
-            None => (request.question() + ", without a response", Ink::Alarm),
-        };
-        self.arrow((client, broker), y, ink, Dash::Solid);
-        self.label(client, y, &label, TEXT.inked(ink));
-    }
-
-    fn response(&mut self, request: &Request, y: f64) {
-        let (client, broker) = (self.x(&request.sender()), self.x(&request.receiver()));
-        let ink = if request.has_failed() {
-            Ink::Alarm
-        } else {
-            Ink::Muted
-        };
-        self.arrow((broker, client), y, ink, Dash::Short);
-        self.label(client, y, &request.answer(), TEXT.inked(ink));
-    }
-
-    fn fault(&mut self, fault: &FaultWindow, verb: &str, y: f64) {
-        self.scene.fixed(Shape::Path {
-            parts: vec![vec![(MARGIN + 8.0, y), (RIGHT, y)]],
-            ink: Ink::Muted,
-            width: 1.0,
-            dash: Dash::Dots,
-        });
-        let label = format!("{} {verb}", fault_label(&fault.id, &fault.fault));
-        self.label(FIRST_LIFELINE, y, &label, TEXT.inked(Ink::Text).bold());
+        for (above, text) in row.lines.iter().rev().enumerate() {
+            let text = font::fit(text, style.size, style.bold, RIGHT - LABELS);
+            let baseline = row.y - 7.0 - above as f64 * LINE;
+            self.scene.words((LABELS, baseline), text, style.haloed());
+        }
     }
 
     fn arrow(&mut self, (from, to): (f64, f64), y: f64, ink: Ink, dash: Dash) {
@@ -228,11 +259,5 @@ impl Diagram<'_> {
             parts: vec![vec![(to, y), (base, y - 3.5), (base, y + 3.5)]],
             fill: Fill::plain(ink, 1.0),
         });
-    }
-
-    fn label(&mut self, lifeline: f64, y: f64, text: &str, style: TextStyle) {
-        let x = lifeline + 10.0;
-        let text = font::fit(text, style.size, style.bold, RIGHT - x);
-        self.scene.words((x, y - 6.0), text, style.haloed());
     }
 }

@@ -5,7 +5,7 @@ use checker_base::text::{clip, moment};
 use checker_draw::{Anchor, Ink, Mark, Scene, Shape, TextStyle};
 use checker_verdict::{Evidence, Story};
 
-use super::{Chart, Head, Key, Sample, Timeline};
+use super::{Chart, Head, Key, Sample, TimeAxis};
 
 const ROW: f64 = 18.0;
 const ROWS: [(&str, &[&str]); 4] = [
@@ -16,7 +16,7 @@ const ROWS: [(&str, &[&str]); 4] = [
 ];
 
 /// Draws the strip.
-pub fn strip(time: Timeline<'_>, story: &Story) -> Scene {
+pub fn strip(time: TimeAxis<'_>, story: &Story) -> Scene {
     let present = Sample::Mark(Ink::Read, Mark::Dot);
     let absent = Sample::Mark(Ink::Alarm, Mark::Cross);
     let claim = Sample::Mark(Ink::Read, Mark::Triangle);

@@ -4,7 +4,7 @@ use checker_base::text::{count, plural};
 use checker_draw::{Anchor, Dash, Fill, Ink, Mark, Point, Shape, TextStyle, font};
 
 use super::scale::Scale;
-use super::{Chart, Head, Key, Picture, Readout, Sample, Timeline};
+use super::{Chart, Head, Key, Picture, Readout, Sample, TimeAxis};
 use crate::data::Bins;
 use crate::data::names::Names;
 use crate::data::unseen::Unseen;
@@ -20,7 +20,7 @@ struct Layer {
 }
 
 /// Draws the stack.
-pub fn unseen(time: Timeline<'_>, bins: &Bins, names: &Names<'_>, unseen: &Unseen) -> Picture {
+pub fn unseen(time: TimeAxis<'_>, bins: &Bins, names: &Names<'_>, unseen: &Unseen) -> Picture {
     let layers = layers(bins, names, unseen);
     let total: Vec<u64> = (0..bins.count)
         .map(|bin| layers.iter().map(|layer| layer.values[bin]).sum())

@@ -4,14 +4,14 @@
 use checker_base::text::{count, plural};
 
 use super::lines::{About, Series, lines, worst_first};
-use super::{Picture, Timeline};
+use super::{Picture, TimeAxis};
 use crate::data::Bins;
 use crate::data::names::Names;
 use crate::data::watermark::WatermarkLag;
 
 /// The lag of `list-offsets` responses behind acknowledgements.
 pub fn by_partition(
-    time: Timeline<'_>,
+    time: TimeAxis<'_>,
     bins: &Bins,
     names: &Names<'_>,
     lag: &WatermarkLag,
@@ -32,7 +32,7 @@ pub fn by_partition(
         0 => "High watermark lag: no ListOffsets response was recorded.".to_owned(),
         answers => format!(
             "High watermark lag over time, by partition: of {} ListOffsets responses, {} excluded \
-             an acknowledged message; at worst {} messages were excluded.",
+             an acknowledged message; the worst excluded {}.",
             count(answers),
             count(lag.behind),
             plural(lag.worst, "message", "messages")
@@ -60,7 +60,7 @@ pub fn by_partition(
 }
 
 /// Watermark lag of followers, by the brokers' metrics.
-pub fn by_follower(time: Timeline<'_>, bins: &Bins, series: Vec<Series>) -> Picture {
+pub fn by_follower(time: TimeAxis<'_>, bins: &Bins, series: Vec<Series>) -> Picture {
     let series = worst_first(series);
     let worst = series
         .iter()

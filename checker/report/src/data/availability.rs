@@ -69,7 +69,7 @@ pub enum Recovery {
     AtOnce,
     /// The last gap ended after this many ns.
     After(i64),
-    /// Some gap was never ended by an acknowledgement.
+    /// Some partition acknowledged nothing after a gap.
     Never,
 }
 
@@ -246,14 +246,17 @@ impl Availability {
 
     /// The impact of a fault in `[from, until]`.
     pub fn cost(&self, from: i64, until: i64) -> Cost {
-        let gaps = self.keys.iter().flatten();
         let mut recovery = Recovery::AtOnce;
-        for gap in gaps.filter(|gap| gap.until > from && gap.from < until) {
-            let after = match gap.ended {
-                true => Recovery::After(gap.until - from),
-                false => Recovery::Never,
-            };
-            recovery = recovery.max(after);
+        for (gaps, acknowledged) in self.keys.iter().zip(&self.acknowledged_by_key) {
+            for gap in gaps
+                .iter()
+                .filter(|gap| gap.until > from && gap.from < until)
+            {
+                // Producers may have given up, and come back later.
+                let next = acknowledged.get(acknowledged.partition_point(|time| *time < gap.until));
+                recovery =
+                    recovery.max(next.map_or(Recovery::Never, |time| Recovery::After(time - from)));
+            }
         }
         Cost {
             ops: within(&self.invoked, from, until),

@@ -8,7 +8,7 @@ pub mod availability;
 pub mod errors;
 pub mod faults;
 pub mod latency;
-pub mod leaders;
+
 pub mod lookup;
 pub mod names;
 pub mod order;

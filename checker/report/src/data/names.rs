@@ -37,21 +37,31 @@ impl<'a> Names<'a> {
     }
 }
 
-/// Names by key (dense): `partition 3` if all keys belong to one topic, else the full name.
+/// Names by key (dense). What all topics begin with is left out: `t-3` becomes `partition 3`, and
+/// `t-output-3` beside it `output-3`.
 fn short(keys: &Keys) -> Vec<String> {
-    let partition = |key: KeyId| {
+    let topic_of = |key: KeyId| {
         let (topic, partition) = keys.name(key).rsplit_once('-')?;
-        let number: u32 = partition.parse().ok()?;
-        Some((topic, number))
+        partition.parse::<u32>().is_ok().then_some(topic)
     };
-    let all: Option<Vec<(&str, u32)>> = keys.iter().map(partition).collect();
-    match all {
-        Some(all) if all.windows(2).all(|pair| pair[0].0 == pair[1].0) => all
-            .into_iter()
-            .map(|(_, number)| format!("partition {number}"))
-            .collect(),
-        _ => keys.iter().map(|key| clip(keys.name(key), 100)).collect(),
-    }
+    let topics: Option<Vec<&str>> = keys.iter().map(topic_of).collect();
+    let shortest = topics.iter().flatten().min_by_key(|topic| topic.len());
+    let mut prefixes = shortest.into_iter().flat_map(|topic| {
+        let ends = topic.rmatch_indices(['-', '.']).map(|(end, _)| end);
+        std::iter::once(*topic).chain(ends.map(|end| &topic[..end]))
+    });
+    let rest = |prefix: &str, key: KeyId| {
+        keys.name(key)
+            .strip_prefix(prefix)?
+            .strip_prefix(['-', '.'])
+    };
+    let common = prefixes.find(|prefix| keys.iter().all(|key| rest(prefix, key).is_some()));
+    let name = |key| match common.and_then(|prefix| rest(prefix, key)) {
+        Some(number) if number.parse::<u32>().is_ok() => format!("partition {number}"),
+        Some(rest) => clip(rest, 100),
+        None => clip(keys.name(key), 100),
+    };
+    keys.iter().map(name).collect()
 }
 
 /// The topic, where all keys are partitions of one.

@@ -3,6 +3,8 @@
 //! This table explains a lost, replaced or duplicated message at a glance: offsets are columns,
 //! observers are rows, and an empty or differing cell stands out.
 
+use checker_analysis::facts::acknowledged;
+use checker_history::Record;
 use std::collections::BTreeMap;
 
 use checker_analysis::expected::expected_messages;
@@ -13,8 +15,8 @@ use super::ended;
 
 /// Offsets shown on each side of the one in question.
 const AROUND: i64 = 5;
-/// Rows of one table.
-const ROWS: usize = 14;
+/// The most consumers in one table.
+const READERS: usize = 10;
 /// The maximum number of offsets examined in one pass.
 pub const PLACES: usize = 256;
 
@@ -34,7 +36,7 @@ pub enum Cell {
     Silent,
     /// It saw nothing there, but saw records on both sides.
     Absent,
-    /// The message that belongs there ([`expected_messages`]).
+    /// The message that belongs there ([`expected_messages`]). A replica also has its leader epoch.
     Message(String),
     /// Another message, or several.
     Other(String),
@@ -65,13 +67,15 @@ pub struct Order {
 enum Who {
     Acknowledged,
     Reader(i64, String),
-    Replica(i64, i64),
+    Replica(i64),
 }
 
 /// One observer's values by offset, and the offset range that it covered.
 #[derive(Default)]
 struct Seen {
     values: BTreeMap<i64, Vec<Value>>,
+    /// The leader epochs of a replica's records.
+    epochs: BTreeMap<i64, i64>,
     low: Option<i64>,
     high: Option<i64>,
 }
@@ -109,12 +113,20 @@ pub fn orders(history: &History, places: &[KeyOffset], end: i64) -> BTreeMap<Key
     }
     clients(history, &mut by_key, end);
     for audit in &history.audits {
-        let time = ended(history.op(audit.op), end);
         for (place, rows) in by_key.get_mut(&audit.key).into_iter().flatten() {
-            let seen = rows.entry(Who::Replica(time, audit.broker)).or_default();
+            let mut seen = Seen::default();
             for record in &audit.records {
                 seen.add(record.offset, record.value, place);
+                if around(*place).contains(&record.offset) && record.epoch >= 0 {
+                    seen.epochs.insert(record.offset, record.epoch);
+                }
             }
+            // A log that was read to its end lacks all that would follow.
+            if !audit.is_incomplete() {
+                seen.look(audit.log_start.unwrap_or(0) - 1);
+                seen.look(i64::MAX);
+            }
+            rows.insert(Who::Replica(audit.broker), seen);
         }
     }
     let shown = by_key.values().flatten();
@@ -151,7 +163,9 @@ fn clients(history: &History, by_key: &mut BTreeMap<KeyId, Vec<(KeyOffset, Rows)
                     Some(seen) => seen,
                     None => rows.entry(who.clone()).or_default(),
                 };
-                for record in records {
+                let is_claim =
+                    |record: &&Record| run.kind == RunKind::Poll || acknowledged(op, **record);
+                for record in records.iter().filter(is_claim) {
                     match record.offset() {
                         Some(offset) if near(offset) => seen.add(offset, record.value, place),
                         Some(offset) => seen.look(offset),
@@ -188,41 +202,88 @@ fn order(
     expected: &BTreeMap<(KeyId, i64), Value>,
 ) -> Order {
     let offsets: Vec<i64> = around(place).collect();
-    let expected = |offset: i64| expected.get(&(place.key, offset)).copied();
-    let of_interest = |(who, seen): &(Who, Seen)| {
-        *who == Who::Acknowledged || seen.low <= Some(place.offset) && !seen.values.is_empty()
+    let column =
+        |offset: &i64| Column::of(&rows, *offset, expected.get(&(place.key, *offset)).copied());
+    let columns: Vec<Column> = offsets.iter().map(column).collect();
+    let mut readers = 0;
+    let of_interest = |(who, seen): &(&Who, &Seen)| match who {
+        Who::Reader(..) if seen.low > Some(place.offset) || seen.values.is_empty() => false,
+        Who::Reader(..) => {
+            readers += 1;
+            readers <= READERS
+        }
+        Who::Acknowledged | Who::Replica(_) => true,
     };
-    let rows = rows.into_iter().filter(of_interest).take(ROWS);
+    let row = |(who, seen): (&Who, &Seen)| OrderRow {
+        who: match who {
+            Who::Acknowledged => "acknowledged".to_owned(),
+            Who::Reader(_, name) => name.clone(),
+            Who::Replica(broker) => format!("replica on broker {broker}"),
+        },
+        cells: columns
+            .iter()
+            .map(|column| column.cell(history, who, seen))
+            .collect(),
+    };
     Order {
         focus: place.offset,
-        rows: rows
-            .map(|(who, seen)| OrderRow {
-                who: match who {
-                    Who::Acknowledged => "acknowledged".to_owned(),
-                    Who::Reader(_, name) => name,
-                    Who::Replica(_, broker) => format!("replica on broker {broker}"),
-                },
-                cells: offsets
-                    .iter()
-                    .map(|&offset| cell(history, &seen, offset, expected(offset)))
-                    .collect(),
-            })
-            .collect(),
+        rows: rows.iter().filter(of_interest).map(row).collect(),
         offsets,
     }
 }
 
-fn cell(history: &History, seen: &Seen, offset: i64, expected: Option<Value>) -> Cell {
-    let word = |value: &Value| clip(&in_words(&history.values().json(*value)), 14);
-    match seen.values.get(&offset).map(Vec::as_slice) {
-        Some([one]) if Some(*one) == expected => Cell::Message(word(one)),
-        Some(several) => {
-            let words: Vec<String> = several.iter().map(word).collect();
-            Cell::Other(words.join(" / "))
+/// What belongs at one offset.
+struct Column {
+    offset: i64,
+    value: Option<Value>,
+    /// The latest leader epoch in which a replica has stored that value.
+    epoch: Option<i64>,
+    /// Whether a client has seen a message there. Nobody misses a marker or an aborted record.
+    is_owed: bool,
+}
+
+impl Column {
+    fn of(rows: &Rows, offset: i64, value: Option<Value>) -> Self {
+        let holds_it = |seen: &Seen| {
+            seen.values
+                .get(&offset)
+                .zip(value)
+                .is_some_and(|(all, value)| all.contains(&value))
+        };
+        let holders = rows.iter().filter(|(_, seen)| holds_it(seen));
+        let epochs = holders
+            .clone()
+            .filter_map(|(_, seen)| seen.epochs.get(&offset));
+        let is_owed = holders
+            .clone()
+            .any(|(who, _)| !matches!(who, Who::Replica(_)));
+        Self {
+            offset,
+            value,
+            epoch: epochs.max().copied(),
+            is_owed,
         }
-        None if expected.is_some() && seen.low < Some(offset) && seen.high > Some(offset) => {
-            Cell::Absent
+    }
+
+    fn cell(&self, history: &History, who: &Who, seen: &Seen) -> Cell {
+        let Some(values) = seen.values.get(&self.offset) else {
+            let has_passed = seen.low < Some(self.offset) && seen.high > Some(self.offset);
+            let lacks_it = self.is_owed && has_passed && *who != Who::Acknowledged;
+            return if lacks_it { Cell::Absent } else { Cell::Silent };
+        };
+        let word = |value: &Value| match value.is_null() {
+            true => "no message".to_owned(),
+            false => clip(&in_words(&history.values().json(*value)), 14),
+        };
+        let epoch = seen.epochs.get(&self.offset).copied();
+        let mut text = values.iter().map(word).collect::<Vec<_>>().join(" / ");
+        text.extend(epoch.map(|epoch| format!(" · e{epoch}")));
+        let agrees =
+            values[..] == *self.value.as_slice() && (epoch.is_none() || epoch == self.epoch);
+        if agrees {
+            Cell::Message(text)
+        } else {
+            Cell::Other(text)
         }
-        None => Cell::Silent,
     }
 }

@@ -6,6 +6,7 @@
 //! highest seen before, or below that of the next response) are excluded, as in the definition of
 //! `stale-watermark`.
 
+use checker_analysis::timeline::Timeline;
 use checker_history::{Function, History, Sample};
 
 use super::{Bins, sent};
@@ -29,24 +30,26 @@ pub struct WatermarkLag {
 const ABSURD: i64 = 1 << 40;
 
 /// Compares each response with what had been acknowledged before its request.
-pub fn lag(history: &History, bins: &Bins) -> WatermarkLag {
+pub fn lag(history: &History, timeline: &Timeline, bins: &Bins) -> WatermarkLag {
     let acknowledged = acknowledged_ends(history, bins);
     let mut lag = WatermarkLag {
         keys: vec![vec![None; bins.count]; history.keys().len()],
         ..WatermarkLag::default()
     };
-    let deposed = deposed(history);
-    for (sample, deposed) in history.samples.iter().zip(deposed) {
+    let by_key = timeline.watermarks.iter().map(|(_, responses)| responses);
+    for (responses, position) in
+        by_key.flat_map(|all| (0..all.answers.len()).map(move |at| (all, at)))
+    {
         let Sample {
             op,
             key,
             high_watermark,
             ..
-        } = sample;
+        } = &responses.answers[position].sample;
         let Some(watermark) = high_watermark else {
             continue;
         };
-        if deposed {
+        if responses.may_be_of_deposed_leader(position) {
             lag.deposed += 1;
             continue;
         }
@@ -62,29 +65,6 @@ pub fn lag(history: &History, bins: &Bins) -> WatermarkLag {
         *slot = Some(slot.map_or(behind, |worst| worst.max(behind)));
     }
     lag
-}
-
-/// By sample: whether it is a deposed leader's response.
-fn deposed(history: &History) -> Vec<bool> {
-    let mut deposed = vec![false; history.samples.len()];
-    // By key: the highest epoch so far, and the last response.
-    let mut known: Vec<(i64, Option<usize>)> = vec![(i64::MIN, None); history.keys().len()];
-    for (at, sample) in history.samples.iter().enumerate() {
-        let Some(epoch) = sample.epoch else {
-            continue;
-        };
-        let (highest, last) = &mut known[sample.key.at()];
-        if epoch < *highest {
-            deposed[at] = true;
-        } else if epoch > *highest
-            && let Some(last) = *last
-        {
-            deposed[last] = true;
-        }
-        *highest = epoch.max(*highest);
-        *last = Some(at);
-    }
-    deposed
 }
 
 /// By key: (position in the history, one past the highest offset acknowledged up to it).

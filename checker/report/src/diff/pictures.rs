@@ -5,11 +5,11 @@ use checker_base::text::count;
 
 use crate::chart::lanes::{self, Sighting};
 use crate::chart::lines::{About, lines};
-use crate::chart::{Picture, Timeline};
-use crate::data::faults::Fault;
+use crate::chart::{Picture, TimeAxis};
 use crate::data::{self, Bins};
 use crate::digest::main_phase;
 use crate::facts::Facts;
+use checker_history::Moment;
 
 /// The labels of the two runs.
 pub const NAMES: [&str; 2] = ["A", "B"];
@@ -83,10 +83,11 @@ pub fn pictures(both: &[Facts<'_>; 2]) -> (i64, Vec<Picture>) {
         count: (end / width + 1) as usize,
         end: end.max(1),
     };
-    let time = Timeline {
+    let time = TimeAxis {
         end,
         faults: &[],
         phases: &[],
+        suspects: &[],
     };
     for (id, name, unit, measure) in LINES {
         let series = [0, 1].map(|at| {
@@ -117,13 +118,20 @@ pub fn pictures(both: &[Facts<'_>; 2]) -> (i64, Vec<Picture>) {
 
 /// The lanes chart of one run, shifted earlier by `zero`.
 fn run(facts: &Facts<'_>, zero: i64, end: i64, titled: (&'static str, &str)) -> Picture {
-    let moved = |time: Option<i64>| time.map(|time| time.saturating_sub(zero));
-    let faults = facts.timeline().faults.iter().map(|fault| Fault {
-        asked: moved(fault.asked),
-        effective: moved(fault.effective),
-        healed: moved(fault.healed),
-        verified: moved(fault.verified),
-        ..fault.clone()
+    let moved = |at: Moment| Moment {
+        time: at.time.saturating_sub(zero).max(0),
+        ..at
+    };
+    let faults = facts.time_axis().faults.iter().cloned().map(|mut fault| {
+        for at in [
+            &mut fault.asked,
+            &mut fault.effective,
+            &mut fault.healed,
+            &mut fault.verified,
+        ] {
+            *at = at.map(moved);
+        }
+        fault
     });
     let phases = facts.phases.iter().filter(|(from, _)| *from >= zero);
     let mut phases: Vec<_> = phases
@@ -134,10 +142,11 @@ fn run(facts: &Facts<'_>, zero: i64, end: i64, titled: (&'static str, &str)) -> 
         time: sighting.time - zero,
         anomaly: sighting.anomaly.clone(),
     });
-    let time = Timeline {
+    let time = TimeAxis {
         end,
         faults: &faults.collect::<Vec<_>>(),
         phases: &phases,
+        suspects: facts.time_axis().suspects,
     };
     let mut picture = lanes::titled(titled, time, &sightings.collect::<Vec<_>>());
     let (effective, all) = (facts.effective_faults(), facts.faults.len());

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use checker_analysis::timeline::fault_name;
 use checker_base::text::{clip, count, duration, in_words, millis, moment};
 use checker_history::{History, Op};
-use checker_verdict::fault_name;
 use serde::Serialize;
 
 use crate::data::faults::DRAWN;
@@ -142,7 +142,7 @@ pub fn figures(both: &[Facts<'_>; 2], digests: [&Digest; 2]) -> Vec<Row> {
         ),
         numbers(
             "leader changes",
-            both.map(|run| Some(run.leader_changes())),
+            both.map(|run| Some(run.leader_changes().sum())),
             count,
         ),
     ]

@@ -5,8 +5,9 @@ use checker_history::History;
 use serde::{Deserialize, Serialize};
 
 use crate::data::availability::{Availability, GAP_FLOOR, Recovery, availability};
-use crate::data::faults::faults;
+use crate::data::faults::{OnAxis, ns};
 use crate::data::{Bins, end_of};
+use checker_analysis::timeline::Timeline;
 
 /// What was measured in a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,11 +29,11 @@ pub struct Figures {
 pub struct FaultCost {
     /// `partition`, `kill`, ...
     pub kind: String,
-    /// From its effect until its healing was verified, in ms.
+    /// From its effect until it ceased to act, in ms.
     pub lasted_ms: u64,
     /// The unavailable part of that time, averaged over partitions, in ms.
     pub unavailable_ms: u64,
-    /// From its effect until the last gap ended, in ms; `None` if producers gave up first.
+    /// From its effect until the last gap ended, in ms; `None` if a partition stayed unavailable.
     pub recovery_ms: Option<u64>,
 }
 
@@ -56,8 +57,9 @@ impl Figures {
         let gaps = availability(history, &Bins::of(end, 2), GAP_FLOOR);
         let (from, until) = main_phase(history);
         let in_main = gaps.acknowledged_within(from, until);
-        let costs = faults(Some(history), None).into_iter().filter_map(|fault| {
-            let (from, until) = (fault.effective?, fault.over(end));
+        let faults = Timeline::of(history).faults;
+        let costs = faults.iter().filter_map(|fault| {
+            let (from, until) = (ns(fault.effective)?, fault.ceased(end));
             Some(FaultCost {
                 kind: clip(&fault.kind, 60),
                 lasted_ms: millis(until - from),

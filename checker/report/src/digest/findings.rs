@@ -11,9 +11,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
 use crate::data::end_of;
-use crate::data::faults::faults;
+use crate::data::faults::{OnAxis, faults, ns};
 use crate::data::lookup::Lookup;
 use crate::{glossary, witness};
+use checker_analysis::timeline::{Fault, Timeline};
 
 /// Lines of evidence in a story.
 const EVIDENCE: usize = 14;
@@ -51,41 +52,54 @@ pub(super) fn of(verdict: &Verdict, history: Option<&History>) -> Vec<Finding> {
     // CI must not show a liveness finding as a failure if the verdict excuses it.
     let accuses = matches!(verdict.verdict, Conclusion::Invalid | Conclusion::Stalled);
     let is_liveness = |name: &str| Kind::named(name).is_some_and(|kind| kind.is(Tag::Liveness));
+    let faults = match verdict.anomalies.is_empty() {
+        true => Vec::new(),
+        false => faults(&Timeline::of(history), Some(verdict)),
+    };
     let types = verdict.anomalies.iter();
     let types = types.filter(|(name, _)| accuses || !is_liveness(name));
     let mut found: Vec<Finding> = types
-        .map(|(name, details)| finding(verdict, history, name, details))
+        .map(|(name, details)| finding(verdict, history, &faults, name, details))
         .collect();
     found.sort_by_key(|finding| glossary::severity(&finding.name));
     found
 }
 
-fn finding(verdict: &Verdict, history: &History, name: &str, details: &Json) -> Finding {
+fn finding(
+    verdict: &Verdict,
+    history: &History,
+    faults: &[Fault],
+    name: &str,
+    details: &Json,
+) -> Finding {
     let first = witness::list(details).first().copied();
     let mut named = first.map(witness::points_at).unwrap_or_default();
     named.sort_unstable();
     named.dedup();
     let end = end_of(history);
     let lookup = Lookup::new(history, &named, end);
-    let mut at_work = faults(Some(history), Some(verdict));
+    let mut at_work = faults
+        .iter()
+        .filter(|fault| fault.took_effect())
+        .collect::<Vec<_>>();
     at_work.retain(|fault| {
         let overlaps = |index: &i64| {
             let (invoked, ended) = (lookup.op(*index)?.invoked.time, lookup.time(*index)?);
             // A fault acts before its effect is measured.
-            let from = fault.effective.and(fault.asked).or(fault.effective)?;
-            Some(from <= ended && invoked <= fault.over(end))
+            let from = fault.injected()?;
+            Some(from <= ended && invoked <= fault.ceased(end))
         };
         named.iter().any(|index| overlaps(index) == Some(true))
     });
     let clause = verdict.clauses.get(name);
     let mut story = Vec::from_iter(clause.map(|clause| format!("Violated: {clause}")));
     story.extend(at_work.iter().take(4).map(|fault| {
-        let (from, until) = (fault.from().unwrap_or(0), fault.until(end));
+        let (from, until) = (fault.start().unwrap_or(0), fault.until(end));
         let label = fault.label();
-        let on = if fault.targets.is_empty() { "" } else { " on " };
-        let whom = &fault.targets;
+        let whom = fault.targets_in_words();
+        let on = if whom.is_empty() { "" } else { " on " };
         // Use the report's times, and add the injection time, from which the fault may act.
-        let injected = fault.asked.filter(|&asked| moment(asked) != moment(from));
+        let injected = ns(fault.asked).filter(|&asked| moment(asked) != moment(from));
         let injected = injected.map(|asked| format!(" (injected at {})", moment(asked)));
         format!(
             "During {label}{on}{whom}, {} to {}{}",

@@ -5,6 +5,8 @@ mod entries;
 mod exceptions;
 mod excerpts;
 
+use checker_analysis::Kind;
+use checker_analysis::definition::Tag;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::path::Path;
@@ -49,6 +51,7 @@ enum Relevance {
     Failure,
     Alarm,
     AboutClient,
+    AboutLeadership,
     AboutPartition,
     /// It names only the topic of a coordinator, which many share.
     AboutInternalTopic,
@@ -101,6 +104,17 @@ pub fn add(verdict: &mut Verdict, dir: &Path) {
 
 fn start_of(dir: &Path) -> Option<i128> {
     broker_log::started(&crate::stored::json(&dir.join("run.json")).ok()??)
+}
+
+fn may_concern_cleaner(incident: &Incident) -> bool {
+    let mut kinds = incident.anomalies().filter_map(Kind::named);
+    kinds.any(|kind| {
+        kind.is(Tag::Loss)
+            || matches!(
+                kind,
+                Kind::ResurrectedKey | Kind::G1a | Kind::PollSkip | Kind::IntPollSkip
+            )
+    })
 }
 
 fn may_hold_secret(text: &str) -> bool {
@@ -214,6 +228,16 @@ impl<'a> Search<'a> {
             _ if truncates || is_alarm && entry.has_exception() => Relevance::Failure,
             (true, false) => Relevance::Alarm,
             (false, true) => Relevance::AboutClient,
+            (false, false) if ["eader", "ISR"].into_iter().any(contains) => {
+                Relevance::AboutLeadership
+            }
+            // A cleaner writes such lines about every partition, all the time.
+            (false, false)
+                if ["ompact", "lean"].into_iter().any(contains)
+                    && !may_concern_cleaner(incident) =>
+            {
+                return None;
+            }
             (false, false) => Relevance::AboutPartition,
         })
     }

@@ -78,7 +78,10 @@ impl Operations {
             parts[..whole].partition_point(begun).checked_sub(1)
         };
         let around = (0..whole).filter(|chunk| parts[*chunk].iter().any(is_named));
-        let faults = facts.faults.iter().filter_map(|fault| at(fault.effective?));
+        let faults = facts
+            .faults
+            .iter()
+            .filter_map(|fault| at(fault.effective?.time));
         let mut faults = spread(faults.collect());
         let mut wanted: Vec<usize> = spread((whole..parts.len()).collect()).collect();
         wanted.extend(spread(around.collect()));

@@ -1,14 +1,15 @@
 //! The "needs attention" section: one card per forbidden anomaly type, and the run's weaknesses.
 
+use crate::data::faults::OnAxis;
 use checker_analysis::Kind;
 use checker_base::text::{count, escape, plural};
 use serde_json::Value as Json;
 
 use super::Slugs;
 use super::order::{OrderView, Orders};
-use crate::data::faults::Fault;
 use crate::facts::Facts;
 use crate::{glossary, witness};
+use checker_analysis::timeline::Fault;
 
 /// One anomaly type.
 pub struct Card {
@@ -100,7 +101,7 @@ pub fn attention(facts: &Facts<'_>, orders: &Orders) -> Attention {
         .filter(|criterion| !criterion.met)
         .map(|criterion| criterion.says.clone())
         .collect();
-    let is_skipped = |fault: &&Fault| fault.skipped && fault.why_missed().is_none();
+    let is_skipped = |fault: &&Fault| !fault.has_acted();
     let skipped = facts.faults.iter().filter(is_skipped).count();
     if skipped > 0 {
         weak.push(format!(
@@ -111,8 +112,7 @@ pub fn attention(facts: &Facts<'_>, orders: &Orders) -> Attention {
     let missed = |fault: &&Fault| !fault.took_effect() && !fault.skipped;
     for fault in facts.faults.iter().filter(missed) {
         let why = fault
-            .trouble
-            .clone()
+            .trouble()
             .unwrap_or_else(|| "no effect was measured".to_owned());
         weak.push(format!(
             "The injected {} did not take effect: {why}.",
@@ -120,7 +120,10 @@ pub fn attention(facts: &Facts<'_>, orders: &Orders) -> Attention {
         ));
     }
     for fault in facts.faults.iter() {
-        if let Some(why) = fault.why_missed() {
+        if let Some(why) = fault
+            .trouble()
+            .filter(|_| fault.skipped && fault.has_acted())
+        {
             let label = fault.label();
             weak.push(format!("The injected {label} missed its target: {why}."));
         }
@@ -264,8 +267,8 @@ pub fn at(facts: &Facts<'_>, time: i64) -> String {
         .faults
         .iter()
         .filter(|fault| {
-            let from = fault.from().unwrap_or(i64::MAX);
-            (from..=fault.over(facts.end)).contains(&time)
+            let from = fault.start().unwrap_or(i64::MAX);
+            fault.has_acted() && (from..=fault.ceased(facts.end)).contains(&time)
         })
         .map(Fault::label)
         .collect();

@@ -75,7 +75,7 @@ fn moments(facts: &Facts<'_>) -> Vec<i64> {
         let faults = facts.faults.iter();
         moments = faults
             .flat_map(|fault| [fault.effective, fault.healed])
-            .flatten()
+            .filter_map(crate::data::faults::ns)
             .collect();
     }
     moments

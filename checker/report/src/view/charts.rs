@@ -1,5 +1,6 @@
 //! Pictures with their captions, the tables beside them, and the numbers that the script reads.
 
+use crate::data::faults::OnAxis;
 use std::fmt::Write as _;
 
 use checker_base::text::{axis_number, clip, moment, visible};
@@ -8,7 +9,7 @@ use serde_json::json;
 
 use crate::chart::{LEFT, Picture, RIGHT, Readout, WIDTH};
 use crate::data::faults::DRAWN;
-use crate::data::faults::Fault;
+use checker_analysis::timeline::Fault;
 
 /// One picture on the page.
 pub struct ChartView {
@@ -87,11 +88,12 @@ fn data(end: i64, faults: &[Fault], pictures: &[Picture]) -> String {
     let faults: Vec<_> = faults
         .iter()
         .take(DRAWN)
+        .filter(|fault| !fault.skipped)
         .map(|fault| {
             json!({
-                "n": fault.number,
+                "n": fault.position,
                 "label": visible(&clip(&fault.label(), 80)),
-                "from": fault.from(),
+                "from": fault.start(),
                 "until": fault.until(end),
             })
         })

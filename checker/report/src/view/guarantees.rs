@@ -41,6 +41,14 @@ pub struct Guarantees {
     pub allowed: Vec<(String, String, String)>,
 }
 
+impl Guarantees {
+    /// How many could not have failed in this run.
+    pub fn unexercised(&self) -> usize {
+        let rows = self.groups.iter().flat_map(|group| &group.rows);
+        rows.filter(|row| row.class == "unexercised").count()
+    }
+}
+
 /// The amount of each kind of evidence in the history.
 struct Amounts {
     acknowledged: u64,
@@ -166,13 +174,20 @@ pub fn guarantees(facts: &Facts<'_>) -> Guarantees {
 }
 
 fn row(facts: &Facts<'_>, name: &str, exercised: bool) -> Row {
-    let found = |of: &serde_json::Map<String, serde_json::Value>| {
-        let verdict = facts.verdict?;
-        let details = of.get(name)?;
-        Some(count(witness::total(verdict, name, details)))
-    };
-    let forbidden = facts.verdict.and_then(|verdict| found(&verdict.anomalies));
-    let allowed = facts.verdict.and_then(|verdict| found(&verdict.allowed));
+    let forbidden = facts.verdict.and_then(|verdict| {
+        Some(count(witness::total(
+            verdict,
+            name,
+            verdict.anomalies.get(name)?,
+        )))
+    });
+    let allowed = facts.verdict.and_then(|verdict| {
+        Some(count(witness::allowed_total(
+            verdict,
+            name,
+            verdict.allowed.get(name)?,
+        )))
+    });
     let (class, result) = match (facts.verdict, forbidden, allowed) {
         (None, ..) => ("unchecked", "? not checked".to_owned()),
         (_, Some(total), _) => ("broken", format!("✖ found: {total}")),
@@ -199,7 +214,7 @@ fn allowed(facts: &Facts<'_>) -> Vec<(String, String, String)> {
     let found = facts.verdict.iter().flat_map(|verdict| {
         let all = verdict.allowed.iter();
         all.map(|(name, details)| {
-            let total = count(witness::total(verdict, name, details));
+            let total = count(witness::allowed_total(verdict, name, details));
             let first = witness::list(details).first().copied();
             let reason = first.and_then(|one| one[REASON]["says"].as_str());
             let mut first = first.map_or_else(String::new, |one| witness::sentence(name, one));
@@ -228,7 +243,7 @@ fn amounts(facts: &Facts<'_>) -> Amounts {
         healed: facts
             .faults
             .iter()
-            .filter(|fault| fault.healed.is_some())
+            .filter(|fault| fault.took_effect() && fault.healed.is_some())
             .count() as u64,
     }
 }

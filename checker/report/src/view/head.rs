@@ -167,7 +167,7 @@ fn tiles(facts: &Facts<'_>) -> Vec<Tile> {
             alarm: long,
         },
         Tile {
-            value: count(facts.leader_changes()),
+            value: count(facts.leader_changes().sum()),
             label: "leader changes",
             detail: leaders_known_of(facts),
             alarm: false,
@@ -186,14 +186,15 @@ fn tiles(facts: &Facts<'_>) -> Vec<Tile> {
 }
 
 fn leaders_known_of(facts: &Facts<'_>) -> String {
-    if !facts.leaders.known() {
+    if facts.timeline.watermarks.iter().next().is_none() {
         return "leaders were not sampled".to_owned();
     }
-    let led = facts.leaders.keys.iter().filter(|terms| !terms.is_empty());
-    format!(
-        "on {}",
-        plural(led.count() as u64, "partition", "partitions")
-    )
+    let changed = facts
+        .leader_changes()
+        .filter(|changes| *changes > 0)
+        .count();
+    let all = plural(facts.keys().len() as u64, "partition", "partitions");
+    format!("on {changed} of {all}")
 }
 
 fn passes(facts: &Facts<'_>) -> String {
@@ -209,7 +210,7 @@ fn kinds(facts: &Facts<'_>) -> String {
     kinds.sort_unstable();
     let groups = kinds.chunk_by(|a, b| a == b);
     let words: Vec<String> = groups
-        .map(|group| checker_verdict::fault_count(group.len(), group[0]))
+        .map(|group| checker_analysis::timeline::fault_count(group.len(), group[0]))
         .collect();
     words.join(", ")
 }
@@ -250,7 +251,7 @@ pub fn missing(facts: &Facts<'_>) -> (u64, bool) {
             continue;
         }
         let listed = witness::list(details);
-        let total = witness::total(verdict, name, details);
+        let total = witness::total(verdict, name, details).max(verdict.allowed_total(name));
         complete &= total == listed.len() as u64;
         most = most.max(total);
         let word = |one: &Json, field: &str| one.get(field).map_or_else(String::new, in_words);

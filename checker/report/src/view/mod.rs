@@ -48,6 +48,9 @@ struct Page {
     held: String,
     thinned: bool,
     packed: String,
+    /// JSON for the filter of clients.
+    senders: String,
+    is_shrunk: bool,
     patterns: String,
     head: Head,
     incidents: Vec<incidents::IncidentView>,
@@ -105,12 +108,14 @@ pub(super) fn page_within(
     let mut page = Page {
         shell: Shell::new("", &[TIMELINE, OPERATIONS, EXPLORER]),
         lanes: svg::draw(
-            &chart::operations::frame(facts.timeline()).scene,
+            &chart::operations::frame(facts.time_axis()).scene,
             "c-operations",
         ),
         held: single.sentence(),
         thinned: true,
         packed: single.to_json(),
+        senders: serde_json::json!(incidents::senders(facts)).to_string(),
+        is_shrunk: facts.folder.is_shrunk,
         patterns: svg::patterns(),
         head: head(facts),
         incidents: incidents::incidents(facts, &attention),
@@ -212,7 +217,7 @@ fn glossary(facts: &Facts<'_>) -> Vec<Entry> {
         if let Some(text) = crate::glossary::fault(kind) {
             entries.push(word(
                 &mut slugs,
-                &checker_verdict::fault_name(kind),
+                &checker_analysis::timeline::fault_name(kind),
                 "fault",
                 text,
             ));
@@ -233,6 +238,13 @@ fn word(slugs: &mut Slugs, word: &str, kind: &'static str, text: &str) -> Entry 
         cause: String::new(),
         picture: String::new(),
     }
+}
+
+const BUG: &str = "bug";
+
+/// The id of a report's first incident with this fingerprint.
+pub fn anchor(fingerprint: &str) -> String {
+    format!("{BUG}-{}", slug(fingerprint))
 }
 
 /// Allocates unique element ids.
@@ -259,5 +271,5 @@ fn slug(name: &str) -> String {
         c if c.is_ascii_alphanumeric() => c,
         _ => '-',
     });
-    plain.take(60).collect()
+    plain.take(200).collect()
 }

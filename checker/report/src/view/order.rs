@@ -105,7 +105,7 @@ fn view(key: &str, order: &Order) -> OrderView {
     let focus = |offset: &i64| *offset == order.focus;
     OrderView {
         caption: format!(
-            "Who saw what around offset {} of {}",
+            "Who saw what around offset {} of {}; e3 stands for leader epoch 3",
             order.focus,
             checker_base::text::clip(key, 100)
         ),

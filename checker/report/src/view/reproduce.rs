@@ -1,5 +1,7 @@
 //! The section on reproducing the run: settings, versions, and the schedule as executed.
 
+use crate::data::faults::ns;
+use checker_analysis::timeline::Fault;
 use std::collections::BTreeSet;
 
 use checker_base::text::{in_words, moment, visible};
@@ -76,7 +78,13 @@ pub fn reproduce(facts: &Facts<'_>) -> Reproduce {
     Reproduce {
         settings,
         cut,
-        schedule: facts.faults.iter().take(DRAWN).map(row).collect(),
+        schedule: facts
+            .faults
+            .iter()
+            .take(DRAWN)
+            .filter(|fault| fault.has_acted())
+            .map(row)
+            .collect(),
         raw: match raw.len() {
             0..=RAW => visible(&raw),
             _ => String::new(),
@@ -85,16 +93,13 @@ pub fn reproduce(facts: &Facts<'_>) -> Reproduce {
     }
 }
 
-fn row(fault: &crate::data::faults::Fault) -> ScheduleRow {
+fn row(fault: &Fault) -> ScheduleRow {
     let steps = [fault.asked, fault.effective, fault.healed, fault.verified];
     ScheduleRow {
         label: fault.label(),
-        targets: match &fault.role {
-            Some(role) => format!("{role} → {}", fault.targets),
-            None => fault.targets.clone(),
-        },
-        steps: steps.map(|time| time.map_or_else(|| "—".to_owned(), moment)),
-        trouble: fault.trouble.clone().unwrap_or_default(),
+        targets: super::tables::targets(fault),
+        steps: steps.map(|time| ns(time).map_or_else(|| "—".to_owned(), moment)),
+        trouble: fault.trouble().unwrap_or_default(),
     }
 }
 

@@ -106,8 +106,12 @@ pub fn stories(facts: &Facts<'_>, orders: &Orders) -> Stories {
     for ((_, name), stories) in by_type.into_iter().take(CHAPTERS) {
         let shown: Vec<&Story> = stories.iter().take(witness::SHOWN).copied().collect();
         let total = facts.verdict.map_or(0, |verdict| {
-            let details = verdict.anomalies.get(name).or(verdict.allowed.get(name));
-            let counted = details.map_or(0, |details| witness::total(verdict, name, details));
+            let counted = match (verdict.anomalies.get(name), verdict.allowed.get(name)) {
+                (Some(forbidden), _) => witness::total(verdict, name, forbidden),
+                (None, allowed) => {
+                    allowed.map_or(0, |allowed| witness::allowed_total(verdict, name, allowed))
+                }
+            };
             counted.max(stories.len() as u64)
         });
         let first = chapters.is_empty();
@@ -180,7 +184,7 @@ fn view(
     let offset = story
         .offset
         .map_or_else(String::new, |offset| format!(", offset {offset}"));
-    let picture = (at < PICTURES).then(|| story::strip(facts.timeline(), story));
+    let picture = (at < PICTURES).then(|| story::strip(facts.time_axis(), story));
     StoryView {
         title: format!(
             "Message {} of {}{offset}",

@@ -1,18 +1,22 @@
 //! Tables of availability per fault and of errors by code.
 
+use crate::data::faults::{OnAxis, ns};
+use checker_analysis::timeline::Fault;
 use checker_base::text::{count, duration, moment};
 
 use crate::data::availability::Recovery;
-use crate::data::faults::DRAWN;
+
 use crate::data::names::Names;
 use crate::facts::Facts;
 
 /// The impact of one fault.
 pub struct AvailabilityRow {
-    /// Its number, for highlighting.
-    pub number: usize,
-    /// Its kind.
-    pub kind: String,
+    /// Its position, for highlighting.
+    pub position: u32,
+    /// `fault 3 (kill)`
+    pub label: String,
+    /// Whether the first incident names it.
+    pub is_suspect: bool,
     /// Its targets.
     pub targets: String,
     /// When it took effect.
@@ -39,8 +43,10 @@ pub struct AvailabilityRow {
 
 /// The table.
 pub struct AvailabilityTable {
-    /// One row per fault.
+    /// One row per fault that has acted.
     pub rows: Vec<AvailabilityRow>,
+    /// The others, each with the reason.
+    pub skipped: Vec<String>,
     /// The longest gap outside all faults, for comparison.
     pub outside: String,
 }
@@ -48,27 +54,30 @@ pub struct AvailabilityTable {
 /// Builds the table of faults.
 pub fn availability(facts: &Facts<'_>) -> AvailabilityTable {
     let names = Names::new(facts.keys());
-    let rows = facts.faults.iter().take(DRAWN).map(|fault| {
-        let (from, until) = (fault.from().unwrap_or(0), fault.over(facts.end));
-        let cost = facts.availability.cost(from, until);
-        let inside = facts.availability.cost(from, fault.until(facts.end));
-        // An election may begin before the effect is measured, and end after the healing.
-        let injected = fault.asked.unwrap_or(from);
+    let (faults, suspects) = (facts.time_axis().faults, facts.time_axis().suspects);
+    let windows = facts.verdict.map_or(&[][..], |verdict| &verdict.faults);
+    let acted = faults
+        .iter()
+        .enumerate()
+        .filter(|(_, fault)| fault.has_acted());
+    let rows = acted.map(|(at, fault)| {
+        let from = fault.injected().or(fault.began.ns()).unwrap_or(0);
+        let from = ns(fault.effective).unwrap_or(from);
+        let cost = facts.availability.cost(from, fault.ceased(facts.end));
         AvailabilityRow {
-            number: fault.number,
-            kind: checker_verdict::fault_name(&fault.kind),
-            targets: match &fault.role {
-                Some(role) if fault.targets.is_empty() => role.clone(),
-                Some(role) => format!("{role} → {}", fault.targets),
-                None => fault.targets.clone(),
-            },
+            position: fault.position,
+            label: fault.label(),
+            is_suspect: suspects.contains(&fault.id),
+            targets: targets(fault),
             from: moment(from),
-            until: fault
-                .healed
-                .map_or_else(|| "never healed".to_owned(), moment),
+            until: ns(fault.healed).map_or_else(|| "never healed".to_owned(), moment),
             lasted: duration(fault.until(facts.end) - from),
-            ops: count(inside.ops),
-            acknowledged: count(inside.acknowledged),
+            ops: count(cost.ops),
+            acknowledged: count(
+                windows
+                    .get(at)
+                    .map_or(cost.acknowledged, |window| window.acknowledged),
+            ),
             gap: cost.gap.map_or_else(
                 || format!("< {}", duration(facts.availability.floor)),
                 |(_, gap)| duration(gap.length()),
@@ -81,19 +90,38 @@ pub fn availability(facts: &Facts<'_>) -> AvailabilityTable {
                 Recovery::After(time) => duration(time),
                 Recovery::Never => "never".to_owned(),
             },
-            elections: count(facts.leaders.changes_within(injected, until)),
+            elections: count(
+                windows
+                    .get(at)
+                    .map_or(fault.leader_changes, |window| window.leader_changes),
+            ),
             missed: match (fault.took_effect(), fault.skipped) {
                 (true, _) => "",
-                (false, true) if fault.why_missed().is_some() => "missed its target",
-                (false, true) => "skipped",
+                (false, true) => "missed its target",
                 (false, false) => "did not take effect",
             },
         }
     });
+    let with_reason = |fault: &Fault| {
+        let why = fault.why_skipped().unwrap_or("it found no target");
+        format!("{}: {}", fault.label(), checker_base::text::clip(why, 200))
+    };
     AvailabilityTable {
         rows: rows.collect(),
+        skipped: faults
+            .iter()
+            .filter(|fault| !fault.has_acted())
+            .map(with_reason)
+            .collect(),
         outside: outside(facts, &names),
     }
+}
+
+/// `leader of t-0 → broker 2`
+pub fn targets(fault: &Fault) -> String {
+    let mut parts = Vec::from_iter(fault.role());
+    parts.extend(Some(fault.targets_in_words()).filter(|targets| !targets.is_empty()));
+    parts.join(" → ")
 }
 
 /// The longest gap that touches no fault.
@@ -102,10 +130,14 @@ fn outside(facts: &Facts<'_>, names: &Names<'_>) -> String {
     let free = gaps.flat_map(|(key, gaps)| gaps.iter().map(move |gap| (key, *gap)));
     let longest = free
         .filter(|(_, gap)| {
-            facts.faults.iter().all(|fault| {
-                let from = fault.asked.or(fault.effective).unwrap_or(i64::MAX);
-                gap.until <= from || gap.from >= fault.over(facts.end)
-            })
+            facts
+                .faults
+                .iter()
+                .filter(|fault| fault.has_acted())
+                .all(|fault| {
+                    let from = fault.injected().unwrap_or(i64::MAX);
+                    gap.until <= from || gap.from >= fault.ceased(facts.end)
+                })
         })
         .max_by_key(|(key, gap)| (gap.length(), std::cmp::Reverse(*key)));
     match longest {

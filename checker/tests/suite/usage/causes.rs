@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use checker::api::{Options, check_path};
+use checker_verdict::Incident;
 
 fn history(name: &str) -> PathBuf {
     format!(
@@ -91,4 +92,51 @@ fn an_explanation_of_a_transaction_is_short_and_has_a_small_witness() {
     assert!(brief.contains("txn-8, producer id 337, epoch 0"), "{brief}");
     let loss = explain(&["lost-write/1"]);
     assert!(loss.contains("that shows it: 3058, 3070."), "{loss}");
+}
+
+fn incidents(name: &str) -> Vec<Incident> {
+    let verdict = check_path(&history(name), &Options::default());
+    verdict.expect("a good history").incidents
+}
+
+#[test]
+fn an_abort_marker_in_the_log_rules_out_that_fetch_omits_the_records() {
+    let first = incidents("klite-abort-marker").remove(0);
+    let fingerprint = first.fingerprint.expect("a fingerprint");
+    assert_eq!(fingerprint.rule, "ended-by-abort-marker");
+}
+
+#[test]
+fn restarts_between_two_copies_outrank_the_faults_that_overlap_the_second() {
+    let first = incidents("klite-restarts").remove(0);
+    assert!(
+        first.headline.ends_with("after 3 restarts of brokers."),
+        "{first:#?}"
+    );
+    assert_eq!(first.faults, ["35", "34", "32"]);
+    assert_eq!(first.prime_fault, None);
+}
+
+#[test]
+fn a_dense_run_tells_its_elections_and_blames_no_fault_that_was_over() {
+    let all = incidents("seeded-no-truncate");
+    let story = all[0].lines().join("\n");
+    assert_eq!(all[0].prime_fault.as_deref(), Some("4"));
+    for epoch in [17, 19, 20] {
+        assert!(
+            story.contains(&format!("(leader epoch {epoch}).")),
+            "{story}"
+        );
+    }
+    assert!(
+        !all[0].coordinator.is_empty() && !all[0].stored.is_empty(),
+        "{story}"
+    );
+    let rest = "Of the run's 28 findings of this type, 1 belongs to other events.";
+    assert!(
+        all[1].story.iter().any(|step| step.says == rest),
+        "{:#?}",
+        all[1]
+    );
+    assert!(!all[2].headline.contains("during"), "{}", all[2].headline);
 }

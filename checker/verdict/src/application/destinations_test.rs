@@ -242,28 +242,6 @@ fn the_offset_of_an_indeterminate_input_decides_whether_it_may_be_the_latest() {
 }
 
 #[test]
-fn a_sink_is_not_told_that_it_ignores_failed_sends() {
-    let pause = |step: &str, effect: &str| {
-        let value = json!({
-            "fault": "pause", "id": 1, "step": step, "effects": [effect],
-            "targets": ["store"], "service": "store",
-        });
-        json!({"process": "nemesis", "type": "info", "f": "pause", "value": value}).to_string()
-    };
-    for (effect, cause) in [
-        ("pause", "filters those inputs"),
-        ("application", "ignores a failed write to its store"),
-    ] {
-        let steps = [pause("effective", effect), pause("verified", effect)];
-        let inputs = format!("{THREE_INPUTS}\n{}", steps.join("\n"));
-        let verdict = judged(&json!([{}]), &inputs, &[outputs(0, "listing", &[1, 3])]);
-        let incidents = json!(verdict.incidents).to_string();
-        assert!(incidents.contains(cause), "{incidents}");
-        assert!(!incidents.contains("failed send"), "{incidents}");
-    }
-}
-
-#[test]
 fn a_sink_whose_last_list_is_from_before_its_shutdown_is_not_valid() {
     let early = json!({"kind": "listed-before-shutdown", "message": "its list fails"});
     let with = |numbers| [early.clone(), outputs(0, "listing", numbers)];

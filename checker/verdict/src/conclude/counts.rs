@@ -16,11 +16,11 @@ pub(super) fn count(facts: &Facts, evidence: &Evidence) -> Counts {
     Counts {
         acknowledged: messages().filter(|message| message.acknowledged()).count() as u64,
         polled: messages().filter(|message| message.read_ok()).count() as u64,
-        deleted: deleted(facts, evidence),
+        deleted: deleted(facts),
         lost: evidence.claims.len() as u64,
         indeterminate: indeterminate(facts),
         passes: final_reads(facts, evidence),
-        leader_changes: leader_changes(facts.history, evidence),
+        leader_changes: leader_changes(facts),
         transactions: Transactions::of(facts.history),
         ..client_counts(facts.history)
     }
@@ -56,14 +56,14 @@ fn indeterminate(facts: &Facts) -> u64 {
 fn final_reads(facts: &Facts, evidence: &Evidence) -> u64 {
     let holds_data = |key: &&KeyFacts| key.messages.iter().any(Message::acknowledged);
     let partitions = facts.keys.iter().filter(holds_data);
-    let reads = partitions.map(|key| complete_reads(key.key, evidence));
+    let reads = partitions.map(|key| complete_reads(facts, key.key, evidence));
     reads.min().unwrap_or(0)
 }
 
 /// A read is incomplete if it ends below an offset that was known to exist when it began.
-fn complete_reads(key: KeyId, evidence: &Evidence) -> u64 {
+fn complete_reads(facts: &Facts, key: KeyId, evidence: &Evidence) -> u64 {
     let reads = evidence.passes.of(key);
-    let responses = &evidence.watermarks.of(key).answers;
+    let responses = &facts.timeline.watermarks.of(key).answers;
     let known_end = |event: u32| {
         let earlier_reads = reads.iter().filter(|read| read.completed < event);
         let read_ends = earlier_reads.map(|read| read.drain.to);
@@ -78,21 +78,17 @@ fn complete_reads(key: KeyId, evidence: &Evidence) -> u64 {
     complete.count() as u64
 }
 
-fn leader_changes(history: &History, evidence: &Evidence) -> u64 {
-    // The harness restarts every broker at the end; no fault caused those elections.
-    let restart = history.phases.iter().find(|phase| phase.name == "restart");
-    let restart = restart.map_or(u32::MAX, |phase| phase.at.seq);
-    let partitions = evidence.watermarks.iter();
-    partitions
-        .map(|(_, responses)| responses.epochs_begun(restart))
-        .sum()
+fn leader_changes(facts: &Facts) -> u64 {
+    let keys = facts.history.keys().iter();
+    keys.flat_map(|key| facts.timeline.leader_changes(key))
+        .count() as u64
 }
 
 /// Counts messages that were acknowledged, never read, and are below the log start offset.
-fn deleted(facts: &Facts, evidence: &Evidence) -> u64 {
+fn deleted(facts: &Facts) -> u64 {
     let mut count = 0;
     for key in &facts.keys {
-        let log_start = evidence.watermarks.of(key.key).log_start.unwrap_or(0);
+        let log_start = facts.timeline.watermarks.of(key.key).log_start.unwrap_or(0);
         if log_start <= 0 {
             continue;
         }

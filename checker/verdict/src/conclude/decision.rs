@@ -106,11 +106,16 @@ struct Circumstances<'a> {
 impl<'a> Circumstances<'a> {
     fn of(checked: &'a CheckedHistory<'a>) -> Self {
         let history = checked.history();
-        let early_end = unfinished(history, &checked.faults, &checked.counts, checked.findings)
-            .or_else(|| truncated_history(history, checked.findings));
+        let early_end = unfinished(
+            history,
+            &checked.facts.timeline.faults,
+            &checked.counts,
+            checked.findings,
+        )
+        .or_else(|| truncated_history(history, checked.findings));
         Self {
             checked,
-            testbed_failures: testbed::failures(history, &checked.faults),
+            testbed_failures: testbed::failures(history, &checked.facts.timeline.faults),
             early_end,
             unchecked_application: application::unchecked(history),
         }
@@ -170,9 +175,12 @@ impl<'a> Circumstances<'a> {
 
     fn criteria(&self) -> Vec<Criterion> {
         let checked = self.checked;
-        let watermarks = &checked.evidence.watermarks;
-        let mut criteria = vacuity::criteria(checked.history(), &checked.faults, watermarks);
-        criteria.extend(asked::criteria(checked.history(), &checked.faults));
+
+        let mut criteria = vacuity::criteria(checked.history(), &checked.facts.timeline);
+        criteria.extend(asked::criteria(
+            checked.history(),
+            &checked.facts.timeline.faults,
+        ));
         criteria.extend(checked.compaction_criterion());
         criteria.extend(application::criterion(checked.facts));
         let losses = &checked.evidence.claims;
@@ -212,7 +220,7 @@ impl<'a> Circumstances<'a> {
         } = self.checked;
         match conclusion {
             Conclusion::Invalid => Vec::from_iter(reasons::of_loss(facts, findings, evidence)),
-            Conclusion::Stalled => Vec::from_iter(reasons::of_stall(facts, findings, evidence)),
+            Conclusion::Stalled => Vec::from_iter(reasons::of_stall(facts, findings)),
             Conclusion::Vacuous | Conclusion::Unknown if self.could_meet_criteria() => {
                 self.causes_of_idleness(criteria)
             }
@@ -234,7 +242,7 @@ impl<'a> Circumstances<'a> {
             causes.extend(reasons::of_failed_operations(history));
         }
         causes.extend(reasons::throttling(history));
-        causes.extend(vacuity::too_short(&self.checked.faults));
+        causes.extend(vacuity::too_short(&self.checked.facts.timeline.faults));
         causes
     }
 }

@@ -16,7 +16,7 @@ pub(crate) fn list<'f>(
 ) -> Map<String, Json> {
     let types = found.map(|(kind, found)| {
         let details = found.listed.iter().take(limit);
-        let mut details = details.map(|finding| Json::Object(finding.details.clone()));
+        let mut details = details.map(|finding| Json::Object(finding.details()));
         let json = match kind {
             Kind::Unseen => details.next().unwrap_or(Json::Null),
             Kind::EmptyTransactionGraph => Json::Bool(true),
@@ -33,6 +33,16 @@ pub(crate) fn totals(findings: &Findings) -> BTreeMap<String, u64> {
         *totals.entry(kind.name().to_owned()).or_insert(0) += found.total;
     }
     totals
+}
+
+pub(super) fn allowed_totals(findings: &Findings) -> BTreeMap<String, u64> {
+    let is_forbidden_too = |kind| findings.forbidden().any(|(other, _)| other == kind);
+    let mixed = findings
+        .allowed()
+        .filter(|(kind, _)| is_forbidden_too(*kind));
+    mixed
+        .map(|(kind, found)| (kind.name().to_owned(), found.total))
+        .collect()
 }
 
 /// The clause that each forbidden type violates, and a note for types that the protocol permits.

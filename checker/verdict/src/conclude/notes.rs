@@ -4,15 +4,15 @@ use checker_analysis::acknowledges_one_copy;
 use checker_analysis::excuses::Excuse;
 use checker_analysis::profile::{self, Allowed, AppliedProfile, Profile};
 use checker_analysis::read_skew::{OPERATIONS_MAX, SearchExtent};
-use checker_analysis::{Evidence, Findings, Kind};
+use checker_analysis::{Evidence, Findings, Kind, Watermarks};
 use checker_base::text::{as_clause, clip, plural, visible};
 use checker_history::declarations::{SEARCH_TOLERANCE, VISIBILITY_DELAY};
 use checker_history::note::Consequence;
 use checker_history::observation::NOTE;
-use checker_history::{History, Process, RunKind};
+use checker_history::{History, Moment, Process, RunKind};
 
 use super::CheckedHistory;
-use crate::faults::error_codes::is_unreal;
+use crate::error_codes::is_unreal;
 use crate::missing_results::fix_hint;
 use crate::{Conclusion, Counts, hints, reasons, settings};
 
@@ -115,9 +115,16 @@ pub(super) fn doubt(checked: &CheckedHistory) -> Option<String> {
 pub(super) fn provocations(checked: &CheckedHistory) -> Vec<String> {
     let mut forbidden = checked.findings.forbidden();
     let has_failed = forbidden.any(|(kind, _)| accuses_users_client(kind));
-    let applied = checked.faults.iter().filter(|fault| !fault.skipped);
-    let unreal = applied.filter(|fault| is_unreal(checked.history(), fault));
-    let first = unreal.filter_map(|fault| fault.window.asked).min();
+    let applied = checked
+        .facts
+        .timeline
+        .faults
+        .iter()
+        .filter(|fault| !fault.skipped);
+    let unreal = applied.filter(|fault| is_unreal(fault));
+    let first = unreal
+        .filter_map(|fault| fault.asked.and_then(Moment::ns))
+        .min();
     let Some(first) = first.filter(|_| has_failed) else {
         return Vec::new();
     };
@@ -138,7 +145,7 @@ pub(super) fn accuses_users_client(kind: Kind) -> bool {
 fn on_checks_left_out(checked: &CheckedHistory) -> Vec<String> {
     let mut notes = Vec::from_iter(skipped_searches(checked.evidence));
     if !checked.is_judged_like_jepsen() {
-        notes.extend(without_epochs(checked.evidence));
+        notes.extend(without_epochs(&checked.facts.timeline.watermarks));
         notes.extend(missing_process_note(checked.history()));
     }
     notes
@@ -235,8 +242,8 @@ fn on_declarations(history: &History) -> Vec<String> {
 }
 
 /// A note on high watermarks left unchecked because brokers report no leader epochs.
-fn without_epochs(evidence: &Evidence) -> Option<String> {
-    let partitions = evidence.watermarks.iter();
+fn without_epochs(watermarks: &Watermarks) -> Option<String> {
+    let partitions = watermarks.iter();
     let responses = partitions
         .flat_map(|(_, responses)| &responses.answers)
         .filter(|response| response.sample.epoch.is_none() && !response.is_of_follower());

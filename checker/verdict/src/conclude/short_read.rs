@@ -5,7 +5,7 @@ use checker_analysis::{Evidence, ReportedWatermarks, final_end};
 
 /// Describes the first such read.
 pub(super) fn doubt(facts: &Facts, evidence: &Evidence) -> Option<String> {
-    let reported = ReportedWatermarks::new(facts, &evidence.watermarks);
+    let reported = ReportedWatermarks::new(facts, &facts.timeline.watermarks);
     let of_partition = |key: &KeyFacts| {
         let last_read = evidence.passes.of(key.key).last()?;
         let read_end = last_read.drain.to;
@@ -26,7 +26,7 @@ pub(super) fn doubt(facts: &Facts, evidence: &Evidence) -> Option<String> {
             (offset >= read_end && is_unaccounted(number)).then_some(offset)
         })?;
 
-        let has_end = final_end(key.key, &evidence.passes, &evidence.watermarks).is_some();
+        let has_end = final_end(key.key, &evidence.passes, &facts.timeline.watermarks).is_some();
         let is_end_reliable = last_read.asked_on || !reported.lag(key.key);
         if has_end && is_end_reliable {
             return None;

@@ -53,17 +53,16 @@ pub(super) struct Client {
 
 impl Client {
     pub fn of(history: &History, group: &Group, writer: Option<OpId>) -> Self {
-        let details = &group.lead().details;
-        let named = |field: &str| details[field].as_str().map(str::to_owned);
+        let finding = &group.lead().finding;
         let of_writer = writer.and_then(|writer| history.detail(history.op(writer)));
         let transactional_id = of_writer.and_then(|detail| detail.transactional_id.clone());
         let producer_id = of_writer
             .and_then(|detail| detail.producer)
             .map(|(id, _)| id);
         Self {
-            group: named("group"),
-            transactional_id: named("transactional-id").or(transactional_id),
-            producer_id: details["producer"][0].as_i64().or(producer_id),
+            group: finding.group.clone(),
+            transactional_id: finding.transactional_id.clone().or(transactional_id),
+            producer_id: finding.producer.map(|(id, _)| id).or(producer_id),
         }
     }
 

@@ -4,7 +4,7 @@ use checker_base::text::clip;
 use checker_history::{Function, History, KeyId, Moment, Op, Outcome};
 
 use super::draft::partition;
-use super::faults::Scope;
+use super::scope::Scope;
 
 /// A request that ended longer ago than this, when an incident began, is not mentioned.
 const AFTERMATH_NS: i64 = 1_000_000_000;

@@ -2,12 +2,12 @@
 //! such an incident spans partitions.
 
 use checker_analysis::Kind;
-use checker_analysis::anomalies::sentence;
+use checker_history::History;
 
 use super::Sources;
 use super::draft::{Draft, What, plural};
-use super::faults::Scope;
 use super::groups::{Group, Member};
+use super::scope::Scope;
 use crate::blame::{Blame, Grounds};
 use crate::phrase::phrase;
 
@@ -16,20 +16,20 @@ const STEPS_MAX: usize = 6;
 
 pub(super) fn tell(sources: &Sources, group: &Group) -> Draft {
     let (lead, (_, to)) = (group.lead(), group.span());
-    let count: i64 = group
+    let count: usize = group
         .members
         .iter()
         .filter_map(|member| {
-            let is_of_one_key = member.details["record-key"].is_string();
-            member.field("count").or(is_of_one_key.then_some(1))
+            let is_of_one_key = member.finding.record_key.is_some();
+            member.finding.count.or(is_of_one_key.then_some(1))
         })
         .sum();
-    let records = plural(count.unsigned_abs(), "record", "records");
-    let observed = lead.details["message"].as_str();
+    let records = plural(count as u64, "record", "records");
+    let observed = lead.finding.message.as_deref();
     let blame = Grounds::of(lead.kind, lead.to.time, sources.facts, sources.findings).blame();
-    let is_of_keys = lead.details["record-key"].is_string();
+    let is_of_keys = lead.finding.record_key.is_some();
     let what = match lead.kind {
-        _ if is_of_keys || blame != Blame::Application => phrase(lead.kind, count.unsigned_abs()),
+        _ if is_of_keys || blame != Blame::Application => phrase(lead.kind, count as u64),
         Kind::MissingOutput => format!("the application lost {records}"),
         Kind::DuplicateOutput => format!("the application duplicated {records}"),
         Kind::ReorderedOutput => format!("the application reordered {records}"),
@@ -40,7 +40,7 @@ pub(super) fn tell(sources: &Sources, group: &Group) -> Draft {
         ),
     };
     let told = group.members.iter().take(STEPS_MAX);
-    let mut steps = Vec::from_iter(told.map(|it| (it.to, says(it))));
+    let mut steps = Vec::from_iter(told.map(|it| (it.to, says(sources.facts.history, it))));
     if let more @ 1.. = group.members.len().saturating_sub(STEPS_MAX) {
         let others = match is_of_keys {
             true => plural(more as u64, "more key", "more keys"),
@@ -50,7 +50,7 @@ pub(super) fn tell(sources: &Sources, group: &Group) -> Draft {
     }
     Draft {
         what: What::Worded(vec![what, lead.kind.definition().title.to_lowercase()]),
-        count: count.unsigned_abs(),
+        count: count as u64,
         steps,
         scope: Scope {
             // A fault after the first finding cannot be what they have in common.
@@ -72,9 +72,9 @@ pub(super) fn tell(sources: &Sources, group: &Group) -> Draft {
 }
 
 /// A finding in words, with `partition 2` for the generated name of an input partition.
-fn says(member: &Member) -> String {
-    let text = sentence(member.kind.name(), &member.details);
-    let key = member.details["key"].as_str();
+fn says(history: &History, member: &Member) -> String {
+    let text = member.sentence();
+    let key = member.finding.key.map(|key| history.keys().name(key));
     match key.and_then(|it| Some((it, it.rsplit_once('-')?.1))) {
         Some((key, number)) => text.replace(key, &format!("partition {number}")),
         None => text,

@@ -1,14 +1,14 @@
 //! Says when an incident follows a fault that was harsher than what a user is likely to meet, or
 //! one that has disturbed the cluster although it does not count.
 
+use checker_analysis::timeline::Fault;
 use checker_base::text::{clip, in_words};
 use checker_history::Moment;
 use serde::Deserialize;
 use serde_json::Value as Json;
 
 use super::Sources;
-use crate::faults::Fault;
-use crate::faults::error_codes::is_unreal;
+use crate::error_codes::is_unreal;
 
 const PATH_MAX: usize = 100;
 
@@ -55,31 +55,33 @@ impl HarshState {
 /// Tells of the last such fault of each sort before `shown`. A damaged file stays damaged, so the
 /// fault need not be part of the story.
 pub(super) fn before(sources: &Sources, shown: Moment) -> String {
-    let history = sources.facts.history;
     let earlier = || {
-        let faults = sources.faults.iter().rev();
-        faults.filter(|fault| !fault.skipped && fault.asked <= shown.seq)
+        let faults = sources.timeline.faults.iter().rev();
+        faults.filter(|fault| !fault.skipped && fault.began.seq <= shown.seq)
     };
     let of_disk = earlier().find_map(|fault| {
-        let mut steps = fault.steps(history);
+        let mut steps = fault.steps.iter();
         let state = steps
             .find_map(|step| HarshState::deserialize(&step.value["harsher-than-ext4"][0]).ok())?;
         Some(state.describe(fault))
     });
-    let of_code = earlier()
-        .find(|fault| is_unreal(history, fault))
-        .map(|fault| {
-            format!(
-                "{} returned an error code that Kafka does not send for that request, and that a \
+    let of_code = earlier().find(|fault| is_unreal(fault)).map(|fault| {
+        format!(
+            "{} returned an error code that Kafka does not send for that request, and that a \
              correct client need not survive.",
-                fault.label()
-            )
-        });
-    let has_acted = |fault: &&Fault| fault.has_acted() && fault.asked <= shown.seq;
-    let of_side_effect = sources.faults.iter().rfind(has_acted).and_then(|fault| {
-        let (label, deed) = (fault.label(), fault.side_effect()?);
-        Some(format!("{label} missed its target, but it {deed}."))
+            fault.label()
+        )
     });
+    let has_acted = |fault: &&Fault| fault.has_acted() && fault.began.seq <= shown.seq;
+    let of_side_effect = sources
+        .timeline
+        .faults
+        .iter()
+        .rfind(has_acted)
+        .and_then(|fault| {
+            let (label, deed) = (fault.label(), fault.side_effect()?);
+            Some(format!("{label} missed its target, but it {deed}."))
+        });
     let sentences = of_disk.into_iter().chain(of_code).chain(of_side_effect);
     let sentences = sentences.map(|sentence| checker_base::text::capitalised(&sentence));
     Vec::from_iter(sentences).join(" ")

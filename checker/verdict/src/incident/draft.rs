@@ -3,8 +3,8 @@
 use checker_base::text::clip;
 use checker_history::{History, KeyId, Moment, OpId};
 
-use super::faults::Scope;
 use super::records::{Fate, Rewrite};
+use super::scope::Scope;
 use crate::phrase::grouped;
 
 /// A step that comes after all others, and has no time.
@@ -42,6 +42,13 @@ pub(super) struct Draft {
 impl Draft {
     pub fn fate(&self) -> Option<Fate> {
         self.rewrite.as_ref()?.fate()
+    }
+
+    /// Whether the log still holds some of its records.
+    pub fn has_unserved(&self) -> bool {
+        self.rewrite
+            .as_ref()
+            .is_some_and(|rewrite| rewrite.fates.contains_key(&Fate::NotServed))
     }
 }
 

@@ -1,5 +1,6 @@
 //! Which findings follow from others. An incident leads with the one that explains the rest.
 
+use checker_analysis::Role;
 use std::collections::BTreeSet;
 
 use checker_analysis::Kind;
@@ -26,12 +27,13 @@ pub(super) fn mark(sources: &Sources, members: &mut [(Option<KeyId>, Member)]) {
     let more_corrupt = findings
         .get(Kind::UnwrittenRead)
         .is_some_and(|it| it.total > it.listed.len() as u64);
-    let torn =
-        BTreeSet::from_iter(of_kind(Kind::TornTransaction).filter_map(|it| it.1.field("writer")));
+    let torn = BTreeSet::from_iter(
+        of_kind(Kind::TornTransaction).flat_map(|it| it.1.finding.named(Role::Writer)),
+    );
     let shows_aborted = [Kind::G1a, Kind::ReadPastLso]
         .iter()
         .any(|it| findings.get(*it).is_some());
-    let is_torn = |op: &OpId| torn.contains(&facts.history.op(*op).index);
+    let is_torn = |op: &OpId| torn.contains(op);
     for (key, member) in members {
         let has = |kind| found.contains(&(*key, kind));
         let is_truncated = TRUNCATION.into_iter().any(has);

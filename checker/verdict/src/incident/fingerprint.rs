@@ -66,8 +66,10 @@ impl Fingerprint {
     pub const NO_RULE: &'static str = "no-rule";
 
     pub(super) fn of(lead: &Member, diagnosis: &Diagnosis) -> Self {
-        let error = lead.details["error"]
-            .as_str()
+        let error = lead
+            .finding
+            .error
+            .as_deref()
             .filter(|_| lead.is_wrong_error());
         // That rule says who is to blame, but fits every bug of the library with that anomaly.
         let is_of_library = diagnosis.rule == Some(cause::CLIENT_LIBRARY);

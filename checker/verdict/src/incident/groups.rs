@@ -6,19 +6,19 @@
 //! errors by their code, API and transactional id. Those of a user's application are grouped by
 //! type and fault.
 
+use checker_analysis::Role;
+use checker_analysis::anomalies::sentence;
+use checker_analysis::timeline::Fault;
+use checker_analysis::timeline::Leaders;
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use checker_analysis::definition::Tag;
 use checker_analysis::facts::{Facts, NONE};
-use checker_analysis::wording::points_at;
 use checker_analysis::{Finding, Kind};
 use checker_history::{Function, History, KeyId, Moment, Op, OpId};
-use rustc_hash::FxHashMap;
-use serde_json::Value as Json;
 
 use super::Sources;
-use super::leaders::Leaders;
-use crate::faults::{Fault, interrupting};
 
 /// Losses under one leader that are further apart than this are separate incidents.
 const APART_NS: i64 = 10_000_000_000;
@@ -52,7 +52,7 @@ pub(super) struct Member {
     pub kind: Kind,
     /// Its number among the findings of its type; `None` if the verdict does not list it.
     pub number: Option<usize>,
-    pub details: Json,
+    pub finding: Rc<Finding>,
     /// The number of the message that it concerns.
     pub message: Option<u32>,
     pub offsets: Option<(i64, i64)>,
@@ -67,8 +67,9 @@ pub(super) struct Member {
 }
 
 impl Member {
-    pub fn field(&self, name: &str) -> Option<i64> {
-        self.details.get(name)?.as_i64()
+    /// The finding in its anomaly's own words.
+    pub fn sentence(&self) -> String {
+        sentence(self.kind.name(), &self.finding.details().into())
     }
 
     pub(crate) fn is_wrong_error(&self) -> bool {
@@ -77,8 +78,8 @@ impl Member {
 
     /// The API that returned the finding's error, if only one can have.
     pub(crate) fn failed_api(&self) -> Option<&str> {
-        match self.details["apis"].as_array()?.as_slice() {
-            [only] => only.as_str(),
+        match self.finding.apis.as_deref()? {
+            [only] => Some(only),
             _ => None,
         }
     }
@@ -142,10 +143,10 @@ pub(super) fn of(sources: &Sources, all: Vec<(Option<KeyId>, Member)>) -> Vec<Gr
             by_key.entry(key).or_default().push(member)
         }
     }
-    let mut groups = by_fault(of_application, sources.faults);
+    let mut groups = by_fault(of_application, &sources.timeline.faults);
     for (key, members) in by_key {
         groups.extend(match key {
-            Some(_) => joined(by_offsets(key, members), &Leaders::of(sources, key)),
+            Some(_) => joined(by_offsets(key, members), sources.leaders(key)),
             None => by_subject(members),
         });
     }
@@ -240,14 +241,12 @@ fn joined(mut groups: Vec<Group>, leaders: &Leaders) -> Vec<Group> {
 fn by_subject(members: Vec<Member>) -> Vec<Group> {
     let mut subjects: BTreeMap<_, Vec<Member>> = BTreeMap::new();
     for member in members {
-        let broker = member.field("broker");
+        let broker = member.finding.broker;
         let broker = broker.filter(|_| member.kind.is(Tag::Liveness));
-        let code = member.details["error"].as_str().map(str::to_owned);
+        let code = member.finding.error.clone();
         let code = code.filter(|_| member.kind == Kind::FatalError);
         let api = member.failed_api().map(str::to_owned);
-        let id = member.details["transactional-id"]
-            .as_str()
-            .map(str::to_owned);
+        let id = member.finding.transactional_id.clone();
         let id = id.filter(|_| member.is_wrong_error());
         let subject = broker.ok_or((member.kind, code, api, id));
         subjects.entry(subject).or_default().push(member);
@@ -260,39 +259,41 @@ pub(super) fn members(sources: &Sources) -> Vec<(Option<KeyId>, Member)> {
     let (facts, findings) = (sources.facts, sources.findings);
     let listed = findings.forbidden().flat_map(|(kind, found)| {
         let numbered = (1..).zip(&found.listed);
-        numbered.map(move |(number, it)| (kind, number, it, Json::Object(it.details.clone())))
+        numbered.map(move |(number, finding)| (kind, number, finding))
     });
-    let listed = Vec::from_iter(listed);
-    let named = listed.iter().flat_map(|(.., details)| points_at(details));
-    let mut ops: FxHashMap<i64, Option<OpId>> = named.map(|index| (index, None)).collect();
-    for (id, op) in facts.history.iter() {
-        ops.entry(op.index).and_modify(|slot| *slot = Some(id));
-    }
     let mut members = Vec::new();
-    for (kind, number, finding, details) in listed {
+    for (kind, number, finding) in listed {
         let key = finding
             .key
-            .or_else(|| key_of_observation(facts.history, kind, &details));
+            .or_else(|| key_of_observation(facts.history, kind, finding));
         let message = key.and_then(|key| message_of(facts, key, finding));
-        let ids = Vec::from_iter(points_at(&details).into_iter().filter_map(|it| ops[&it]));
+        let ids = finding.operations();
         let named = ids.iter().map(|it| facts.history.op(*it));
-        let shown = named.clone().map(|it| it.completed).max_by_key(|it| it.seq);
+        let shown = named.map(|it| it.completed).max_by_key(|it| it.seq);
         // These come long after the event that they reveal.
         let is_timely = |op: &&Op| {
             Family::of(kind) != Family::Rewrite
                 && !matches!(op.function, Function::Drain | Function::Audit)
         };
         // A key's return has its cause when the key is deleted, however late it shows.
-        let is_cause = |op: &&Op| match kind {
-            Kind::ResurrectedKey => details["ops"][0] == op.index,
+        let showing = finding.named(Role::Ops);
+        let causes = match kind {
+            Kind::ResurrectedKey => &showing[..showing.len().min(1)],
             // An application may get to an input long after it was sent.
-            _ if kind.is_of_application() && key.is_some() => {
-                details["ops"][0] == op.index || details["ops"][1] == op.index
-            }
-            _ => true,
+            _ if kind.is_of_application() && key.is_some() => &showing[..showing.len().min(2)],
+            _ => &ids,
         };
-        let named = Vec::from_iter(named.filter(is_timely).filter(is_cause));
-        let mut member = member(facts, (kind, details), key.zip(message), named);
+        let causes = ids
+            .iter()
+            .filter(|op| causes.contains(op))
+            .map(|op| facts.history.op(*op));
+        let named = causes.filter(is_timely).collect();
+        let mut member = member(
+            facts,
+            (kind, Rc::new(finding.clone())),
+            key.zip(message),
+            named,
+        );
         if kind == Kind::WatermarkRegression {
             member.message = key.and_then(|key| last_excluded(facts, key, &member));
         }
@@ -318,10 +319,11 @@ fn unlisted_losses(sources: &Sources) -> Vec<(Option<KeyId>, Member)> {
         numbers.map(move |number| (key.key, number))
     });
     let lost = messages.filter(|(key, number)| sources.evidence.claims.holds(*key, *number));
+    let blank = Rc::new(Finding::default());
     lost.map(|it| {
         (
             Some(it.0),
-            member(facts, (kind, Json::Null), Some(it), Vec::new()),
+            member(facts, (kind, blank.clone()), Some(it), Vec::new()),
         )
     })
     .collect()
@@ -329,7 +331,7 @@ fn unlisted_losses(sources: &Sources) -> Vec<(Option<KeyId>, Member)> {
 
 fn member<'h>(
     facts: &Facts<'h>,
-    (kind, details): (Kind, Json),
+    (kind, finding): (Kind, Rc<Finding>),
     message: Option<(KeyId, u32)>,
     mut ops: Vec<&'h Op>,
 ) -> Member {
@@ -346,9 +348,7 @@ fn member<'h>(
                 .map(|op| facts.history.op(op)),
         );
     }
-    let own_time = ["healed", "time"]
-        .iter()
-        .find_map(|it| details[it].as_i64());
+    let own_time = finding.healed.or(finding.time);
     let end = Moment {
         seq: facts.history.events,
         time: own_time.unwrap_or(-1),
@@ -363,27 +363,26 @@ fn member<'h>(
         shown: None,
         is_effect: false,
         message: message.map(|(_, number)| number),
-        offsets: offsets(kind, &details, offset),
+        offsets: offsets(kind, &finding, offset),
         from: moments.clone().min_by_key(|it| it.seq).unwrap_or(end),
         to: moments.max_by_key(|it| it.seq).unwrap_or(end),
-        details,
+        finding,
     }
 }
 
-fn offsets(kind: Kind, details: &Json, of_message: Option<i64>) -> Option<(i64, i64)> {
-    let field = |name: &str| details[name].as_i64();
+fn offsets(kind: Kind, finding: &Finding, of_message: Option<i64>) -> Option<(i64, i64)> {
     match kind {
         Kind::StaleWatermark | Kind::VisibleAboveWatermark => {
-            let end = field("lso").or(field("high-watermark"));
-            end.zip(field("offset"))
+            let end = finding.lso.or(finding.high_watermark);
+            end.zip(finding.offset)
         }
-        Kind::ReadPastLso | Kind::SearchPastLso => field("lso").zip(field("offset")),
+        Kind::ReadPastLso | Kind::SearchPastLso => finding.lso.zip(finding.offset),
         Kind::LogStartRegression => None,
-        Kind::HangingTransaction => field("lso").map(|it| (it, it)),
-        Kind::WatermarkRegression => field("to").zip(field("from").map(|it| it.saturating_sub(1))),
+        Kind::HangingTransaction => finding.lso.map(|it| (it, it)),
+        Kind::WatermarkRegression => finding.to.zip(finding.from.map(|it| it.saturating_sub(1))),
         // A group's offsets say nothing about the records that are there.
         Kind::CommittedOffsetOverrun | Kind::ZombieCommit => None,
-        _ => field("offset").or(of_message).map(|it| (it, it)),
+        _ => finding.offset.or(of_message).map(|it| (it, it)),
     }
 }
 
@@ -401,35 +400,36 @@ fn last_excluded(facts: &Facts, key: KeyId, regression: &Member) -> Option<u32> 
 fn message_of(facts: &Facts, key: KeyId, finding: &Finding) -> Option<u32> {
     let key = facts.key(key);
     let at_offset = || {
-        let index = key.log.index_of(finding.details.get("offset")?.as_i64()?)?;
+        let index = key.log.index_of(finding.offset?)?;
         key.log.order.get(index as usize).copied()
     };
-    let skipped = || {
-        facts
-            .history
-            .values()
-            .find(finding.details.get("skipped")?.get(0)?)
-    };
-    let number = finding
-        .value
-        .or_else(skipped)
-        .and_then(|value| key.find(value));
+    let value = finding.value.or(finding.skipped.first().copied());
+    let number = value.and_then(|value| key.find(value));
     number.or_else(at_offset).filter(|number| *number != NONE)
 }
 
 /// These observations give their key or the number of their partition, or begin with the key.
-fn key_of_observation(history: &History, kind: Kind, details: &Json) -> Option<KeyId> {
+fn key_of_observation(history: &History, kind: Kind, finding: &Finding) -> Option<KeyId> {
     if !matches!(kind, Kind::SequenceRefused | Kind::LateDelivery) {
         return None;
     }
     let keys = history.keys();
-    if let Some(name) = details["key"].as_str() {
+    if let Some(name) = &finding.partition_name {
         return keys.find(name);
     }
-    if let Some(partition) = details["partition"].as_i64() {
+    if let Some(partition) = finding.partition {
         let suffix = format!("-{partition}");
         return keys.iter().find(|key| keys.name(*key).ends_with(&suffix));
     }
-    let (name, _) = details["message"].as_str()?.split_once(": ")?;
+    let (name, _) = finding.message.as_ref()?.split_once(": ")?;
     keys.find(name)
+}
+
+/// The first event of the fault that interrupted an application between two of its outputs: the
+/// first fault of the application itself, or else the first of any kind.
+pub(super) fn interrupting(faults: &[Fault], (from, to): (Moment, Moment)) -> Option<u32> {
+    let effective = faults.iter().filter(|fault| fault.took_effect());
+    let between = effective.filter(|fault| fault.began.seq <= to.seq && fault.end() >= from.seq);
+    let first = between.min_by_key(|fault| (!fault.is_of_application(), fault.began.seq))?;
+    Some(first.began.seq)
 }

@@ -2,6 +2,8 @@
 
 mod headline;
 
+use super::meanwhile::Meanwhile;
+use checker_analysis::timeline::Fault;
 use std::collections::{BTreeMap, BTreeSet};
 
 use checker_analysis::Kind;
@@ -11,11 +13,12 @@ use checker_history::{History, KeyId, Moment, Op, Outcome};
 use super::actors::Client;
 use super::cause::{Circumstances, Diagnosis};
 use super::draft::{Draft, OUTCOME, What, partition, plural};
-use super::faults::{self, Scope, Suspect};
+use super::faults::{self, Doubt, Suspects};
 use super::groups::{Family, Group};
 use super::inspected::Inspected;
 use super::library::{self, Attribution};
 use super::records::{Fate, Sightings};
+use super::scope::Scope;
 use super::stuck::Stuck;
 use super::{Fingerprint, Incident, Sources, Step, administration, effects, fetches, replicas};
 use crate::blame::{Blame, Grounds};
@@ -29,7 +32,9 @@ pub(super) struct Part<'a> {
     pub group: &'a Group,
     /// The draft's scope with the coordinators. That of a stall is the time at which it began.
     pub scope: Scope,
-    pub suspects: Vec<Suspect<'a>>,
+    pub suspects: Vec<&'a Fault>,
+    pub doubt: Option<Doubt>,
+    meanwhile: Meanwhile<'a>,
     pub administration: Option<administration::Request>,
     pub inspected: Inspected<'a>,
     span_of_coordinator: (Moment, Moment),
@@ -60,18 +65,27 @@ impl Draft {
             (scope.from, scope.to) = onset;
         }
         let span_of_coordinator = self.span_of_coordinator(history, &scope);
-        let coordinators = inspected.coordinator.iter();
+        // A writer's coordinator has no part in a wrong high watermark, or in a loss from the log.
+        let is_lost_from_log = self.rewrite.is_some() && !self.has_unserved();
+        let is_party = group.family() != Family::Watermark && !is_lost_from_log;
+        let coordinators = inspected.coordinators().filter(|_| is_party);
         for broker in coordinators.flat_map(|one| one.brokers(span_of_coordinator)) {
             if !scope.brokers.contains(&broker) {
                 scope.brokers.push(broker);
             }
         }
-        let suspects = match inspected.stopped_service() {
-            Some(name) => Vec::from_iter(faults::last_of_service(sources, name)),
-            None if scope.follows_restart => Vec::new(),
-            None => faults::around(sources, group, &scope),
+        let meanwhile = Meanwhile::of(sources, key, &scope);
+        let Suspects {
+            all: suspects,
+            doubt,
+        } = match inspected.stopped_service() {
+            Some(name) => Suspects {
+                all: Vec::from_iter(faults::last_of_service(sources, name)),
+                doubt: None,
+            },
+            None if scope.follows_restart => Suspects::default(),
+            None => faults::around(sources, group, &scope, &meanwhile),
         };
-
         let grounds = || Grounds::of(lead.kind, lead.to.time, sources.facts, sources.findings);
         let grounds = lead.kind.is_of_application().then(grounds);
         let circumstances = Circumstances {
@@ -98,6 +112,8 @@ impl Draft {
             group,
             scope,
             suspects,
+            doubt,
+            meanwhile,
             inspected,
             span_of_coordinator,
             client,
@@ -135,17 +151,27 @@ impl Part<'_> {
 
     /// The steps of its story, in no order.
     fn steps(&self, sources: &Sources) -> Vec<(Moment, String)> {
-        let mut steps = Vec::from_iter(self.suspects.iter().map(|it| (it.began(), it.sentence())));
-        let restart = faults::restart(sources).filter(|_| self.scope.spans_restart);
+        let mut steps = Vec::from_iter(self.suspects.iter().map(|it| (it.began, it.sentence())));
+        let restart = sources
+            .timeline
+            .final_restart
+            .filter(|_| self.scope.spans_restart);
         let restarted = "All brokers were restarted, as at the end of every run.";
         steps.extend(restart.map(|at| (at, restarted.to_owned())));
         let request = self.administration.iter();
         steps.extend(request.map(|request| (request.sent, request.sentence.clone())));
-        let coordinator = self.inspected.coordinator.iter();
-        steps.extend(coordinator.flat_map(|one| one.steps(self.span_of_coordinator)));
+        steps.extend(
+            self.meanwhile
+                .steps(self.draft.scope.change, &self.suspects),
+        );
+        steps.extend(
+            self.inspected
+                .coordinators()
+                .flat_map(|one| one.steps(self.span_of_coordinator)),
+        );
         if let Some(name) = self.inspected.stopped_service() {
             // It was found stopped only after the stall that it has caused.
-            let at = self.suspects.first().map_or(OUTCOME, Suspect::began);
+            let at = self.suspects.first().map_or(OUTCOME, |fault| fault.began);
             let at = Moment { time: -1, ..at };
             let name = clip(name, 60);
             steps.push((
@@ -161,7 +187,7 @@ impl Part<'_> {
     fn ended_process(&self) -> Option<String> {
         let lead = self.group.lead();
         let is_gone = matches!(lead.kind, Kind::BrokerExit | Kind::BrokerUnavailable);
-        let broker = lead.field("broker").filter(|_| is_gone);
+        let broker = lead.finding.broker.filter(|_| is_gone);
         let service = self.inspected.stopped_service().map(str::to_owned);
         service.or(broker.map(|id| id.to_string()))
     }
@@ -169,14 +195,25 @@ impl Part<'_> {
     /// Whether it is about the records of a partition, and not about a group or an application.
     fn is_of_log(&self) -> bool {
         let lead = self.group.lead();
-        lead.details["group"].is_null() && !lead.kind.is_of_application()
+        lead.finding.group.is_none() && !lead.kind.is_of_application()
+    }
+
+    /// The fault that a headline may name.
+    pub fn prime_fault(&self) -> Option<&Fault> {
+        self.touching_fault().filter(|_| self.doubt.is_none())
+    }
+
+    /// The most suspect fault, if it has touched the incident's parties.
+    pub fn touching_fault(&self) -> Option<&Fault> {
+        let first = self.suspects.first().copied();
+        first.filter(|fault| faults::has_touched(fault, self.group, &self.scope))
     }
 
     /// The restart, or the fault that fits best.
     pub fn event(&self) -> (bool, Option<u32>) {
         (
             self.draft.scope.follows_restart,
-            self.suspects.first().map(|it| it.fault.asked),
+            self.suspects.first().map(|it| it.began.seq),
         )
     }
 
@@ -269,6 +306,7 @@ impl Joined<'_> {
         let others = BTreeSet::from_iter(keys.filter(|it| Some(*it) != first.group.key));
         let mut steps = first.steps(sources);
         steps.extend(self.elsewhere(history, &others).map(|it| (OUTCOME, it)));
+        steps.extend(self.rest_of_type(sources).map(|says| (OUTCOME, says)));
         steps.sort_by_key(|(at, _)| at.seq);
         let time = |at: Moment| (at.time >= 0).then_some(at.time);
         let step = |(at, says): (Moment, String)| Step {
@@ -283,7 +321,8 @@ impl Joined<'_> {
         let key = first.group.key.or(stuck.key);
         let first_offset = offsets.map(|(first, _)| first);
         let log = key.filter(|_| first.is_of_log());
-        let replicas = log.map(|key| replicas::tell(sources.facts, key, first_offset));
+        let replicas = log.map(|key| replicas::compare(sources.facts, key, first_offset));
+        let replicas = replicas.unwrap_or_default();
         let fetches = log.map(|key| fetches::tell(history, key, first_offset));
         let mut subjects = Vec::from_iter(key.map(name));
         let coordinator = inspected.coordinator.as_ref();
@@ -292,10 +331,17 @@ impl Joined<'_> {
                 .client
                 .subjects(coordinator.map(|one| one.key.as_str())),
         );
-        let coordinator = coordinator.map(|one| one.tell(history, first.span_of_coordinator));
+        let coordinators = inspected.coordinators();
+        let coordinators: Vec<_> = coordinators
+            .map(|one| one.tell(history, first.span_of_coordinator))
+            .collect();
         let reported = inspected.reported.as_ref().map(|it| it.tell(history));
         Incident {
-            headline: headline::of(&self.alike, place.as_deref(), !sources.faults.is_empty()),
+            headline: headline::of(
+                &self.alike,
+                place.as_deref(),
+                !sources.timeline.faults.is_empty(),
+            ),
             story: steps.into_iter().map(step).collect(),
             likely_cause: first.diagnosis.likely.clone(),
             fetches: fetches.unwrap_or_default(),
@@ -312,13 +358,16 @@ impl Joined<'_> {
             from: time(scope.from),
             to: time(first.draft.scope.to),
             brokers: scope.brokers.clone(),
-            faults: Vec::from_iter(suspects.iter().map(|it| it.fault.window.id.clone())),
+            faults: Vec::from_iter(suspects.iter().map(|it| it.id.clone())),
+            prime_fault: first.prime_fault().map(|fault| fault.id.clone()),
             findings: self.first_findings(),
             blame: first.blame,
             stuck: stuck.text(),
             stuck_since: stuck.since.and_then(time),
-            replicas: replicas.unwrap_or_default(),
-            coordinator: coordinator.unwrap_or_default(),
+            replicas: replicas.text,
+            replica_logs: replicas.replicas,
+            first_difference: replicas.first_difference,
+            coordinator: coordinators.join(" "),
             stored: inspected.stored.tell(history),
             reported: reported.unwrap_or_default(),
             producer_id: first.client.producer_id,
@@ -363,6 +412,21 @@ impl Joined<'_> {
                 crate::phrase::joined(&names)
             )),
         }
+    }
+
+    /// Reconciles the count in its headline with that of the whole run.
+    fn rest_of_type(&self, sources: &Sources) -> Option<String> {
+        let first = Some(&self.alike[0])
+            .filter(|part| part.draft.what == What::Findings { is_exact: true })?;
+        let total = sources.findings.get(first.group.lead().kind)?.total;
+        let own: u64 = self.alike.iter().map(|part| part.draft.count).sum();
+        (own < total).then(|| {
+            let rest = plural(total - own, "belongs", "belong");
+            format!(
+                "Of the run's {} findings of this type, {rest} to other events.",
+                crate::phrase::grouped(total)
+            )
+        })
     }
 
     fn first_findings(&self) -> Vec<String> {

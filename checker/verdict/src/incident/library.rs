@@ -4,6 +4,7 @@
 //! broker's. One that needs a report of the library is probably the library's, unless the broker
 //! has failed elsewhere in the run, or its bug could have hit the library alone.
 
+use checker_analysis::Role;
 use std::collections::{BTreeMap, BTreeSet};
 
 use checker_analysis::Kind;
@@ -20,9 +21,9 @@ use serde_json::Value as Json;
 use super::Sources;
 use super::cause::{CLIENT_LIBRARY, Diagnosis};
 use super::draft::{Draft, What};
-use super::faults::Scope;
 use super::groups::{Family, Group, Member};
 use super::records::Fate;
+use super::scope::Scope;
 use crate::Blame;
 
 /// Where the trusted clients saw the messages of one partition that findings concern.
@@ -64,7 +65,8 @@ impl<'a> Attribution<'a> {
                 let message = member.message.map(|message| (message, BTreeSet::new()));
                 view.offsets_by_message.extend(message);
                 let offset = member
-                    .field("offset")
+                    .finding
+                    .offset
                     .map(|offset| (offset, BTreeSet::new()));
                 view.messages_by_offset.extend(offset);
             }
@@ -123,14 +125,7 @@ impl<'a> Attribution<'a> {
         let is_library = |op: OpId| self.library.executed(facts.history.op(op));
         let view = key.and_then(|key| self.views.get(&key));
         let places = || Some(view?.offsets_by_message.get(&member.message?)?.len());
-        let rivals = || {
-            Some(
-                view?
-                    .messages_by_offset
-                    .get(&member.field("offset")?)?
-                    .len(),
-            )
-        };
+        let rivals = || Some(view?.messages_by_offset.get(&member.finding.offset?)?.len());
         let writer = || facts.key(key?).messages[member.message? as usize].writer();
         let was_sent_by_library = writer().is_some_and(is_library);
         match member.kind {
@@ -198,7 +193,7 @@ impl<'a> Attribution<'a> {
 
 /// All members of a group are the library's, so no trusted client shares their experience.
 fn is_of_group(member: &Member) -> bool {
-    !member.details["group"].is_null()
+    member.finding.group.is_some()
 }
 
 fn depends_on_order(member: &Member) -> bool {
@@ -212,7 +207,7 @@ fn depends_on_order(member: &Member) -> bool {
         Kind::IntNonmonotonicSend,
         Kind::ReorderedSend,
     ];
-    OF_ORDER.contains(&member.kind) || !member.details["cycle"].is_null()
+    OF_ORDER.contains(&member.kind) || !member.finding.named(Role::Cycle).is_empty()
 }
 
 /// The value of the observation on which a finding rests, or null.
@@ -232,7 +227,7 @@ pub(super) fn tell(sources: &Sources, group: &Group) -> Draft {
     let observed = observation(sources, lead);
     let client = clip(observed["client"].as_str().unwrap_or("consumers"), 40);
     let step = |member: &Member| {
-        let message = member.details["message"].as_str().unwrap_or_default();
+        let message = member.finding.message.as_deref().unwrap_or_default();
         (member.to, format!("{}.", clip(message, 500)))
     };
     let mut steps = Vec::from_iter(group.members.iter().map(step));

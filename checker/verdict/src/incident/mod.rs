@@ -4,8 +4,9 @@
 //! merely follow from others. [`rewrite`] tells of records that were lost or replaced,
 //! [`application`] of a user's application, and [`other`] of everything else. [`cause`] names a
 //! cause whose preconditions the history shows, and [`join`] joins the partitions that one event
-//! hit, under one headline. [`stuck`], [`replicas`], [`fetches`] and [`inspected`] add evidence
-//! that needs no rule about causes. An incident adds no finding and changes no verdict.
+//! hit, under one headline. [`meanwhile`], [`stuck`], [`replicas`], [`fetches`] and [`inspected`]
+//! add evidence that needs no rule about causes. An incident adds no finding and changes no
+//! verdict.
 
 mod actors;
 mod administration;
@@ -20,25 +21,29 @@ mod fingerprint;
 mod groups;
 mod inspected;
 mod join;
-mod leaders;
 mod library;
+mod meanwhile;
 mod other;
 mod records;
 mod replicas;
 mod rewrite;
+mod scope;
 mod stuck;
 
 use checker_analysis::facts::Facts;
+use checker_analysis::timeline::{Leaders, Timeline};
 use checker_analysis::{Evidence, Findings, Kind};
 use checker_base::text::moment;
+use checker_history::KeyId;
 use checker_history::requests::Request;
 use serde::{Deserialize, Serialize};
+use std::sync::LazyLock;
 
 use crate::Blame;
-use crate::faults::Fault;
 pub use fingerprint::{Exception, ExceptionReader, Fingerprint, Rule};
 use groups::Family;
 pub(crate) use inspected::Inspection;
+pub use replicas::Replica;
 
 /// The most groups of findings that are told, before those of one event are joined.
 const GROUPS_MAX: usize = 300;
@@ -87,6 +92,9 @@ pub struct Incident {
     pub brokers: Vec<i64>,
     /// The ids of the faults around it, the most suspect first.
     pub faults: Vec<String>,
+    /// The id of the fault that the headline names. There is none if no fault stands out.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub prime_fault: Option<String>,
     /// Its first finding of each type, as `checker explain` names it: `lost-write/3`.
     pub findings: Vec<String>,
     /// Whose failure it is, if a user's application or a client library is under test.
@@ -101,6 +109,12 @@ pub struct Incident {
     /// What the replicas of its partition held when they were compared.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub replicas: String,
+    /// The same for each replica.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub replica_logs: Vec<Replica>,
+    /// The lowest offset at which those replicas differ.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub first_difference: Option<i64>,
     /// How far its followers' logs reached, according to those of their fetches that were seen.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub fetches: String,
@@ -245,8 +259,16 @@ pub(crate) struct Sources<'a> {
     pub facts: &'a Facts<'a>,
     pub findings: &'a Findings<'a>,
     pub evidence: &'a Evidence,
-    pub faults: &'a [Fault],
+    pub timeline: &'a Timeline,
     pub inspection: &'a Inspection,
+}
+
+impl<'a> Sources<'a> {
+    /// Those of an incident's partition. Without one, there are none.
+    fn leaders(&self, key: Option<KeyId>) -> &'a Leaders {
+        static NONE: LazyLock<Leaders> = LazyLock::new(Leaders::default);
+        key.map_or(&NONE, |key| self.timeline.leaders(key))
+    }
 }
 
 /// Tells the incidents, the most severe first, and the earlier of two that are equally severe.

@@ -1,18 +1,18 @@
 //! The story of an incident in which no record was lost or replaced.
 
+use checker_analysis::timeline::Change;
+use checker_analysis::{End, Role};
 use std::collections::BTreeSet;
 
 use checker_analysis::Kind;
-use checker_analysis::anomalies::sentence;
 use checker_analysis::definition::Tag;
-use checker_base::text::{clip, in_words, moment};
+use checker_base::text::{clip, moment};
 use checker_history::{History, Moment, OpId, Outcome};
 
 use super::draft::{Draft, What, partition, plural};
-use super::faults::{Scope, restart};
 use super::groups::{Group, Member};
-use super::leaders::{Change, Leaders};
 use super::records::Sightings;
+use super::scope::Scope;
 use super::{Sources, actors, effects};
 use crate::phrase::{grouped, phrase};
 
@@ -20,7 +20,7 @@ use crate::phrase::{grouped, phrase};
 const TYPES_MAX: usize = 3;
 
 pub(super) fn tell(sources: &Sources, group: &Group, sightings: &Sightings) -> Draft {
-    let (lead, leaders) = (group.lead(), Leaders::of(sources, group.key));
+    let (lead, leaders) = (group.lead(), sources.leaders(group.key));
     let (history, writer) = (sources.facts.history, writer(sources, group, sightings));
     // A transaction hangs from its end on, however late that shows.
     let hanging = writer
@@ -32,7 +32,7 @@ pub(super) fn tell(sources: &Sources, group: &Group, sightings: &Sightings) -> D
     let own = own.unwrap_or((lead.from, lead.to));
     let (from, to) = hanging.map_or(own, |it| (it.invoked, it.completed));
     // A group's state is with its coordinator, whoever leads the partition.
-    let is_of_log = lead.details["group"].is_null() && lead.kind != Kind::HangingTransaction;
+    let is_of_log = lead.finding.group.is_none() && lead.kind != Kind::HangingTransaction;
     let leader = leaders.at(to.seq).filter(|_| is_of_log);
     let change = leader
         .filter(|_| leaders.is_replicated(history))
@@ -50,7 +50,7 @@ pub(super) fn tell(sources: &Sources, group: &Group, sightings: &Sightings) -> D
     let mut first = match (lead.kind, hanging) {
         (Kind::ZombieCommit, _) => format!(
             "Group {} accepted that commit of a replaced member.",
-            clip(&in_words(&lead.details["group"]), 80)
+            clip(lead.finding.group.as_deref().unwrap_or_default(), 80)
         ),
         (_, Some(op)) => format!(
             "{} Transaction {} wrote that offset.",
@@ -77,15 +77,22 @@ pub(super) fn tell(sources: &Sources, group: &Group, sightings: &Sightings) -> D
             steps.push((shown(sources, member), says(sources, group, member)));
         }
     }
-    let named = ["broker", "asked", "served-by"]
-        .into_iter()
-        .find_map(|it| lead.field(it));
+    let named = lead
+        .finding
+        .broker
+        .or(lead.finding.asked)
+        .or(lead.finding.served_by);
     let involved = change.iter().flat_map(|it| [it.old.broker, it.new.broker]);
     let leader = leader.map(|it| it.broker);
     let mut brokers = Vec::from_iter(involved.chain(named.or(leader)));
     brokers.dedup();
-    let restarted =
-        |by: Moment| by.seq < history.events && restart(sources).is_some_and(|it| it.seq < by.seq);
+    let restarted = |by: Moment| {
+        by.seq < history.events
+            && sources
+                .timeline
+                .final_restart
+                .is_some_and(|it| it.seq < by.seq)
+    };
     let lingers = group.key.is_none() || lead.kind.is(Tag::Liveness);
     Draft {
         what: What::Findings { is_exact },
@@ -108,7 +115,7 @@ pub(super) fn tell(sources: &Sources, group: &Group, sightings: &Sightings) -> D
 
 /// The offset of a duplicate. Nothing was wrong with the first copy.
 fn second_copy(lead: &Member) -> Option<i64> {
-    let offset = lead.details["offsets"][1].as_i64();
+    let offset = lead.finding.offsets.as_ref()?.get(1).copied();
     offset.filter(|_| lead.kind == Kind::Duplicate)
 }
 
@@ -142,21 +149,23 @@ fn writer(sources: &Sources, group: &Group, sightings: &Sightings) -> Option<OpI
     match lead.kind {
         Kind::HangingTransaction => sightings.sender(group),
         kind if matches!(kind, Kind::WronglyFenced | Kind::FatalError)
-            || !lead.details["group"].is_null() =>
+            || lead.finding.group.is_some() =>
         {
             let transactions = named().filter(|it| history.op(*it).transactional);
             transactions.min_by_key(|it| history.op(*it).outcome == Outcome::Ok)
         }
-        _ => named()
-            .find(|it| Some(history.op(*it).index) == lead.field("writer"))
-            .or_else(of_message),
+        _ => lead.finding.named(Role::Writer).pop().or_else(of_message),
     }
 }
 
 /// When a finding showed. A record may be read before its transaction ends.
 fn shown(sources: &Sources, member: &Member) -> Moment {
-    let mut named = member.ops.iter().map(|it| sources.facts.history.op(*it));
-    let reader = named.find(|it| member.kind == Kind::G1a && member.details["reader"] == it.index);
+    let reader = member
+        .finding
+        .named(Role::Reader)
+        .pop()
+        .filter(|_| member.kind == Kind::G1a);
+    let reader = reader.map(|op| sources.facts.history.op(op));
     reader.map_or(gave_up(member).unwrap_or(member.to), |it| it.completed)
 }
 
@@ -185,7 +194,7 @@ pub(super) fn what(
     let at_least = if is_exact { "" } else { "at least " };
     let were = if count == 1 { "was" } else { "were" };
     let messages = format!("{at_least}{}", plural(count, "message", "messages"));
-    let (general, broker) = (phrase(lead.kind, count), lead.field("broker"));
+    let (general, broker) = (phrase(lead.kind, count), lead.finding.broker);
     let times = [" time ", " times "].map(|it| format!("{}{it}", grouped(count)));
     let event = times.iter().find_map(|it| general.strip_prefix(it));
     let general = event.map_or(format!("{at_least}{general}"), str::to_owned);
@@ -207,18 +216,18 @@ pub(super) fn what(
             "{at_least}{} of {name} came back despite deletion",
             plural(count, "key", "keys")
         )),
-        (Kind::G1a, ..) if lead.details["aborted"] == true => Some(match count {
+        (Kind::G1a, ..) if lead.finding.aborted == Some(true) => Some(match count {
             1 => format!("{messages} of an aborted transaction was polled"),
             _ => format!("{messages} of aborted transactions were polled"),
         }),
-        (Kind::UnwrittenRead, Some(name), _) if !lead.details["corrupt"].is_null() => {
+        (Kind::UnwrittenRead, Some(name), _) if lead.finding.corrupt.is_some() => {
             Some(format!("{messages} of {name} {were} served changed"))
         }
         (Kind::NotRecovered, Some(name), _) => Some(format!("{name} did not recover in time")),
         (Kind::IncompleteRead, Some(name), _) => Some(format!("{name} could not be read again")),
         (Kind::FatalError, ..) => Some(format!(
             "a client got {} without a reason",
-            clip(&in_words(&lead.details["error"]), 60)
+            clip(lead.finding.error.as_deref().unwrap_or_default(), 60)
         )),
         (Kind::WritesBlocked, ..) => Some("no write was acknowledged for too long".to_owned()),
         (Kind::NotWhole, ..) => Some("the cluster did not fully recover".to_owned()),
@@ -232,13 +241,8 @@ pub(super) fn what(
 }
 
 fn says(sources: &Sources, group: &Group, member: &Member) -> String {
-    let cycle = member.details["cycle"].as_array().map(|cycle| {
-        let operations = Vec::from_iter(cycle.iter().skip(1).map(in_words)).join(", ");
-        format!("Operations {operations} depend on each other in a cycle")
-    });
-    let text = watermark_says(member).or(cycle);
-    let text = text.unwrap_or_else(|| sentence(member.kind.name(), &member.details));
     let history = sources.facts.history;
+    let text = watermark_says(member).unwrap_or_else(|| member.sentence());
     let short = group.key.and_then(|key| {
         let (full, short) = (history.keys().name(key), partition(history, key));
         // A key such as `x` or `1` also occurs inside other words.
@@ -251,25 +255,23 @@ fn says(sources: &Sources, group: &Group, member: &Member) -> String {
 }
 
 fn watermark_name(member: &Member) -> &'static str {
-    match member.details["field"] == "lso" {
+    match member.finding.field == Some(End::Lso) {
         true => "last stable offset",
         false => "high watermark",
     }
 }
 
 fn watermark_says(member: &Member) -> Option<String> {
-    let field = |name| member.field(name);
+    let finding = &member.finding;
+    let [earlier, later] = finding.asked_in_turn.unwrap_or_default();
     // A regression names the brokers of both responses.
-    let broker = field("asked").or(member.details["asked"][1].as_i64());
+    let broker = finding.asked.or(later);
     let who = broker.map_or("A broker".to_owned(), |it| format!("Broker {it}"));
     let reported = format!("{who} reported the {}", watermark_name(member));
     Some(match member.kind {
         Kind::WatermarkRegression => {
-            let (to, from) = (field("to")?, field("from")?);
-            match member.details["asked"][0]
-                .as_i64()
-                .filter(|it| Some(*it) != broker)
-            {
+            let (to, from) = (finding.to?, finding.from?);
+            match earlier.filter(|it| Some(*it) != broker) {
                 Some(other) => {
                     format!("{reported} {to}, after broker {other} had reported {from}.")
                 }
@@ -278,13 +280,12 @@ fn watermark_says(member: &Member) -> Option<String> {
         }
         Kind::StaleWatermark => format!(
             "{reported} {}, although offset {} had been acknowledged.",
-            field("lso").or(field("high-watermark"))?,
-            field("offset")?
+            finding.lso.or(finding.high_watermark)?,
+            finding.offset?
         ),
         Kind::VisibleAboveWatermark => format!(
             "{reported} {}, although a consumer had polled offset {}.",
-            field("high-watermark")?,
-            field("offset")?
+            finding.high_watermark?, finding.offset?
         ),
         _ => return None,
     })

@@ -173,7 +173,7 @@ impl Rewrite {
         let losses = group.members.iter().filter(|it| it.kind.is(Tag::Loss));
         let returned = losses
             .clone()
-            .filter(|it| it.details["returned-later"] == true);
+            .filter(|it| it.finding.returned_later == Some(true));
         let returned = BTreeSet::from_iter(returned.filter_map(|it| it.message));
         let lost = BTreeSet::from_iter(losses.filter_map(|it| it.message));
         // A follower may hold what the leader has lost, or lack what it has.

@@ -1,5 +1,6 @@
 //! What the replicas of an incident's partition held when they were compared after the run.
 
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 use checker_analysis::facts::Facts;
@@ -9,41 +10,73 @@ use checker_history::{Audit, AuditRecord, History, KeyId};
 use super::draft::partition;
 use crate::phrase::joined;
 
-/// Sentences about the replicas' records at `offset`, about the first offset at which they differ,
-/// and about their ends. There are none if the replicas were not compared.
-pub(super) fn tell(facts: &Facts, key: KeyId, offset: Option<i64>) -> String {
+/// What one replica held at the end of the run, in words.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", default)]
+#[non_exhaustive]
+pub struct Replica {
+    /// Its broker.
+    pub broker: i64,
+    /// At the incident's first offset.
+    pub at_incident: Option<String>,
+    /// At the lowest offset at which the replicas differ.
+    pub at_first_difference: Option<String>,
+    /// Where its log ends.
+    pub last_record: String,
+}
+
+/// It is empty if the replicas were not compared.
+#[derive(Default)]
+pub(super) struct Comparison {
+    pub replicas: Vec<Replica>,
+    pub first_difference: Option<i64>,
+    /// The same in sentences.
+    pub text: String,
+}
+
+/// Compares the replicas at the incident's `offset`, where they first differ, and at their ends.
+pub(super) fn compare(facts: &Facts, key: KeyId, offset: Option<i64>) -> Comparison {
     let history = facts.history;
     let of_key = history.audits.iter().filter(|audit| audit.key == key);
-    let by_broker = BTreeMap::from_iter(of_key.map(|audit| (audit.broker, audit)));
-    let audits = Vec::from_iter(by_broker.into_values());
+    let by_broker: BTreeMap<_, _> = of_key.map(|audit| (audit.broker, audit)).collect();
+    let audits: Vec<&Audit> = by_broker.into_values().collect();
     if audits.len() < 2 {
-        return String::new();
+        return Comparison::default();
     }
-
+    let first_difference = first_difference(history, &audits);
     let held_at = |offset| by_description(&audits, |audit| held(history, audit, offset));
     let name = partition(history, key);
     let mut sentences = Vec::new();
     if let Some(offset) = offset {
-        let held = held_at(offset);
-        sentences.push(format!("At offset {offset} of {name}, {held}."));
+        sentences.push(format!(
+            "At offset {offset} of {name}, {}.",
+            held_at(offset)
+        ));
     }
-    match first_difference(history, &audits) {
-        Some(first) => {
-            sentences.push(match offset == Some(first) {
-                true => "That is the first offset at which they differ.".to_owned(),
-                false => format!(
-                    "The replicas of {name} first differ at offset {first}, where {}.",
-                    held_at(first)
-                ),
-            });
-            sentences.extend(first_send(facts, &audits, first));
-        }
-        None => sentences.push(format!(
-            "The replicas of {name} agree wherever two of them have a record."
-        )),
-    }
+    sentences.push(match first_difference {
+        None => format!("The replicas of {name} agree wherever two of them have a record."),
+        first if first == offset => "That is the first offset at which they differ.".to_owned(),
+        Some(first) => format!(
+            "The replicas of {name} first differ at offset {first}, where {}.",
+            held_at(first)
+        ),
+    });
+    sentences.extend(first_difference.and_then(|first| first_send(facts, &audits, first)));
     sentences.push(capitalised(&by_description(&audits, end)) + ".");
-    sentences.join(" ")
+    let replica = |audit: &&Audit| Replica {
+        broker: audit.broker,
+        at_incident: offset.map(|offset| cell(history, audit, offset)),
+        at_first_difference: first_difference.map(|first| cell(history, audit, first)),
+        last_record: match audit.records.last().filter(|_| !audit.is_incomplete()) {
+            Some(last) => format!("offset {}{}", last.offset, of_epoch(last)),
+            None => end(audit),
+        },
+    };
+    Comparison {
+        replicas: audits.iter().map(replica).collect(),
+        first_difference,
+        text: sentences.join(" "),
+    }
 }
 
 /// `brokers 1 and 2 held X; broker 3 held Y`
@@ -93,6 +126,14 @@ fn held(history: &History, audit: &Audit, offset: i64) -> String {
     };
     let what = history.describe_record(record);
     format!("held {what}{}", of_epoch(record))
+}
+
+/// The same for a table.
+fn cell(history: &History, audit: &Audit, offset: i64) -> String {
+    match record_at(audit, offset) {
+        Some(record) => history.describe_record(record) + &of_epoch(record),
+        None => held(history, audit, offset),
+    }
 }
 
 fn end(audit: &Audit) -> String {

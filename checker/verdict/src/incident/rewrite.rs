@@ -1,16 +1,17 @@
 //! The story of records that were lost, or whose offsets other records took.
 
+use checker_analysis::Kind;
 use checker_analysis::definition::Tag;
-use checker_analysis::{Kind, Term};
+use checker_analysis::timeline::Term;
+use checker_analysis::timeline::{Change, Leaders, has_one_replica};
 use checker_base::text::moment;
 use checker_history::{Acks, History, KeyId, Moment};
 
 use super::draft::{Draft, OUTCOME, What, partition, plural, range};
-use super::faults::{Scope, restart};
 use super::groups::Group;
-use super::leaders::{Change, Leaders, has_one_replica};
 use super::other::watermark_step;
 use super::records::{Fate, Rewrite, Sighting, Sightings, offsets_of};
+use super::scope::Scope;
 use super::{Sources, actors};
 use crate::phrase::grouped;
 
@@ -39,7 +40,7 @@ fn extent<'a>(records: impl Iterator<Item = &'a (i64, Sighting)> + Clone) -> Opt
 
 /// Tells the story; `None` if the group has no partition.
 pub(super) fn tell(sources: &Sources, group: &Group, sightings: &Sightings) -> Option<Draft> {
-    let (key, leaders) = (group.key?, Leaders::of(sources, group.key));
+    let (key, leaders) = (group.key?, sources.leaders(group.key));
     let name = partition(sources.facts.history, key);
     let rewrite = Rewrite::of(sources, group, key, sightings);
     let (history, fate) = (sources.facts.history, rewrite.fate());
@@ -56,7 +57,7 @@ pub(super) fn tell(sources: &Sources, group: &Group, sightings: &Sightings) -> O
     let proofs = proofs.chain(replacing.map(|it| it.earliest.first));
     let proof = proofs.min_by_key(|at| at.seq);
     let writer = leaders.at(all.earliest.invoked.seq);
-    let change = proof.and_then(|at| change(&leaders, all.earliest, at));
+    let change = proof.and_then(|at| change(leaders, all.earliest, at));
     let change = change.filter(|_| leaders.is_replicated(history));
     let change = change.filter(|_| !matches!(fate, Some(Fate::WrongOffset | Fate::NotServed)));
     // With several leaders in between, the history does not say which of them took the records.
@@ -118,10 +119,14 @@ pub(super) fn tell(sources: &Sources, group: &Group, sightings: &Sightings) -> O
     // Some of the records were seen after the last fault, and none was missed before the restart.
     let seen = displaced().map(|it| it.last).max()?;
     let outlived_faults = sources
+        .timeline
         .faults
         .iter()
         .all(|it| !it.has_acted() || it.end() < seen);
-    let restarted = restart(sources).is_some_and(|at| missed.is_none_or(|it| at.seq < it.seq));
+    let restarted = sources
+        .timeline
+        .final_restart
+        .is_some_and(|at| missed.is_none_or(|it| at.seq < it.seq));
     // A record that was polled may have been lost at any time until it was missed.
     let until = proof.or(missed.filter(|_| fate == Some(Fate::Gone)));
     let until = until.into_iter().chain([last]).max_by_key(|it| it.seq)?;

@@ -2,16 +2,14 @@
 //! and with which last response.
 
 use checker_analysis::Kind;
+use checker_analysis::timeline::{Fault, fault_label};
 use checker_base::text::{capitalised, clip, moment};
 use checker_history::{Function, History, KeyId, Moment, Op, Outcome, RunKind, Sample};
 use serde_json::Value as Json;
 
 use super::Sources;
 use super::draft::partition;
-use super::faults::restart;
 use super::groups::{Group, Member};
-use super::leaders::Leaders;
-use crate::faults::{Fault, fault_label};
 use crate::phrase::joined;
 
 /// The most characters that are quoted from an error.
@@ -52,10 +50,10 @@ impl Stuck {
             .and_then(|op| history.detail(history.op(*op)));
         let observed = observed.and_then(|detail| detail.other.get("value"));
         match (lead.kind, group.key) {
-            (Kind::BrokerExit | Kind::BrokerUnavailable, _) => search.broker(lead.field("broker")),
+            (Kind::BrokerExit | Kind::BrokerUnavailable, _) => search.broker(lead.finding.broker),
             (Kind::NotWhole, _) => search.recovery(observed.unwrap_or(&Json::Null)),
             // It has recovered late, and is stuck no more.
-            (Kind::NotRecovered, _) if !lead.details["recovered"].is_null() => None,
+            (Kind::NotRecovered, _) if lead.finding.recovered.is_some() => None,
             (Kind::WritesBlocked | Kind::NotRecovered, key) => search.writes(key),
             (Kind::HangingTransaction, Some(key)) => search.stable_offset(key),
             (Kind::ProducerStuck, _) => search.transactions(lead),
@@ -69,9 +67,9 @@ impl Stuck {
     /// It is `None` if all faults were over by then, because the finding is then a better guide.
     pub(crate) fn onset(&self, sources: &Sources) -> Option<(Moment, Moment)> {
         let since = self.since?;
-        let faults = || sources.faults.iter().filter(|it| it.effective.is_some());
+        let faults = || sources.timeline.faults.iter().filter(|it| it.took_effect());
         faults().find(|fault| fault.end() >= since.seq)?;
-        let began = faults().filter_map(|fault| fault.steps(sources.facts.history).next());
+        let began = faults().filter_map(|fault| fault.steps.first());
         let next = began.map(|step| step.at).find(|at| at.seq > since.seq);
         let next = next.filter(|at| at.time.saturating_sub(since.time) <= PROGRESS_NS);
         Some((since, next.unwrap_or(since)))
@@ -118,9 +116,9 @@ impl<'a> Search<'a> {
             "{} {verb} not joined the ISR of {place}",
             joined(&names)
         ));
-        let has_hit = |fault: &&Fault| numbers(&fault.window.targets).contains(&first);
+        let has_hit = |fault: &&Fault| fault.brokers().contains(&first) && fault.api().is_none();
         if let Some(fault) = self.faults_before(self.shown).find(has_hit) {
-            self.found.since = fault.steps(self.history).next().map(|step| step.at);
+            self.found.since = fault.steps.first().map(|step| step.at);
             self.say(format!(
                 "the last fault on broker {first} was {}",
                 label(fault)
@@ -184,7 +182,7 @@ impl<'a> Search<'a> {
 
     fn transactions(&mut self, lead: &Member) -> Option<()> {
         let history = self.history;
-        let id = lead.details["transactional-id"].as_str()?;
+        let id = lead.finding.transactional_id.as_deref()?;
         let is_own = move |op: &&Op| {
             let detail = history.detail(op);
             detail.is_some_and(|detail| detail.transactional_id.as_deref() == Some(id))
@@ -247,7 +245,11 @@ impl<'a> Search<'a> {
         if let Some(error) = later_polls.find_map(|op| self.error_of(op)) {
             self.say(format!("a later poll ended{error}"));
         }
-        let restart = restart(self.sources).filter(|restart| restart.seq > self.shown.seq);
+        let restart = self
+            .sources
+            .timeline
+            .final_restart
+            .filter(|restart| restart.seq > self.shown.seq);
         let at_the_end = history.ops().iter().rev().find_map(last_polled);
         if let Some((restart, (polled, offset))) = restart.zip(at_the_end)
             && polled.seq > restart.seq
@@ -304,10 +306,9 @@ impl<'a> Search<'a> {
     fn since(&mut self, last_progress: Moment) {
         self.found.since = Some(last_progress);
         let before = self.faults_before(last_progress).next();
-        let is_later =
-            |fault: &&Fault| fault.asked > last_progress.seq && fault.effective.is_some();
-        let next = self.sources.faults.iter().find(is_later);
-        let next = next.filter(|fault| fault.asked < self.shown.seq);
+        let is_later = |fault: &&Fault| fault.began.seq > last_progress.seq && fault.took_effect();
+        let next = self.sources.timeline.faults.iter().find(is_later);
+        let next = next.filter(|fault| fault.began.seq < self.shown.seq);
         match (before, next) {
             (Some(before), Some(next)) => self.say(format!(
                 "that was between {} and {}",
@@ -323,7 +324,7 @@ impl<'a> Search<'a> {
     /// `partition 0 (last led by broker 2)`
     fn place(&self, key: KeyId) -> String {
         let name = partition(self.history, key);
-        match Leaders::of(self.sources, Some(key)).at(self.shown.seq) {
+        match self.sources.leaders(Some(key)).at(self.shown.seq) {
             Some(term) => format!("{name} (last led by broker {})", term.broker),
             None => name,
         }
@@ -382,8 +383,8 @@ impl<'a> Search<'a> {
     }
 
     fn faults_before(&self, moment: Moment) -> impl Iterator<Item = &'a Fault> + use<'a> {
-        let faults = self.sources.faults.iter().rev();
-        faults.filter(move |fault| fault.effective.is_some() && fault.asked <= moment.seq)
+        let faults = self.sources.timeline.faults.iter().rev();
+        faults.filter(move |fault| fault.took_effect() && fault.began.seq <= moment.seq)
     }
 }
 
@@ -411,8 +412,8 @@ fn at(when: Moment) -> String {
 
 /// `fault 4 (kill) of 3.10 s`
 fn label(fault: &Fault) -> String {
-    let name = fault_label(&fault.window.id, &fault.window.fault);
-    match fault.window.asked {
+    let name = fault_label(&fault.id, &fault.kind);
+    match fault.asked.and_then(Moment::ns) {
         Some(time) => format!("{name} of {}", moment(time)),
         None => name,
     }

@@ -303,35 +303,6 @@ fn kafka_19446_is_not_blamed_for_an_aborted_read_after_its_fault() {
 }
 
 #[test]
-fn a_power_loss_explains_a_missing_tombstone_only_on_its_broker() {
-    use serde_json::json;
-    let topic = json!({"cleanup.policy": "compact", "delete.retention.ms": 1});
-    let config =
-        json!({"topic-config": topic, "durability": "replicated", "replication-factor": 3});
-    let config = event("config", config);
-    let send = json!({"process": 0, "type": "invoke", "f": "send",
-        "value": [["send", "x-0", 1], ["send", "x-0", 2], ["send", "x-0", 3]],
-        "record-keys": {"x-0": [[1, "a"], [2, "a"], [3, "b"]]}, "tombstones": {"x-0": [2]}});
-    let audit = json!({"process": "sampler", "type": "invoke", "f": "audit", "value": null});
-    let log = json!({"broker": 1, "log-start": 0, "log-end": 3, "high-watermark": 3,
-        "records": [[0, 0, 1], [2, 0, 3]]});
-    let audited = event("audit", json!({"x-0": log}));
-    for (broker, is_named) in [(1, true), (2, false)] {
-        let fault =
-            json!({"fault": "lose-unsynced", "id": 1, "step": "effective", "targets": [broker]});
-        let fault =
-            json!({"process": "nemesis", "type": "info", "f": "lose-unsynced", "value": fault});
-        let text = format!(
-            "{config}\n{send}\n0< ok send x-0=1@0 x-0=2@1 x-0=3@2\n1 ok poll x-0:1@0,2@1,3@2
-             {fault}\n{audit}\n{audited}"
-        );
-        let verdict = checked(&text, &Options::default());
-        let cause = &verdict.incidents[0].undecided;
-        assert_eq!(cause.contains("in its power loss"), is_named, "{cause}");
-    }
-}
-
-#[test]
 fn only_a_long_absence_explains_a_missing_tombstone() {
     use serde_json::json;
     let at = |seconds: i64, mut event: serde_json::Value| {

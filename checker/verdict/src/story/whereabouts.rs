@@ -6,7 +6,7 @@ use checker_analysis::Kind;
 use checker_analysis::facts::Facts;
 use checker_history::{Audit, AuditRecord};
 
-use super::{Evidence, Piece, Subject};
+use super::{Piece, Subject};
 use crate::Whereabouts;
 
 /// What each audited replica holds at the message's offset.
@@ -101,12 +101,7 @@ fn is_offset_reused(facts: &Facts, subject: &Subject) -> bool {
 }
 
 /// The conclusion from all evidence.
-pub(super) fn whereabouts(
-    facts: &Facts,
-    evidence: &Evidence,
-    subject: &Subject,
-    pieces: &[Piece],
-) -> Whereabouts {
+pub(super) fn whereabouts(facts: &Facts, subject: &Subject, pieces: &[Piece]) -> Whereabouts {
     let audits = facts
         .history
         .audits
@@ -138,10 +133,10 @@ pub(super) fn whereabouts(
     if is_replaced {
         return Whereabouts::Replaced;
     }
-    if brokers.len() >= replicas(facts, evidence) {
+    if brokers.len() >= replicas(facts) {
         return Whereabouts::OnNoReplica;
     }
-    let answers = evidence.watermarks.of(subject.key);
+    let answers = facts.timeline.watermarks.of(subject.key);
     let stable = answers
         .answers
         .iter()
@@ -166,10 +161,14 @@ fn offset_taken(facts: &Facts, subject: &Subject) -> bool {
 }
 
 /// The replication factor from the run's settings, or else the number of brokers that responded.
-fn replicas(facts: &Facts, evidence: &Evidence) -> usize {
+fn replicas(facts: &Facts) -> usize {
     let configured = facts.history.replication_factor();
     let responding = || {
-        let answers = evidence.watermarks.iter().flat_map(|(_, key)| &key.answers);
+        let answers = facts
+            .timeline
+            .watermarks
+            .iter()
+            .flat_map(|(_, key)| &key.answers);
         let brokers: BTreeSet<_> = answers
             .filter_map(|response| response.sample.asked)
             .collect();

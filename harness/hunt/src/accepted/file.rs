@@ -13,6 +13,10 @@ use nemesis_core::FaultKind;
 use serde::Deserialize;
 use toml::Spanned;
 
+/// The names of rules and conditions that earlier releases had. A stored file with one still opens.
+const RETIRED_RULES: &str = include_str!("retired_rules.txt");
+const RETIRED_CONDITIONS: &str = include_str!("retired_conditions.txt");
+
 type Word = Spanned<String>;
 
 #[derive(Deserialize)]
@@ -79,6 +83,13 @@ pub(super) fn parse(name: &str, text: &str) -> Result<(Vec<Entry>, Vec<String>),
             ));
         }
     }
+    for retired in entries.iter().filter_map(Entry::retired_name) {
+        warnings.push(format!(
+            "{name}:{}: no incident has `{retired}` any more, so this entry accepts nothing; \
+             replace it with the entry that a hunt prints",
+            source.line(&retired.span())
+        ));
+    }
     Ok((entries, warnings))
 }
 
@@ -121,6 +132,16 @@ impl Entry {
     pub(crate) fn facts_of_incident(&self) -> impl Iterator<Item = &Word> {
         let single = [&self.rule, &self.api, &self.error].into_iter().flatten();
         single.chain(&self.conditions)
+    }
+
+    fn retired_name(&self) -> Option<&Word> {
+        let is_in = |list: &str, word: &Word| list.lines().any(|name| name == word.get_ref());
+        let rule = self.rule.as_ref().filter(|rule| is_in(RETIRED_RULES, rule));
+        rule.or_else(|| {
+            self.conditions
+                .iter()
+                .find(|condition| is_in(RETIRED_CONDITIONS, condition))
+        })
     }
 
     fn blank_texts(&self) -> impl Iterator<Item = &Word> {
@@ -193,6 +214,9 @@ impl Entry {
 
     fn check_fingerprint(&self, source: &Text<'_>) -> Parsed<()> {
         let fix = "copy it from the entry that a hunt prints";
+        if self.retired_name().is_some() {
+            return Ok(());
+        }
         let mut rules = Rule::all();
         if let Some(name) = &self.rule {
             check_known(
@@ -297,6 +321,14 @@ mod tests {
         };
         assert!(warnings(" ").starts_with("a.toml:3: the reason is empty"));
         assert_eq!(warnings("KAFKA-19446"), "");
+    }
+
+    #[test]
+    fn a_file_that_names_a_retired_rule_opens_with_a_warning() {
+        let text = "[[accepted]]\nanomalies = ['G1a']\nrule = 'perhaps-late-marker'\nreason = 'x'";
+        let (entries, warnings) = parse("a.toml", text).expect("a valid file");
+        assert_eq!(entries.len(), 1);
+        assert!(warnings[0].starts_with("a.toml:3: no incident has `perhaps-late-marker`"));
     }
 
     #[test]

@@ -224,7 +224,7 @@ fn each_incident_needs_an_entry_but_not_the_same_one() {
     assert_eq!(acceptance.reasons.len(), 2);
 
     let second = &mut run.ran.outcome.verdict.incidents[1];
-    second.fingerprint.as_mut().unwrap().rule = "retry-not-recognised".to_owned();
+    second.fingerprint.as_mut().unwrap().rule = "another-rule".to_owned();
     let acceptance = run.judged_by(&entries_of(KNOWN_BUGS));
     assert_eq!(acceptance.unexplained, ["sequence-refused"]);
     assert!(acceptance.of_incidents[0].is_some() && acceptance.of_incidents[1].is_none());
@@ -252,7 +252,7 @@ fn an_anomaly_beside_a_known_bug_remains_unexplained() {
     assert_eq!(Vec::from_iter(anomalies), ["duplicate"]);
 
     let incident = &mut run.ran.outcome.verdict.incidents[0];
-    incident.fingerprint.as_mut().unwrap().rule = "retry-not-recognised".to_owned();
+    incident.fingerprint.as_mut().unwrap().rule = "another-rule".to_owned();
     assert_eq!(lacking(&run), []);
 }
 

@@ -205,7 +205,10 @@ mod tests {
         };
         let signature = "a partition cannot tell their markers apart (KAFKA-19446)";
         assert!(has_signature(&of_rule("late-marker"), signature));
-        assert!(!has_signature(&of_rule("perhaps-late-marker"), signature));
+        assert!(!has_signature(
+            &of_rule("ended-by-different-markers"),
+            signature
+        ));
     }
 
     #[test]

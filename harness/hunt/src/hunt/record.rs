@@ -151,6 +151,7 @@ impl Record {
             sort: self.setup.clone().context("no entry was made")?,
             sample: true,
             slight: proves_nothing,
+            is_told_shrunk: false,
             folder: entry.folder,
         };
         let written = self.writer.append(&run);

@@ -41,6 +41,8 @@ pub struct Run {
     pub slight: bool,
     /// `None` for the valid seeds of a simulated series.
     pub folder: Option<PathBuf>,
+    /// Whether its sentence, its incidents and its command are those of its shrunk run.
+    pub is_told_shrunk: bool,
 }
 
 /// A run's setup: its settings, explicit fault schedule and builds.
@@ -116,6 +118,7 @@ impl Run {
             })),
             slight: false,
             folder: Some(dir.to_owned()),
+            is_told_shrunk: false,
         })
     }
 
@@ -135,6 +138,7 @@ impl Run {
         }
         (own.sentence, own.incidents) = (shrunk.sentence, shrunk.incidents);
         (own.notes, own.command) = (shrunk.notes, shrunk.command);
+        self.is_told_shrunk = true;
     }
 
     /// Makes a command that replays the run's folder name the place where that is now. It may have
@@ -155,6 +159,14 @@ impl Run {
         if let Ok(present) = Folder::open(&present) {
             let shown = program::quoted(&present.shown(""));
             self.digest.command = format!("{} replay {shown}", program_name());
+        }
+    }
+
+    /// The name of the run that its story is about.
+    pub fn label_of_story(&self) -> String {
+        match self.is_told_shrunk {
+            true => format!("the shrunk run of {}", self.digest.label()),
+            false => self.digest.label(),
         }
     }
 

@@ -15,13 +15,13 @@ use serde_json::Value as Json;
 
 use super::received::ReceivedError;
 use crate::definition::Context;
-use crate::evidence::faults::Effect;
 use crate::evidence::timeouts;
 use crate::excuses::Ruling;
 use crate::excuses::fencing::Fencing;
 use crate::facts::late_requests::InTransit;
 use crate::findings::{About, Findings};
 use crate::kind::Kind;
+use crate::timeline::disturbances::Effect;
 
 /// The events from a process's first invocation to its last completion.
 #[derive(Clone, Copy)]
@@ -255,7 +255,7 @@ impl<'c, 'h> Causes<'c, 'h> {
     }
 
     fn follows_fault(&self, error: &ReceivedError, is_meant: impl Fn(Effect) -> bool) -> bool {
-        let faults = &self.context.excuses.timeline().faults;
+        let faults = &self.context.excuses.risks().disturbances;
         !faults.are_recorded || self.follows_recorded_fault(error, is_meant)
     }
 
@@ -265,7 +265,7 @@ impl<'c, 'h> Causes<'c, 'h> {
         is_meant: impl Fn(Effect) -> bool,
     ) -> bool {
         let seen = self.history.op(error.op).completed.seq;
-        let faults = &self.context.excuses.timeline().faults;
+        let faults = &self.context.excuses.risks().disturbances;
         let earlier = faults.iter().take_while(|fault| fault.began.seq <= seen);
         let mut meant = earlier.filter(|fault| is_meant(fault.effect));
         meant.any(|fault| fault.ended.is_none_or(|end| self.is_recent(end, error)))

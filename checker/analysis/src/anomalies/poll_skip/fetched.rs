@@ -101,8 +101,8 @@ fn report(
         Details::new(history)
             .key(key)
             .json("delta", skipped.len() + 1)
-            .values("skipped", values)
-            .ops("ops", &polls)
+            .skipped(values)
+            .ops(&polls)
             .finish()
     });
 }

@@ -17,10 +17,13 @@ pub fn details_of_missing<'h>(facts: &Facts<'h>, key: KeyId, number: u32) -> Det
     let message = |number: u32| &facts.key(key).messages[number as usize];
     let is_later = |it: &&Message| it.failed() && it.writer > message(number).writer;
     let mut others = log.messages[record_key].iter().map(|it| message(*it));
-    let details = details.json("record-key", log.names[record_key].clone());
+    let details = details.record_key(log.names[record_key].clone());
     match others.find(is_later) {
-        _ if log.is_tombstone[number as usize] => details.json("tombstone", true),
-        Some(failed) => details.op("failed-successor", failed.writer()),
+        _ if log.is_tombstone[number as usize] => details.tombstone(true),
+        Some(failed) => {
+            let index = failed.writer().map(|writer| facts.history.op(writer).index);
+            details.json("failed-successor", index)
+        }
         None => details,
     }
 }

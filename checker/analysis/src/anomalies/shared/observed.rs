@@ -7,7 +7,7 @@ use serde_json::Value as Json;
 
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
-use crate::lookup::{Claim, Lookup, claim, text};
+use crate::lookup::{Claim, Listed, Lookup, claim, text};
 
 /// Reports one finding for each observation whose kind is the anomaly's name.
 pub fn report(history: &History, kind: Kind, findings: &mut Findings) {
@@ -19,8 +19,8 @@ pub fn report(history: &History, kind: Kind, findings: &mut Findings) {
 /// Converts an observation to a finding.
 pub fn finding(history: &History, observation: &Observation) -> Finding {
     let mut details = Details::new(history)
-        .op("op", Some(observation.id))
-        .json("message", observation.message());
+        .op(Some(observation.id))
+        .message(observation.message().to_owned());
     for field in [
         "broker",
         "assertion",
@@ -33,20 +33,20 @@ pub fn finding(history: &History, observation: &Observation) -> Finding {
         ADDED_AND_REMOVED,
     ] {
         if let Some(value) = observation.value.get(field) {
-            details = details.json(field, value.clone());
+            details = details.observed(field, value);
         }
     }
     // The `key` of a failed recovery only names one of the partitions that it may concern.
     if observation.kind == SEQUENCE_REFUSED
         && let Some(key) = observation.value.get("key")
     {
-        details = details.json("key", key.clone());
+        details = details.observed("key", key);
     }
     details.finish()
 }
 
 /// The observation that a finding names.
-pub fn named<'h>(raw: &Lookup<'h>, finding: &Finding) -> Result<Observation<'h>, &'static str> {
+pub fn named<'h>(raw: &Lookup<'h>, finding: &Listed) -> Result<Observation<'h>, &'static str> {
     let op = raw.op(finding, "op").ok_or("it names an operation")?;
     let mut all = raw.history.observations();
     let found = all.find(|one| one.op.index == op.index);
@@ -54,7 +54,7 @@ pub fn named<'h>(raw: &Lookup<'h>, finding: &Finding) -> Result<Observation<'h>,
 }
 
 /// Confirms that the finding matches the observation.
-pub fn recheck(raw: &Lookup, finding: &Finding) -> Claim {
+pub fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let observed = named(raw, finding)?.message();
     claim(observed == text(finding, "message"), "that was observed")
 }

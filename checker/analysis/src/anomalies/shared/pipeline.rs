@@ -18,9 +18,9 @@ use serde_json::{Value as Json, json};
 
 use crate::facts::{Facts, NONE};
 use crate::findings::losses::ProvenLosses;
-use crate::findings::{Details, Finding, Findings};
+use crate::findings::{Details, Findings};
 use crate::kind::Kind;
-use crate::lookup::{Lookup, integer};
+use crate::lookup::{Listed, Lookup, integer};
 use crate::wording::{field, has};
 
 /// A finding says where this many outputs of its first input are.
@@ -315,14 +315,14 @@ impl<'h> Pipeline<'h> {
                     .json("value", first.value.as_integer())
                     .json("id", first.id),
             };
-            let details = details.json("offset", first.offset);
+            let details = details.offset(first.offset);
             let details = details.json("last-offset", last.offset);
-            let details = details.json("count", inputs.len()).ops("ops", &ops);
+            let details = details.count(inputs.len()).ops(&ops);
             let places = first.outputs.iter().take(OUTPUTS_LISTED);
             let places = Vec::from_iter(places.map(|it| json!([it.partition, it.offset])));
             let details = details.json("outputs", places);
             match key {
-                Some(_) => details.op("writer", Some(first.writer)).finish(),
+                Some(_) => details.writer(Some(first.writer)).finish(),
                 None => details.finish(),
             }
         });
@@ -330,7 +330,7 @@ impl<'h> Pipeline<'h> {
 }
 
 /// The outputs that name a finding's first input, each once, from the raw history.
-pub fn outputs_of<'h>(raw: &Lookup<'h>, finding: &Finding) -> Result<usize, &'static str> {
+pub fn outputs_of<'h>(raw: &Lookup<'h>, finding: &Listed) -> Result<usize, &'static str> {
     let number = match finding.key {
         Some(_) => sent_by_client(raw, finding)?,
         None => {
@@ -346,7 +346,7 @@ pub fn outputs_of<'h>(raw: &Lookup<'h>, finding: &Finding) -> Result<usize, &'st
 }
 
 /// The position of the destination that a finding is about.
-pub fn destination_of(finding: &Finding) -> usize {
+pub fn destination_of(finding: &Listed) -> usize {
     integer(finding, "output").unwrap_or(0) as usize
 }
 
@@ -364,7 +364,7 @@ pub fn record_key(witness: &Json) -> String {
     format!("`{}`", visible(&clip(key, 80)))
 }
 
-fn sent_by_client(raw: &Lookup, finding: &Finding) -> Result<i64, &'static str> {
+fn sent_by_client(raw: &Lookup, finding: &Listed) -> Result<i64, &'static str> {
     let (seen, offset) = (raw.message(finding)?, integer(finding, "offset"));
     let is_there = seen
         .sends

@@ -11,12 +11,12 @@ use checker_history::{Acks, KeyId, OpId, Value};
 use serde_json::Value as Json;
 
 use crate::definition::Context;
-use crate::evidence::watermarks::ListOffsetsResponse;
 use crate::excuses::removal::{Reading, Removal};
 use crate::facts::Message;
 use crate::facts::random_reads::Read;
-use crate::findings::{About, Details};
+use crate::findings::{About, Details, Isolation};
 use crate::promise::{Allowed, ProfileId, Rule, rule, source};
+use crate::timeline::watermarks::ListOffsetsResponse;
 use crate::wording::{field, has};
 
 pub const EXCEPTIONS: &[(ProfileId, Rule)] = &[rule(
@@ -167,24 +167,22 @@ impl<'h> Context<'h> {
     pub(crate) fn read_details(&self, read: &Read, offset: i64) -> Details<'h> {
         let mut details = Details::new(self.facts.history).key(read.key);
         if let Some((_, message)) = self.committed_at(read.key, offset) {
-            details = details
-                .value(message.value)
-                .op("reader", message.first_reader());
+            details = details.value(message.value).reader(message.first_reader());
         }
         let isolation = if read.value.read_committed {
-            "read_committed"
+            Isolation::ReadCommitted
         } else {
-            "read_uncommitted"
+            Isolation::ReadUncommitted
         };
         details
-            .json("offset", offset)
+            .offset(offset)
             .json("requested", read.value.at)
-            .json("returned", read.value.offset)
-            .json("asked", read.value.asked)
+            .returned(read.value.offset)
+            .asked(read.value.asked)
             .json("version", read.value.version)
-            .json("isolation", isolation)
+            .isolation(isolation)
             .json("max-bytes", read.value.max_bytes)
-            .op("op", Some(read.op))
+            .op(Some(read.op))
     }
 }
 

@@ -12,6 +12,6 @@ pub(crate) fn contradiction_details<'h>(
 ) -> Details<'h> {
     Details::new(history)
         .json("topic", topic)
-        .json("asked", broker)
-        .ops("ops", &ops)
+        .asked(broker)
+        .ops(&ops)
 }

@@ -1,12 +1,13 @@
 //! The ListOffsets responses that do not cover a record which was known before their request.
 
+use crate::findings::Role;
 use checker_history::{History, OpId, Sample};
 
 use crate::definition::Context;
 use crate::evidence::visibility_delay::VisibilityDelay;
-use crate::evidence::watermarks::{Frontiers, Watermarks};
 use crate::facts::random_reads::Read;
 use crate::findings::{About, Details, Finding};
+use crate::timeline::watermarks::{Frontiers, Watermarks};
 
 /// A response in which the high watermark or the last stable offset does not cover an offset that
 /// was known before the request.
@@ -103,8 +104,8 @@ impl Uncovered<'_> {
         about.between(sent, about.missed)
     }
 
-    /// The details of a finding; `role` is the field name for the operation that knew the offset.
-    pub fn details<'h>(&self, history: &'h History, role: &str) -> Details<'h> {
+    /// The details of a finding; `role` is that of the operation that knew the offset.
+    pub fn details<'h>(&self, history: &'h History, role: Role) -> Details<'h> {
         let mut details = Details::new(history);
         let known_by = history.op(self.known_by);
         if !known_by.function.is_data() {
@@ -112,16 +113,16 @@ impl Uncovered<'_> {
         }
         details
             .key(self.sample.key)
-            .json("offset", self.offset)
+            .offset(self.offset)
             .json("epoch", self.sample.epoch)
-            .json("asked", self.sample.asked)
-            .op(role, Some(self.known_by))
-            .op("op", Some(self.sample.op))
+            .asked(self.sample.asked)
+            .named(role, [self.known_by])
+            .op(Some(self.sample.op))
     }
 
     /// The finding for a high watermark.
-    pub fn finding(&self, history: &History, role: &str) -> Finding {
+    pub fn finding(&self, history: &History, role: Role) -> Finding {
         let details = self.details(history, role);
-        (details.json("high-watermark", self.sample.high_watermark)).finish()
+        (details.high_watermark(self.sample.high_watermark)).finish()
     }
 }

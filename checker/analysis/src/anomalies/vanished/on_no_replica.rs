@@ -69,11 +69,11 @@ pub(super) fn find(context: &Context, losses: &mut ProvenLosses, findings: &mut 
                 details_of_missing(facts, key.key, number)
                     .key(key.key)
                     .value(message.value)
-                    .json("offset", offset)
-                    .json("brokers", brokers.into_iter().collect::<Vec<_>>())
-                    .op("writer", message.writer())
-                    .op("reader", message.first_reader())
-                    .op("op", later.last().map(|audit| audit.op))
+                    .offset(offset)
+                    .brokers(brokers.into_iter().collect::<Vec<_>>())
+                    .writer(message.writer())
+                    .reader(message.first_reader())
+                    .op(later.last().map(|audit| audit.op))
                     .finish()
             });
             losses.missed(&about, number, ruling);
@@ -171,7 +171,7 @@ mod tests {
     fn a_delivered_message_is_on_no_replica() {
         let gone = "[[0,1,1],[1,1,2],[2,1,7]]";
         let findings = own(&audited(3, &[gone, gone]));
-        let found = &findings.get(Kind::Vanished).expect("found").listed[0].details;
+        let found = &findings.get(Kind::Vanished).expect("found").listed[0].details();
         assert_eq!((&found["value"], &found["offset"]), (&json!(3), &json!(2)));
         assert_eq!(found["brokers"], json!([1, 2]));
         // Every replica was read, so their high watermarks do not matter.

@@ -56,10 +56,10 @@ impl<'c> TakenOffsets<'c> {
     /// The end of the last election or restart before an event, or 0. One that was still under way
     /// may have lost the message itself, which is for the excuses to decide.
     fn last_truncation_before(&self, event: u32) -> u32 {
-        let timeline = self.context.excuses.timeline();
-        let elections = timeline.elections.of_key(self.key).iter();
+        let risks = self.context.excuses.risks();
+        let elections = risks.elections.of_key(self.key).iter();
         let elections = elections.filter(|election| election.old.is_some());
-        let restarts = timeline.faults.restarts(None, 0, event);
+        let restarts = risks.disturbances.restarts(None, 0, event);
         let ends = elections
             .map(|election| election.latest)
             .chain(restarts.map(|restart| restart.last_step));

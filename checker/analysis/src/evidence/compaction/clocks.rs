@@ -2,9 +2,9 @@
 
 use checker_history::{History, Moment};
 
-use crate::evidence::faults::{ClockError, Fault, Faults};
 use crate::evidence::settings::{clock_rates, number, setting};
 use crate::facts::compaction::NEVER;
+use crate::timeline::disturbances::{ClockError, Disturbance, Disturbances};
 
 /// The share of `delete.retention.ms` on which a consumer can rely. The rest allows for the time
 /// that a cleaner takes, and for clock skew.
@@ -20,11 +20,11 @@ pub(super) struct Clocks {
     began: i64,
     slowest: f64,
     fastest: f64,
-    faults: Vec<Fault>,
+    faults: Vec<Disturbance>,
 }
 
 impl Clocks {
-    pub fn of(history: &History) -> Self {
+    pub fn of(history: &History, disturbances: &Disturbances) -> Self {
         let has_times = history.has_nanosecond_times();
         let retention = history.delete_retention();
         let retention = retention.filter(|time| has_times || time.is_zero());
@@ -41,7 +41,7 @@ impl Clocks {
             began: history.time_span().map_or(0, |(first, _)| first),
             slowest,
             fastest,
-            faults: Faults::of(history).of_clocks(0, NEVER).cloned().collect(),
+            faults: disturbances.of_clocks(0, NEVER).cloned().collect(),
         }
     }
 

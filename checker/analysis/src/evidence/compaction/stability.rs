@@ -9,8 +9,8 @@ use rustc_hash::FxHashMap;
 
 use crate::evidence::settings::{acknowledges_one_copy, elects_uncleanly};
 use crate::evidence::visibility_delay::VisibilityDelay;
-use crate::evidence::watermarks::KeyResponses;
 use crate::facts::Facts;
+use crate::timeline::watermarks::KeyResponses;
 
 /// A response of a broker that was still the leader.
 struct Report {

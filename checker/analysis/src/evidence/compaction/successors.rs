@@ -10,7 +10,6 @@ use checker_history::{Acks, History, KeyId, Op, Outcome, RunKind};
 use rustc_hash::FxHashMap;
 
 use super::stability::Stability;
-use crate::evidence::faults::Faults;
 use crate::facts::compaction::{CompactedLog, NEVER, Replacement};
 use crate::facts::{Facts, KeyFacts, NONE, idempotent};
 
@@ -79,7 +78,7 @@ pub(super) fn replacements(
     };
     let is_idempotent = idempotent(history, facts.acks);
     let has_late_invocations = history.has_late_invocations();
-    let faults = LazyCell::new(|| Faults::of(history));
+    let faults = &facts.timeline.disturbances;
     let write = |&number: &u32| {
         let message = &key.messages[number as usize];
         let (id, op) = message.writer().map(|id| (id, history.op(id)))?;

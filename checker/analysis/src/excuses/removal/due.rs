@@ -4,13 +4,13 @@ use std::ops::Range;
 
 use checker_history::{Acks, KeyId, Moment, OpId, Outcome};
 
-use crate::evidence::elections::Election;
-use crate::evidence::faults::Fault;
 use crate::evidence::retention::{LogEnds, Retention};
 use crate::evidence::settings::uses_append_time;
 use crate::excuses::{Event, Excuse, Excuses, Lack, Ruling};
 use crate::facts::compaction::END;
 use crate::facts::{Facts, Message, NONE};
+use crate::timeline::disturbances::Disturbance;
+use crate::timeline::elections::Election;
 
 /// The records that one rule lets a broker delete.
 #[derive(Clone)]
@@ -136,14 +136,11 @@ impl Excuses<'_> {
         } else if let Some(sent_by) = limits.expired_if_sent_by(now) {
             let start = self.start_by_other_rules(limits, key, at);
             all.insert(0, self.sent_by(Excuse::RetentionByAge, key, start, sent_by));
-            let timeline = self.timeline();
-            let faults = timeline.faults.of_clocks(self.sends(key).first, at.seq);
+            let risks = self.risks();
+            let faults = risks.disturbances.of_clocks(self.sends(key).first, at.seq);
             // A follower deletes by its own clock too, which shows when it becomes the leader.
-            let hits_leader = |it: &&Fault| {
-                timeline
-                    .elections
-                    .hits_leader(it, key, it.began.seq, at.seq)
-            };
+            let hits_leader =
+                |it: &&Disturbance| risks.elections.hits_leader(it, key, it.began.seq, at.seq);
             all.extend(faults.filter(hits_leader).map(|fault| {
                 let sent_by = self.expired_by_wrong_clock(limits, fault, now);
                 let settled = self.settled(fault).filter(|settled| settled.seq < at.seq);
@@ -168,7 +165,7 @@ impl Excuses<'_> {
     }
 
     /// The moment after which a clock fault that has ended deletes nothing more.
-    fn settled(&self, fault: &Fault) -> Option<Moment> {
+    fn settled(&self, fault: &Disturbance) -> Option<Moment> {
         /// A deletion that the wrong clock began may take this many ns to show.
         const DELETING: i64 = 1_000_000_000;
         let ended = fault.ended.filter(|_| !self.backdates(fault))?;
@@ -232,13 +229,13 @@ impl Excuses<'_> {
     }
 
     /// Whether records that were sent during a clock fault look old for good.
-    fn backdates(&self, fault: &Fault) -> bool {
+    fn backdates(&self, fault: &Disturbance) -> bool {
         let is_behind = fault.clock_error.is_none_or(|it| it.behind > 0);
         is_behind && (fault.is_of_clients || uses_append_time(self.facts.history))
     }
 
     /// The highest log start offset that the brokers of a clock fault reported when it was over.
-    fn log_start_after(&self, fault: &Fault, key: KeyId) -> Option<i64> {
+    fn log_start_after(&self, fault: &Disturbance, key: KeyId) -> Option<i64> {
         let ended = fault.ended?;
         let settled = self.settled(fault)?.seq;
         let all = &self.watermarks.of(key).answers;
@@ -255,7 +252,7 @@ impl Excuses<'_> {
     }
 
     /// The latest time at which a record can have been sent that a clock fault let expire by `now`.
-    fn expired_by_wrong_clock(&self, limits: Retention, fault: &Fault, now: i64) -> i64 {
+    fn expired_by_wrong_clock(&self, limits: Retention, fault: &Disturbance, now: i64) -> i64 {
         let until = fault.ended.map_or(now, |it| it.time.min(now));
         let Some(error) = fault.clock_error else {
             return until;
@@ -299,7 +296,7 @@ impl Excuses<'_> {
     pub(super) fn beginning(&self, key: KeyId, election: &Election) -> u32 {
         let history = self.facts.history;
         let offsets = &self.facts.key(key).log.offsets;
-        let unclean_elections = &self.timeline().unclean_elections;
+        let unclean_elections = &self.risks().unclean_elections;
         if unclean_elections.are_enabled(key, 0, u32::MAX) || history.has_late_invocations() {
             return election.earliest;
         }
@@ -317,7 +314,7 @@ impl Excuses<'_> {
     /// because either would have ended its epoch. A broker whose epoch never changes shows nothing.
     pub(crate) fn steady_span(&self, key: KeyId, election: &Election) -> Option<Range<u32>> {
         let leader = election.old?;
-        let all = self.timeline().elections.of_key(key);
+        let all = self.risks().elections.of_key(key);
         let has_changes = all.iter().any(|any| any.old.is_some() && any.new.is_some());
         (has_changes && leader.first.sample.epoch.is_some())
             .then(|| leader.first.completed..self.beginning(key, election))

@@ -9,12 +9,12 @@ use std::collections::BTreeMap;
 use checker_history::{KeyId, OpId, RunKind};
 
 use super::reading::Reading;
-use crate::evidence::faults::Effect;
 use crate::evidence::settings::elects_uncleanly;
 use crate::evidence::visibility_delay::VisibilityDelay;
-use crate::evidence::watermarks::ListOffsetsResponse;
 use crate::excuses::Excuses;
 use crate::facts::NONE;
+use crate::timeline::disturbances::Effect;
+use crate::timeline::watermarks::ListOffsetsResponse;
 
 /// One broker's log of a partition, between two events that may have restored records.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -239,7 +239,7 @@ fn leaderships(excuses: &Excuses, key: KeyId) -> Vec<Leadership> {
     let mut alone_from = 0;
     let mut alone_from_offset = i64::MIN;
     let mut alone_until = 0;
-    for election in excuses.timeline().elections.of_key(key) {
+    for election in excuses.risks().elections.of_key(key) {
         alone_until = match (election.keeps_broker, election.new) {
             (true, Some(_)) => continue,
             (true, None) => u32::MAX,
@@ -260,16 +260,16 @@ fn leaderships(excuses: &Excuses, key: KeyId) -> Vec<Leadership> {
 /// The spans of events in which a broker's log may have got records back that it had removed.
 fn restorations(excuses: &Excuses, key: KeyId, broker: Option<i64>) -> Vec<(u32, u32)> {
     let history = excuses.facts.history;
-    let timeline = excuses.timeline();
-    let restarts = timeline.faults.restarts(broker, 0, u32::MAX);
+    let risks = excuses.risks();
+    let restarts = risks.disturbances.restarts(broker, 0, u32::MAX);
     let crashes = restarts.filter(|fault| fault.effect >= Effect::Kill);
     let mut spans = Vec::from_iter(crashes.map(|crash| (crash.began.seq, crash.struck_by())));
-    for moved in timeline.faults.moves(history, key) {
+    for moved in risks.disturbances.moves(history, key) {
         let ended = moved.ended.map_or(u32::MAX, |moment| moment.seq);
         spans.push((moved.began.seq, ended));
     }
     // A fault may be recorded as lasting long after its broker has returned.
-    for election in timeline.elections.of_key(key) {
+    for election in risks.elections.of_key(key) {
         if election.old.is_some_and(|leader| leader.broker == broker)
             && let Some(steady) = excuses.steady_span(key, election)
             && !steady.is_empty()
@@ -285,8 +285,8 @@ fn restorations(excuses: &Excuses, key: KeyId, broker: Option<i64>) -> Vec<(u32,
         }
     }
     // An election may stand for a crash that is not recorded, or make a replica copy another's log.
-    if !timeline.faults.are_recorded || elects_uncleanly(history) {
-        let elections = timeline.elections.of_key(key).iter();
+    if !risks.disturbances.are_recorded || elects_uncleanly(history) {
+        let elections = risks.elections.of_key(key).iter();
         let seen = elections.filter(|election| election.old.is_some() && election.new.is_some());
         spans.extend(seen.map(|election| (election.earliest, election.latest)));
     }

@@ -2,14 +2,14 @@
 
 use checker_history::KeyId;
 
-use crate::evidence::faults::Effect;
-use crate::evidence::watermarks::ListOffsetsResponse;
 use crate::excuses::Excuses;
+use crate::timeline::disturbances::Effect;
+use crate::timeline::watermarks::ListOffsetsResponse;
 
 impl Excuses<'_> {
     /// Whether the broker of `report` may have crashed between that response and the event `until`.
     pub fn may_have_crashed_after(&self, report: &ListOffsetsResponse, until: u32) -> bool {
-        let faults = &self.timeline().faults;
+        let faults = &self.risks().disturbances;
         let mut restarts = faults.restarts(report.sample.asked, report.invoked, until);
         restarts.any(|restart| {
             restart.effect >= Effect::Kill && !restart.has_struck_before(report.invoked)
@@ -32,9 +32,9 @@ impl Excuses<'_> {
         };
         let next = (later.iter().filter(is_own))
             .find(|response| response.invoked > until && response.sample.log_start.is_some())?;
-        let timeline = self.timeline();
-        let mut restarts = timeline
-            .faults
+        let risks = self.risks();
+        let mut restarts = risks
+            .disturbances
             .restarts(Some(broker), since, next.completed);
         let mut earlier_reports = earlier.iter().rev().filter(is_own);
         let previous = earlier_reports.find(|response| response.completed < since);
@@ -42,8 +42,8 @@ impl Excuses<'_> {
             next.term.is_some() && previous.is_some_and(|report| report.term == next.term);
         let keeps_log = has_one_term
             || self.deletions().has_safe_elections
-                && timeline.move_of(key, since, next.completed).is_none();
-        let is_kept = timeline.faults.are_recorded
+                && risks.move_of(key, since, next.completed).is_none();
+        let is_kept = risks.disturbances.are_recorded
             && keeps_log
             && restarts.all(|restart| restart.has_struck_before(since));
         next.sample.log_start.filter(|_| is_kept)
@@ -62,12 +62,12 @@ impl Excuses<'_> {
         if term.is_some() && report.term == term {
             return true;
         }
-        let timeline = self.timeline();
-        let mut elections = timeline.elections.of_key(key).iter();
+        let risks = self.risks();
+        let mut elections = risks.elections.of_key(key).iter();
         let may_have_followed = elections
             .any(|election| !election.keeps_broker && election.overlaps(report.invoked, until));
         let may_start_anew = || {
-            timeline.move_of(key, report.invoked, until).is_some()
+            risks.move_of(key, report.invoked, until).is_some()
                 || !self.deletions().has_safe_elections
         };
         !(may_have_followed && may_start_anew())

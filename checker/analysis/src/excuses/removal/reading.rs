@@ -75,11 +75,7 @@ impl Excuses<'_> {
     pub(crate) fn only_broker_until(&self, key: KeyId, poll: &Op, since: u32) -> Option<i64> {
         let broker = self.facts.history.served_by(poll, key)?;
         let span = (since, poll.completed.seq);
-        (!self
-            .timeline()
-            .elections
-            .may_follow_another(broker, key, span))
-        .then_some(broker)
+        (!self.risks().elections.may_follow_another(broker, key, span)).then_some(broker)
     }
 
     /// The only broker that can have served a consumer between the records of two polls, none of
@@ -95,7 +91,7 @@ impl Excuses<'_> {
         let broker = history.served_by(earlier, key)?;
         let span = (since, later.completed.seq);
         let is_alone = history.served_by(later, key) == Some(broker)
-            && !self.timeline().elections.may_lead_twice(broker, key, span);
+            && !self.risks().elections.may_lead_twice(broker, key, span);
         is_alone.then_some(broker)
     }
 }

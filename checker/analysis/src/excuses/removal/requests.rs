@@ -5,8 +5,8 @@ use std::ops::RangeInclusive;
 
 use checker_history::Outcome;
 
-use crate::evidence::watermarks::Watermarks;
 use crate::facts::Facts;
+use crate::timeline::watermarks::Watermarks;
 
 /// The requests for one partition.
 #[derive(Default)]

@@ -1,8 +1,10 @@
 //! The report and the verdict agree on faults and leaders.
 
 use checker::api::{Options, check};
+use checker_analysis::timeline::Timeline;
 use checker_history::script::script;
-use checker_report::data::{faults::faults, leaders::leaders};
+use checker_history::{History, KeyId};
+use checker_report::data::faults::{OnAxis, faults};
 
 #[test]
 fn a_deposed_leader_without_an_epoch_starts_no_term() {
@@ -13,10 +15,10 @@ fn a_deposed_leader_without_an_epoch_starts_no_term() {
          sample x hw=9 asked=2 leader=2",
     );
     let verdict = check(&history, &Options::default()).expect("a verdict");
-    let drawn = leaders(&history, 0);
-    let brokers = Vec::from_iter(drawn.keys[0].iter().map(|term| term.leader));
-    assert_eq!(brokers, [Some(1), Some(2)]);
-    assert_eq!(drawn.changes_in_all(), verdict.counts.leader_changes);
+    let timeline = Timeline::of(&history);
+    let terms = &timeline.leaders(KeyId(0)).terms;
+    assert_eq!(Vec::from_iter(terms.iter().map(|term| term.broker)), [1, 2]);
+    assert_eq!(verdict.counts.leader_changes, 1);
 }
 
 #[test]
@@ -29,7 +31,11 @@ fn a_fault_that_is_healed_twice_lasts_until_the_second_time() {
     let history = script(&Vec::from_iter(lines).join("\n"));
     let verdict = check(&history, &Options::default()).expect("a verdict");
     assert_eq!(verdict.faults[0].healed, Some(4));
-    for drawn in [faults(Some(&history), None), faults(None, Some(&verdict))] {
-        assert_eq!((drawn[0].healed, &*drawn[0].targets), (Some(4), "broker 2"));
+    for history in [&history, &History::default()] {
+        let drawn = &faults(&Timeline::of(history), Some(&verdict))[0];
+        assert_eq!(
+            (drawn.until(9), &*drawn.targets_in_words()),
+            (4, "broker 2")
+        );
     }
 }

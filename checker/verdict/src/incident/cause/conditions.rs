@@ -9,11 +9,11 @@ mod records;
 mod responses;
 mod transactions;
 
-use checker_analysis::Kind;
+use checker_analysis::timeline::has_one_replica;
+
 use checker_analysis::profile::elects_uncleanly;
 
 use super::{Circumstances, Condition};
-use crate::incident::leaders::has_one_replica;
 pub use expiry::*;
 pub use faults::*;
 pub use groups::*;
@@ -67,15 +67,4 @@ pub const UNCLEAN_ELECTIONS: Condition = Condition::new(
     "unclean-elections",
     "unclean leader elections are enabled",
     |circumstances| elects_uncleanly(circumstances.history),
-);
-pub const SEEKS_BY_TIME: Condition = Condition::new(
-    "seeks-by-time",
-    "consumers seek by time, and no poll has a gap within it",
-    |circumstances| {
-        circumstances
-            .setting("simulation")
-            .as_str()
-            .is_some_and(|flags| flags.contains("--seek-by-time"))
-            && !circumstances.in_run(Kind::IntPollSkip)
-    },
 );

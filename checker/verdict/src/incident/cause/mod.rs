@@ -7,16 +7,16 @@ mod conditions;
 mod rules;
 
 use checker_analysis::Kind;
+use checker_analysis::timeline::Fault;
+use checker_analysis::timeline::Leaders;
 use checker_base::text::moment;
 use checker_history::fault_effects::FaultEffect;
 use checker_history::{History, Moment, Op, OpId};
 
 use super::Sources;
 use super::draft::Draft;
-use super::faults::Suspect;
 use super::groups::{Group, Member};
 use super::inspected::Inspected;
-use super::leaders::Leaders;
 use super::records::{Polls, Rewrite};
 use crate::blame::Grounds;
 
@@ -46,6 +46,8 @@ struct Rule {
     /// The types of the leading finding to which it applies.
     kinds: &'static [Kind],
     conditions: &'static [Condition],
+    /// Evidence that contradicts it. It is no part of a fingerprint.
+    unless: &'static [Condition],
     /// It applies without these, but they tell apart bugs that share its mechanism.
     distinctions: &'static [Condition],
     says: &'static str,
@@ -105,6 +107,15 @@ pub(super) struct Circumstances<'a> {
 
 impl<'a> Circumstances<'a> {
     pub(crate) fn diagnose(&self) -> Diagnosis {
+        // The rules for an application would blame it alone.
+        if let Some(grounds) = self.grounds.filter(|grounds| grounds.implicates_brokers()) {
+            let undecided = grounds.sentence().trim().to_owned();
+            return Diagnosis {
+                undecided,
+                ..Diagnosis::default()
+            };
+        }
+
         let of_symptoms = self.diagnose_by(rules::OF_SYMPTOMS.into_iter().flatten());
         let superseding = self.diagnose_by(rules::SUPERSEDING.into_iter().flatten());
         // The conditions of a published bug have their own evidence, such as a delayed request.
@@ -120,7 +131,10 @@ impl<'a> Circumstances<'a> {
     fn diagnose_by(&self, mut rules: impl Iterator<Item = &'static Rule>) -> Diagnosis {
         let applies = |rule: &&Rule| {
             let mut conditions = rule.conditions.iter();
-            rule.kinds.contains(&self.lead.kind) && conditions.all(|one| one.holds(self))
+            let is_contradicted = || rule.unless.iter().any(|one| one.holds(self));
+            rule.kinds.contains(&self.lead.kind)
+                && conditions.all(|one| one.holds(self))
+                && !is_contradicted()
         };
         let filled = |text: &str| match self.leaders() {
             Some((old, new)) => text
@@ -156,7 +170,7 @@ impl<'a> Circumstances<'a> {
         let logs = format!("Several defects look like this. See the brokers' logs{when}");
         match self.faults(0, scope.to.seq).next() {
             Some(_) => logs + "; `harness cause` tells which faults and settings it needs.",
-            None if self.sources.faults.is_empty() => logs + ".",
+            None if self.sources.timeline.faults.is_empty() => logs + ".",
             None => logs + "; it showed before any fault.",
         }
     }
@@ -169,8 +183,8 @@ impl<'a> Circumstances<'a> {
             .map(|it| (it.old.broker, it.new.broker))
     }
 
-    fn terms(&self) -> Leaders {
-        Leaders::of(self.sources, self.group.key)
+    fn terms(&self) -> &'a Leaders {
+        self.sources.leaders(self.group.key)
     }
 
     fn writer(&self) -> Option<&'a Op> {
@@ -196,38 +210,35 @@ impl<'a> Circumstances<'a> {
     }
 
     /// The faults that were in effect at some time between two events.
-    fn faults(&self, from: u32, to: u32) -> impl Iterator<Item = Suspect<'a>> + use<'a> {
-        let sources = self.sources;
-        let faults = sources.faults.iter().filter(|it| it.effective.is_some());
-        let faults =
-            faults.filter(move |it| it.asked <= to && it.healed.unwrap_or(it.end()) >= from);
-        faults.map(move |it| Suspect::of(sources, it, to))
+    fn faults(&self, from: u32, to: u32) -> impl Iterator<Item = &'a Fault> + use<'a> {
+        let faults = self.sources.timeline.effective_faults();
+        faults.filter(move |fault| fault.began.seq <= to && fault.lasts_until(from))
     }
 
-    fn faults_meanwhile(&self) -> impl Iterator<Item = Suspect<'a>> + use<'a> {
+    fn faults_meanwhile(&self) -> impl Iterator<Item = &'a Fault> + use<'a> {
         self.faults(self.draft.scope.from.seq, self.draft.scope.to.seq)
     }
 
     /// The faults that kept a broker from fetching at some time between two events. A restart is
     /// healed when the process starts, but lasts until the broker responds.
-    fn absences(&self, broker: i64, from: u32, to: u32) -> impl Iterator<Item = Suspect<'a>> {
+    fn absences(&self, broker: i64, from: u32, to: u32) -> impl Iterator<Item = &'a Fault> {
         self.faults(0, to).filter(move |it| {
             // A broker whose disk has failed stores nothing, and may need a restart.
             let has_failed_disk = it.has_any(&[FaultEffect::DiskFailure]);
-            let healed = (it.fault.healed).filter(|_| !it.is_restart() && !has_failed_disk);
-            healed.unwrap_or(it.fault.end()) >= from
+            let healed = (it.healed).filter(|_| !it.is_restart() && !has_failed_disk);
+            healed.map_or(it.end(), |healed| healed.seq) >= from
                 && (has_failed_disk || it.separates(None, Some(broker)))
                 && it.brokers().contains(&broker)
         })
     }
 
-    fn faults_of_writer(&self) -> impl Iterator<Item = Suspect<'a>> {
+    fn faults_of_writer(&self) -> impl Iterator<Item = &'a Fault> {
         let writer = self.writer().into_iter();
         writer.flat_map(|it| self.faults(it.invoked.seq, it.completed.seq))
     }
 
     /// The faults of the records' broker that were in effect between their commit and the proof.
-    fn later_faults_of_leader(&self) -> impl Iterator<Item = Suspect<'a>> + use<'a> {
+    fn later_faults_of_leader(&self) -> impl Iterator<Item = &'a Fault> + use<'a> {
         let (from, to) = (self.committed().seq, self.draft.scope.to.seq);
         let leader = self
             .leaders()
@@ -247,10 +258,6 @@ impl<'a> Circumstances<'a> {
 
     fn in_incident(&self, kind: Kind) -> bool {
         self.group.of_kind(kind).next().is_some()
-    }
-
-    fn has(&self, detail: &str) -> bool {
-        !self.lead.details[detail].is_null()
     }
 
     fn setting(&self, name: &str) -> &serde_json::Value {

@@ -1,7 +1,8 @@
 //! The causes, each with its preconditions. The first rule that applies is taken.
 //!
-//! Users accept bugs by the names of rules and of their conditions, so a released name never
-//! changes. Rules that describe one mechanism share its name.
+//! A rule needs a stored history that reaches it, or an entry in `known-bugs.toml`. Users accept
+//! bugs by the names of rules and of their conditions, so a name is never given another meaning.
+//! Rules that describe one mechanism share its name.
 
 mod applications;
 mod inspected;
@@ -48,6 +49,7 @@ const fn cause(
         name,
         kinds,
         conditions,
+        unless: &[],
         distinctions: &[],
         says,
         decides: true,
@@ -61,6 +63,10 @@ impl Rule {
             distinctions,
             ..self
         }
+    }
+
+    const fn unless(self, unless: &'static [Condition]) -> Self {
+        Self { unless, ..self }
     }
 
     const fn published_as(self, ticket: &'static str) -> Self {

@@ -1,11 +1,12 @@
 //! The coordinator of one group or transactional id over time: who it was, when it moved, and
 //! whether its partition was under-replicated or truncated.
 
+use checker_analysis::timeline::Timeline;
+use checker_analysis::timeline::coordinators::Leadership;
 use checker_base::text::{clip, moment};
 use checker_history::observation::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use checker_history::{History, Moment};
 
-use super::observations::{Inspection, Leadership};
 use crate::incident::fetches;
 
 /// A change may be sampled this much later than it has happened.
@@ -37,16 +38,16 @@ fn partition_of(name: &str, partitions: u32) -> Option<u32> {
 }
 
 impl<'a> Coordinator<'a> {
-    pub fn of_group(inspection: &'a Inspection, group: &str) -> Option<Self> {
-        Self::find(inspection, OFFSETS_TOPIC, "group", group)
+    pub fn of_group(timeline: &'a Timeline, group: &str) -> Option<Self> {
+        Self::find(timeline, OFFSETS_TOPIC, "group", group)
     }
 
-    pub fn of_transactions(inspection: &'a Inspection, id: &str) -> Option<Self> {
-        Self::find(inspection, TRANSACTIONS_TOPIC, "transactional id", id)
+    pub fn of_transactions(timeline: &'a Timeline, id: &str) -> Option<Self> {
+        Self::find(timeline, TRANSACTIONS_TOPIC, "transactional id", id)
     }
 
-    fn find(inspection: &'a Inspection, topic: &str, noun: &str, name: &str) -> Option<Self> {
-        let observed = inspection.internal_topics.get(topic)?;
+    fn find(timeline: &'a Timeline, topic: &str, noun: &str, name: &str) -> Option<Self> {
+        let observed = timeline.internal_topics.get(topic)?;
         let number = partition_of(name, observed.partitions)?;
         let all = observed.changes.iter().map(|(at, change)| (*at, change));
         let changes = Vec::from_iter(all.filter(|(_, change)| change.partition == number));

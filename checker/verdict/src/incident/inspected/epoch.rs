@@ -23,7 +23,7 @@ impl<'a> FencedProducer<'a> {
         let detail = history.detail(op)?;
         let (id, epoch) = detail.producer?;
         let name = detail.transactional_id.as_ref()?;
-        let mut faults = sources.faults.iter();
+        let mut faults = sources.timeline.faults.iter();
         if faults.any(|fault| fault.effects.has(FaultEffect::Clock)) {
             return None;
         }

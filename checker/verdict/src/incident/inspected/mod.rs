@@ -18,7 +18,7 @@ use super::Sources;
 use super::actors::Client;
 use super::draft::{Draft, partition};
 use super::groups::Group;
-use super::records::Fate;
+
 use coordinator::Coordinator;
 pub(crate) use observations::Inspection;
 pub(super) use observations::{BatchKind, TransactionPhase};
@@ -27,7 +27,10 @@ use stored::Stored;
 
 /// All of that for one incident.
 pub(super) struct Inspected<'a> {
+    /// That of its group, or else of its transaction.
     pub coordinator: Option<Coordinator<'a>>,
+    /// That of its transaction, if it also has a group.
+    second_coordinator: Option<Coordinator<'a>>,
     pub stored: Stored<'a>,
     /// Only for a stall.
     pub reported: Option<Reported<'a>>,
@@ -43,40 +46,38 @@ impl<'a> Inspected<'a> {
         key: Option<KeyId>,
     ) -> Self {
         let lead = group.lead();
-        let is_of_transaction = draft.fate() == Some(Fate::NotServed)
-            || matches!(
-                lead.kind,
-                Kind::G1a
-                    | Kind::TornTransaction
-                    | Kind::HangingTransaction
-                    | Kind::ProducerStuck
-                    | Kind::WronglyFenced
-                    | Kind::FatalError
-                    | Kind::ReplicaDivergence
-                    | Kind::WrongFetch
-            );
         let transactional_id = client.transactional_id.as_deref();
-        let transactional_id = transactional_id.filter(|_| is_of_transaction);
-        let inspection = sources.inspection;
-        let coordinator = match (client.group.as_deref(), transactional_id) {
-            (Some(group), _) => Coordinator::of_group(inspection, group),
-            (None, Some(id)) => Coordinator::of_transactions(inspection, id),
-            (None, None) => None,
-        };
+        let of_group = client
+            .group
+            .as_ref()
+            .map(|group| Coordinator::of_group(sources.timeline, group));
+        let of_transaction =
+            transactional_id.map(|id| Coordinator::of_transactions(sources.timeline, id));
+        let mut coordinators = of_group.into_iter().chain(of_transaction);
+        let coordinator = coordinators.next().flatten();
+        // The offsets of records that are gone may have been given to another transaction.
+        let is_gone = draft.rewrite.is_some() && !draft.has_unserved();
+        let gone_from = group.key.filter(|_| is_gone);
         let stored = match draft.writer.filter(|_| transactional_id.is_some()) {
+            _ if lead.kind == Kind::SequenceRefused => Stored::of_refused_batch(sources, group),
             _ if client.group.is_some() => Stored::of_commit(sources, group, coordinator.as_ref()),
             Some(writer) if lead.kind == Kind::WronglyFenced => Stored::of_fenced(sources, writer),
-            Some(writer) => Stored::of_transaction(sources, writer),
-            None => Stored::of_refused_batch(sources, group),
+            Some(writer) => Stored::of_transaction(sources, writer, gone_from),
+            None => Stored::Unknown,
         };
         let is_stall = lead.kind.is(Tag::Liveness);
         let name = key.map(|key| sources.facts.history.keys().name(key));
-        let reported = Reported::after(inspection, lead.to, name, transactional_id);
+        let reported = Reported::after(sources.inspection, lead.to, name, transactional_id);
         Self {
             coordinator,
+            second_coordinator: coordinators.next().flatten(),
             stored,
             reported: reported.filter(|_| is_stall),
         }
+    }
+
+    pub fn coordinators(&self) -> impl Iterator<Item = &Coordinator<'a>> {
+        self.coordinator.iter().chain(&self.second_coordinator)
     }
 
     /// The first supporting service that was not running when a stall showed.

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use checker_history::observation::{
-    CLUSTER_STATE, COORDINATOR_RECORDS, COORDINATORS, LOG_BATCHES, TRANSACTIONS_TOPIC,
+    CLUSTER_STATE, COORDINATOR_RECORDS, LOG_BATCHES, TRANSACTIONS_TOPIC,
 };
 use checker_history::{History, Moment};
 use serde::Deserialize;
@@ -18,8 +18,6 @@ pub(crate) struct Inspection {
     pub(super) logs: BTreeMap<String, Log>,
     pub(super) transaction_logs: Vec<CoordinatorLog<TransactionChange>>,
     pub(super) offset_logs: Vec<CoordinatorLog<Commit>>,
-    /// By name.
-    pub(super) internal_topics: BTreeMap<String, InternalTopic>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
@@ -176,29 +174,6 @@ pub struct Commit {
     pub offset: i64,
 }
 
-#[derive(Default)]
-pub struct InternalTopic {
-    pub partitions: u32,
-    /// In the order of time.
-    pub changes: Vec<(Moment, Leadership)>,
-}
-
-#[derive(Deserialize)]
-pub struct Leadership {
-    pub partition: u32,
-    pub leader: Option<i64>,
-    pub epoch: i64,
-    pub isr: Vec<i64>,
-    pub replicas: Vec<i64>,
-}
-
-#[derive(Deserialize)]
-struct Changes {
-    topic: String,
-    partitions: u32,
-    changes: Vec<Leadership>,
-}
-
 impl TransactionState {
     pub fn phase(&self) -> TransactionPhase {
         let name = Json::from(self.state.as_str());
@@ -246,13 +221,6 @@ impl Inspection {
                 self.transaction_logs.push(Deserialize::deserialize(value)?);
             }
             COORDINATOR_RECORDS => self.offset_logs.push(Deserialize::deserialize(value)?),
-            COORDINATORS => {
-                let observed = Changes::deserialize(value)?;
-                let topic = self.internal_topics.entry(observed.topic).or_default();
-                topic.partitions = topic.partitions.max(observed.partitions);
-                let changes = observed.changes.into_iter();
-                topic.changes.extend(changes.map(|change| (at, change)));
-            }
             _ => {}
         }
         Ok(())

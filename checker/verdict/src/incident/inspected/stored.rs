@@ -6,7 +6,6 @@ use checker_analysis::Kind;
 use checker_base::text::moment;
 use checker_history::fault_effects::FaultEffect;
 use checker_history::{Function, History, KeyId, Op, OpId, RunKind};
-use serde::Deserialize as _;
 
 use super::coordinator::Coordinator;
 use super::epoch::FencedProducer;
@@ -81,19 +80,23 @@ pub struct RefusedBatch {
 
 pub struct StoredCommit<'a> {
     offset: i64,
+    pub is_transactional: bool,
     /// `None` if the complete log lacks it.
     pub record: Option<&'a CoordinatorRecord<Commit>>,
 }
 
 impl<'a> Stored<'a> {
-    pub fn of_transaction(sources: &Sources<'a>, writer: OpId) -> Self {
+    /// The partition from which its records are gone is left out.
+    pub fn of_transaction(sources: &Sources<'a>, writer: OpId, gone_from: Option<KeyId>) -> Self {
         let history = sources.facts.history;
         let op = history.op(writer);
         let ending = |(key, last): (KeyId, Option<i64>)| {
             let log = sources.inspection.logs.get(history.keys().name(key))?;
             Ending::after(log, last?)
         };
-        let endings = Vec::from_iter(last_offsets(history, op).into_iter().filter_map(ending));
+        let mut offsets = last_offsets(history, op);
+        offsets.retain(|key, _| Some(*key) != gone_from);
+        let endings: Vec<_> = offsets.into_iter().filter_map(ending).collect();
         let Some(producer) = endings.first().map(|ending| ending.producer) else {
             return Self::Unknown;
         };
@@ -108,7 +111,7 @@ impl<'a> Stored<'a> {
     pub(crate) fn of_fenced(sources: &Sources<'a>, transaction: OpId) -> Self {
         match FencedProducer::of(sources, transaction) {
             Some(producer) => Self::Fenced(producer),
-            None => Self::of_transaction(sources, transaction),
+            None => Self::of_transaction(sources, transaction, None),
         }
     }
 
@@ -127,7 +130,16 @@ impl<'a> Stored<'a> {
             Self::Transaction(transaction) => transaction.tell(history),
             Self::Fenced(producer) => producer.tell(),
             Self::RefusedBatch(batch) => batch.tell(),
-            Self::Commit(StoredCommit { offset, record }) => match record {
+            Self::Commit(StoredCommit {
+                offset,
+                record,
+                is_transactional,
+            }) => match record {
+                Some(record) if *is_transactional => format!(
+                    "The coordinator's log has offset {offset} as part of that transaction (at its offset {}, \
+                     leader epoch {}).",
+                    record.offset, record.leader_epoch
+                ),
                 Some(record) => format!(
                     "The coordinator's log has the commit of offset {offset} (at its offset {}, \
                      leader epoch {}).",
@@ -191,7 +203,7 @@ impl<'a> Ending<'a> {
 
 /// In transaction version 1 many transactions share an epoch, so only the time tells them apart.
 fn logged<'a>(sources: &Sources<'a>, op: &Op, producer: Producer) -> Option<Logged<'a>> {
-    let mut faults = sources.faults.iter();
+    let mut faults = sources.timeline.faults.iter();
     let has_wrong_clock = faults.any(|fault| fault.effects.has(FaultEffect::Clock));
     if has_wrong_clock || op.invoked.time < 0 || op.completed.time < 0 {
         return None;
@@ -310,8 +322,11 @@ fn places(history: &History, keys: &[&str]) -> String {
 
 fn refused_batch(sources: &Sources, group: &Group) -> Option<RefusedBatch> {
     let lead = Some(group.lead()).filter(|lead| lead.kind == Kind::SequenceRefused)?;
-    let producer = Producer::deserialize(&lead.details["producer"]).ok()?;
-    let sequence = lead.field("sequence")?;
+    let producer = lead
+        .finding
+        .producer
+        .map(|(id, epoch)| Producer { id, epoch })?;
+    let sequence = lead.finding.sequence?;
     let key = sources.facts.history.keys().name(group.key?);
     let log = sources.inspection.logs.get(key)?;
     let batches = log.batches.iter().copied();
@@ -319,7 +334,7 @@ fn refused_batch(sources: &Sources, group: &Group) -> Option<RefusedBatch> {
     let position = own.iter().rposition(|batch| batch.sequence == sequence);
     log.read_to_end.then(|| RefusedBatch {
         broker: log.broker,
-        is_of_refuser: lead.field("broker") == Some(log.broker),
+        is_of_refuser: lead.finding.broker == Some(log.broker),
         sequence,
         copy: position.map(|it| (own[it], own.len() - it <= BATCHES_REMEMBERED)),
         ends: own.first().copied().zip(own.last().copied()),
@@ -363,19 +378,22 @@ fn commit<'a>(
     let [earlier, later] = lead.ops[..] else {
         return None;
     };
-    // The log also has the offsets of transactions that were aborted.
-    let is_plain = !history.op(earlier).transactional;
+    let is_transactional = history.op(earlier).transactional;
     let is_fetch = history.op(later).function == Function::FetchOffsets;
-    if !kinds.contains(&lead.kind) || !is_plain || !is_fetch {
+    if !kinds.contains(&lead.kind) || !is_fetch {
         return None;
     }
-    let (name, offset) = (lead.details["group"].as_str()?, lead.field("from")?);
+    let (name, offset) = (lead.finding.group.as_deref()?, lead.finding.from?);
     let key = history.keys().name(group.key?);
     let mut logs = sources.inspection.offset_logs.iter();
     let log = logs.find(|log| log.records.iter().any(|record| record.name == name))?;
     let records = log.records.iter();
     let mut records = records.filter(|record| record.name == name && record.value.key == key);
-    let record = records.find(|record| record.value.offset == offset);
+    // The log also has the offsets of earlier transactions that were aborted.
+    let begun_ms = history.op(earlier).invoked.time / NS_PER_MS - ROUNDING_MS;
+    let record = records.find(|record| {
+        record.value.offset == offset && (!is_transactional || record.ms >= begun_ms)
+    });
     // A lower commit or a tombstone before the OffsetFetch explains its response by itself.
     let fetched_ms = history.op(later).completed.time / NS_PER_MS + ROUNDING_MS;
     if records.any(|next| next.value.offset < offset && next.ms <= fetched_ms) {
@@ -388,5 +406,9 @@ fn commit<'a>(
         }
         None => log.complete,
     };
-    is_certain.then_some(StoredCommit { offset, record })
+    is_certain.then_some(StoredCommit {
+        offset,
+        record,
+        is_transactional,
+    })
 }

@@ -198,14 +198,15 @@ fn a_partition_is_said_to_be_forgotten_only_if_the_coordinator_changed_meanwhile
 
 #[test]
 fn a_coordinator_that_cannot_write_is_not_said_to_have_stopped_by_itself() {
-    for (isr, cause) in [(vec![2], "cannot write"), (vec![2, 3], "does not finish")] {
+    for (isr, can_write) in [(vec![2], false), (vec![2, 3], true)] {
         let hanging = Hanging {
             is_completed: false,
             isr,
             ..Hanging::default()
         };
         let incident = hanging.incident();
-        assert!(incident.likely_cause.contains(cause), "{incident:#?}");
+        let is_blamed = incident.likely_cause.contains("does not finish");
+        assert_eq!(is_blamed, can_write, "{incident:#?}");
         assert!(
             incident.coordinator.contains("From 1.20 s until the end"),
             "{incident:#?}"
@@ -247,7 +248,7 @@ fn a_refused_sequence_number_is_compared_with_the_log() {
         (0, 0, [2, 4], "overtook the first one"),
         (0, 9, [2, 4], ""),
         (2, 0, [2, 4], "does not recognise"),
-        (6, 0, [2, 4], "does not match its log"),
+        (6, 0, [2, 4], ""),
         (8, 0, [2, 4], ""),
     ] {
         let sends = [

@@ -1,5 +1,6 @@
 //! The headline of an incident: what happened, and after which event, in few words.
 
+use crate::incident::faults::Doubt;
 use checker_base::text::clip;
 
 use super::Part;
@@ -61,9 +62,17 @@ fn when(alike: &[Part], has_faults: bool, with_target: bool) -> String {
     let is_one_event = alike.iter().all(|other| other.event() == part.event());
     let first = if is_one_event { "" } else { ", first" };
     let suspect = part.suspects.first();
-    let touching = suspect.filter(|suspect| suspect.has_touched(part.group, &part.scope));
-    match (touching, &part.administration) {
-        (Some(fault), _) if fault.is_in_effect && part.scope.change.is_none() => {
+    match part.doubt.filter(|_| part.touching_fault().is_some()) {
+        Some(Doubt::Restarts(count)) => {
+            return format!("{first} after {count} restarts of brokers");
+        }
+        Some(Doubt::Election) => return format!("{first} after a leader change"),
+        Some(Doubt::Tie) => return format!("{first} amid several faults"),
+        None => {}
+    }
+    let shown = part.scope.to.seq.max(part.draft.scope.to.seq);
+    match (part.prime_fault(), &part.administration) {
+        (Some(fault), _) if fault.lasts_until(shown) && part.scope.change.is_none() => {
             format!("{first} during {}", fault.name(with_target))
         }
         (Some(fault), _) => format!("{first} after {}", fault.name(with_target)),
@@ -74,7 +83,7 @@ fn when(alike: &[Part], has_faults: bool, with_target: bool) -> String {
         (None, None) if !has_faults => String::new(),
         (None, None) => {
             let first = if is_one_event { "" } else { "first " };
-            match suspect.is_some_and(|suspect| suspect.is_in_effect) {
+            match suspect.is_some_and(|suspect| suspect.lasts_until(part.scope.to.seq)) {
                 true => format!(", {first}with faults only on other brokers"),
                 false => format!(", {first}with no fault in effect"),
             }

@@ -223,6 +223,7 @@ impl Merger {
             sort: self.setup.clone(),
             sample: true,
             slight: report.is_slight,
+            is_told_shrunk: false,
             folder: None,
         };
         Ok(self.record.append(&run)?)

@@ -5,11 +5,11 @@ use std::cell::OnceCell;
 use checker_history::{Acks, Outcome};
 use rustc_hash::FxHashMap;
 
-use crate::evidence::faults::{Effect, Faults};
 use crate::evidence::full_reads::read_is_proof;
 use crate::evidence::settings::{acknowledges_one_copy, elects_uncleanly};
 use crate::facts::{Facts, KeyFacts, Message, NONE};
 use crate::findings::losses::ProvenLosses;
+use crate::timeline::disturbances::Effect;
 
 /// One input partition. It computes nothing until an input is in doubt.
 pub(super) struct StoredInputs<'f> {
@@ -137,7 +137,7 @@ impl<'f> StoredInputs<'f> {
     fn may_have_lost_records(&self) -> bool {
         let history = self.facts.history;
         let has_few_copies = self.facts.acks != Acks::All || acknowledges_one_copy(history);
-        let faults = Faults::of(history);
+        let faults = &self.facts.timeline.disturbances;
         let loses_writes = faults.iter().any(|fault| fault.effect >= Effect::PowerLoss);
         !self.losses.is_empty() || elects_uncleanly(history) || has_few_copies && loses_writes
     }

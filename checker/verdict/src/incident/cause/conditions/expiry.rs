@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use checker_analysis::facts::acknowledged;
 use checker_history::fault_effects::FaultEffect;
-use checker_history::{KeyId, Op, Outcome, RunKind};
+use checker_history::{KeyId, Moment, Op, Outcome, RunKind};
 
 use super::transactions::broker_that_served;
 use super::{Circumstances, Condition};
@@ -31,7 +31,7 @@ pub const AWAY_UNTIL_EXPIRY: Condition = Condition::new(
     "it stayed away for at least half of delete.retention.ms",
     |circumstances| {
         let lead = circumstances.lead;
-        let Some(broker) = lead.field("broker").or(lead.field("served-by")) else {
+        let Some(broker) = lead.finding.broker.or(lead.finding.served_by) else {
             return false;
         };
         let deleted = circumstances.draft.scope.from;
@@ -41,9 +41,12 @@ pub const AWAY_UNTIL_EXPIRY: Condition = Condition::new(
         let read = read.unwrap_or(deleted);
         let absences = circumstances.absences(broker, deleted.seq, read.seq);
         let away = absences.map(|absence| {
-            let window = &absence.fault.window;
-            let returned = window.verified.or(window.healed).unwrap_or(read.time);
-            returned.saturating_sub(absence.began().time.max(deleted.time))
+            let returned = absence
+                .verified
+                .or(absence.healed)
+                .and_then(Moment::ns)
+                .unwrap_or(read.time);
+            returned.saturating_sub(absence.began.time.max(deleted.time))
         });
         let retention = circumstances.history.delete_retention();
         // The other half allows for the time that the broker needs to catch up.
@@ -66,10 +69,10 @@ pub const AWAY_SINCE_TRANSACTION: Condition = Condition::new(
         let (begun, ended) = (transaction.invoked.seq, transaction.completed.seq);
         let retention = circumstances.history.delete_retention();
         circumstances.absences(broker, begun, ended).any(|absence| {
-            let window = &absence.fault.window;
-            let returned = window.verified.or(window.healed);
-            let away = returned.map_or(0, |time| time.saturating_sub(absence.began().time));
-            absence.fault.effective > Some(begun) && is_half_of(away, retention)
+            let returned = absence.verified.or(absence.healed).and_then(Moment::ns);
+            let away = returned.map_or(0, |time| time.saturating_sub(absence.began.time));
+            absence.effective.is_some_and(|effect| effect.seq > begun)
+                && is_half_of(away, retention)
         })
     },
 );
@@ -113,7 +116,7 @@ fn last_record_of_producer<'h>(
 
 /// Whether the log started above an offset by the first response after a send.
 fn may_be_deleted(circumstances: &Circumstances, key: KeyId, offset: i64, send: &Op) -> bool {
-    let responses = circumstances.sources.evidence.watermarks.of(key);
+    let responses = circumstances.sources.timeline.watermarks.of(key);
     let answers = &responses.answers;
     let next = answers.partition_point(|response| response.completed <= send.completed.seq);
     let mut until_next = answers.iter().take(next + 1);

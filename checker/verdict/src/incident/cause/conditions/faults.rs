@@ -1,34 +1,7 @@
 //! The preconditions that concern the faults of the run.
 
-use checker_analysis::Kind;
-
 use super::{Circumstances, Condition};
 
-pub const REPLICAS_DIVERGE: Condition = Condition::new(
-    "replicas-diverge",
-    "the replicas hold different records",
-    |circumstances| circumstances.in_incident(Kind::ReplicaDivergence),
-);
-pub const ONLY_RECREATED_LOST: Condition = Condition::new(
-    "only-recreated-lost",
-    "only a topic that had been deleted and created again lost partitions",
-    |circumstances| {
-        let lost = circumstances.sources.findings.get(Kind::LostPartition);
-        let mut keys = lost
-            .iter()
-            .flat_map(|found| &found.listed)
-            .map(|one| one.key);
-        keys.all(|key| {
-            key.is_some_and(|key| {
-                circumstances
-                    .history
-                    .keys()
-                    .name(key)
-                    .contains(".recreated-")
-            })
-        })
-    },
-);
 pub const AFTER_RESTART: Condition = Condition::new(
     "after-restart",
     "it showed only after all brokers were restarted",
@@ -46,11 +19,6 @@ pub const BEFORE_ANY_FAULT: Condition = Condition::new(
             && circumstances.history.config.contains_key("nemesis")
     },
 );
-pub const DURING_FAULT: Condition = Condition::new(
-    "during-fault",
-    "a fault was in effect, so that requests may have been retried",
-    |circumstances| circumstances.faults_meanwhile().next().is_some(),
-);
 pub const SEND_MET_FAULT: Condition = Condition::new(
     "send-met-fault",
     "a fault overlapped the send, so that it may have been retried",
@@ -63,15 +31,6 @@ pub const SERVICE_FAILED: Condition = Condition::new(
         circumstances
             .faults_of_writer()
             .any(|fault| fault.is_of_service())
-    },
-);
-pub const UPLOAD_STOPPED: Condition = Condition::new(
-    "upload-stopped",
-    "a fault hit requests to an object store during the send",
-    |circumstances| {
-        circumstances
-            .faults_of_writer()
-            .any(|fault| fault.is_of_http())
     },
 );
 pub const EARLIER_CRASH: Condition = Condition::new(
@@ -92,11 +51,6 @@ pub const RESTART_BETWEEN: Condition = Condition::new(
                 .faults_meanwhile()
                 .any(|fault| fault.is_restart())
     },
-);
-pub const DISK_DAMAGED: Condition = Condition::new(
-    "disk-damaged",
-    "a fault had damaged a disk",
-    |circumstances| is_disk_damaged(circumstances, &["bit-flip", "truncation", "torn-writes"]),
 );
 pub const DISK_INTACT: Condition = Condition::new(
     "disk-intact",

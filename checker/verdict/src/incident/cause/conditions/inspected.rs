@@ -1,5 +1,6 @@
 //! The preconditions that rest on what the harness has asked the cluster at the end of the run.
 
+use super::leaders::differ_in_epochs;
 use checker_analysis::Kind;
 use checker_history::fault_effects::FaultEffect;
 
@@ -17,11 +18,6 @@ const CUTS_OFF: &[FaultEffect] = &[
     FaultEffect::Pause,
 ];
 
-pub const SERVICE_STOPPED: Condition = Condition::new(
-    "service-stopped",
-    "a supporting service was found stopped after the faults",
-    |circumstances| circumstances.inspected.stopped_service().is_some(),
-);
 pub const COORDINATOR_MOVED: Condition = Condition::new(
     "coordinator-moved",
     "the coordinator changed at that time",
@@ -54,20 +50,6 @@ pub const COORDINATOR_NEW: Condition = Condition::new(
         let shown = circumstances.lead.to;
         let moved = coordinator.and_then(|one| one.last_move_before(shown));
         moved.is_some_and(|moved| shown.time.saturating_sub(moved.time) <= LOADED_WITHIN_NS)
-    },
-);
-pub const COORDINATOR_ALONE: Condition = Condition::new(
-    "coordinator-alone",
-    "the coordinator was the only in-sync replica of its partition, and min.insync.replicas is \
-     higher",
-    |circumstances| {
-        let inspected = circumstances.inspected;
-        let both = inspected
-            .coordinator
-            .as_ref()
-            .zip(inspected.reported.as_ref());
-        circumstances.setting("min-isr").as_u64() > Some(1)
-            && both.is_some_and(|(coordinator, reported)| coordinator.is_alone_at(reported.at))
     },
 );
 
@@ -136,7 +118,7 @@ pub const REFUSED_BY_DEPOSED_COORDINATOR: Condition = Condition::new(
     "refused-by-deposed-coordinator",
     "a fault had cut off or paused the broker that responded, and another coordinator had taken over",
     |circumstances| {
-        let Some(broker) = circumstances.lead.field("broker") else {
+        let Some(broker) = circumstances.lead.finding.broker else {
             return false;
         };
         let coordinator = circumstances.inspected.coordinator.as_ref();
@@ -171,18 +153,24 @@ pub const COMPLETED_WITHOUT_MARKER: Condition = Condition::new(
 pub const ABORT_MARKER_FOLLOWS: Condition = Condition::new(
     "abort-marker-follows",
     "in the leader's log, an abort marker follows the transaction's records",
+    |circumstances| next_abort(circumstances).is_some_and(|ending| !ending.lacks_own_marker),
+);
+pub const NEXT_MARKER_ABORTS: Condition = Condition::new(
+    "next-marker-aborts",
+    "in the leader's log, the producer's next marker is an abort",
+    |circumstances| next_abort(circumstances).is_some(),
+);
+pub const COORDINATOR_ALONE: Condition = Condition::new(
+    "coordinator-alone",
+    "the coordinator was the only in-sync replica of its partition, and min.insync.replicas is higher",
     |circumstances| {
-        let name = circumstances.group.key;
-        let name = name.map(|key| circumstances.history.keys().name(key));
-        let mut endings = transaction(circumstances)
-            .into_iter()
-            .flat_map(|it| &it.endings);
-        endings.any(|ending| {
-            let aborts = ending
-                .marker
-                .is_some_and(|marker| marker.kind == BatchKind::Abort);
-            Some(ending.key) == name && aborts && !ending.lacks_own_marker
-        })
+        let inspected = circumstances.inspected;
+        let both = inspected
+            .coordinator
+            .as_ref()
+            .zip(inspected.reported.as_ref());
+        circumstances.setting("min-isr").as_u64() > Some(1)
+            && both.is_some_and(|(coordinator, reported)| coordinator.is_alone_at(reported.at))
     },
 );
 pub const FENCING_MARKER_FOLLOWS: Condition = Condition::new(
@@ -218,30 +206,6 @@ pub const NO_NEXT_TRANSACTION: Condition = Condition::new(
     "no-next-transaction",
     "no partition shows that the producer's next transaction had begun",
     |circumstances| !NEXT_TRANSACTION_WRITTEN.holds(circumstances),
-);
-pub const STILL_ONGOING: Condition = Condition::new(
-    "still-ongoing",
-    "at the end, the transaction was ongoing at its coordinator, with that partition",
-    |circumstances| {
-        let reported = circumstances.inspected.reported.as_ref();
-        let is_same = reported.and_then(|reported| {
-            let (transaction, blocker) = reported.transaction.zip(reported.blocker)?;
-            let has_partition = transaction.keys.contains(&reported.partition?.key);
-            Some(has_partition && transaction.producer.epoch == blocker.epoch)
-        });
-        is_same == Some(true) && final_phase(circumstances) == Some(TransactionPhase::Ongoing)
-    },
-);
-pub const NOT_COMPLETED: Condition = Condition::new(
-    "not-completed",
-    "the coordinator did not report the transaction as complete",
-    |circumstances| {
-        use TransactionPhase::{CompleteAbort, CompleteCommit};
-        !matches!(
-            final_phase(circumstances),
-            Some(CompleteCommit | CompleteAbort)
-        )
-    },
 );
 /// A coordinator rightly waits while any partition of the transaction cannot store its marker.
 pub const PARTITIONS_WHOLE: Condition = Condition::new(
@@ -296,16 +260,6 @@ pub const RECENT_COPY_STORED: Condition = Condition::new(
     "the log has that batch, as one of its producer's last five",
     |circumstances| is_refused(circumstances, |batch| matches!(batch.copy, Some((_, true)))),
 );
-pub const PREDECESSOR_STORED: Condition = Condition::new(
-    "predecessor-stored",
-    "the producer's last batch in the log ends just before that sequence number",
-    |circumstances| {
-        is_refused(circumstances, |batch| {
-            let next = batch.ends.map(|(_, last)| last.next_sequence());
-            next == Some(batch.sequence)
-        })
-    },
-);
 pub const FIRST_BATCH_OVERTAKEN: Condition = Condition::new(
     "first-batch-overtaken",
     "the log has later batches of that producer and epoch, but not this first one",
@@ -337,11 +291,6 @@ pub const OUTSIDER_BEHIND: Condition = Condition::new(
     "a replica outside the ISR responds, and its log does not end where the leader's does",
     |circumstances| has_outsider_caught_up(circumstances) == Some(false),
 );
-pub const OUTSIDER_CAUGHT_UP: Condition = Condition::new(
-    "outsider-caught-up",
-    "the log of a replica outside the ISR ends where the leader's does",
-    |circumstances| has_outsider_caught_up(circumstances) == Some(true),
-);
 pub const REPLICAS_DIVERGED_HERE: Condition = Condition::new(
     "replicas-diverged-here",
     "at the end, two replicas of the partition held records of different leader epochs at one of \
@@ -349,12 +298,8 @@ pub const REPLICAS_DIVERGED_HERE: Condition = Condition::new(
     |circumstances| {
         let found = circumstances.sources.findings.get(Kind::ReplicaDivergence);
         found.iter().flat_map(|found| &found.listed).any(|finding| {
-            let epoch = |replica: usize| finding.details.get("epochs")?[replica].as_u64();
-            let differ = epoch(0)
-                .zip(epoch(1))
-                .is_some_and(|(one, other)| one != other);
-            let offset = finding.details.get("offset").and_then(|it| it.as_i64());
-            let both = offset.zip(circumstances.draft.offsets);
+            let differ = differ_in_epochs(finding);
+            let both = finding.offset.zip(circumstances.draft.offsets);
             let is_here = both.is_some_and(|(at, (first, last))| (first..=last).contains(&at));
             finding.key == circumstances.group.key && differ && is_here
         })
@@ -366,6 +311,16 @@ fn transaction<'a>(circumstances: &Circumstances<'a>) -> Option<&'a Transaction<
         Stored::Transaction(transaction) => Some(transaction),
         _ => None,
     }
+}
+
+/// The transaction's ending in the incident's partition, if the next marker there is an abort.
+fn next_abort<'a>(circumstances: &Circumstances<'a>) -> Option<&'a Ending<'a>> {
+    let name = circumstances.history.keys().name(circumstances.group.key?);
+    let ending = transaction(circumstances)?
+        .endings
+        .iter()
+        .find(|ending| ending.key == name)?;
+    (ending.marker?.kind == BatchKind::Abort).then_some(ending)
 }
 
 fn epochs_behind(circumstances: &Circumstances) -> Option<i64> {
@@ -404,6 +359,8 @@ fn is_refused(circumstances: &Circumstances, test: fn(&RefusedBatch) -> bool) ->
 /// `None` if the coordinator's log cannot tell.
 fn has_commit(circumstances: &Circumstances) -> Option<bool> {
     match &circumstances.inspected.stored {
+        // Its marker decides whether a transaction's offset counts.
+        Stored::Commit(commit) if commit.is_transactional && commit.record.is_some() => None,
         Stored::Commit(commit) => Some(commit.record.is_some()),
         _ => None,
     }

@@ -1,9 +1,10 @@
 //! The preconditions that concern a partition's leaders and replicas.
 
+use checker_analysis::Finding;
 use checker_history::Outcome;
 use checker_history::fault_effects::FaultEffect;
 
-use super::{Condition, DURING_FAULT, NO_FSYNC, WAS_POLLED};
+use super::{Condition, NO_FSYNC, WAS_POLLED};
 
 pub const OTHER_LEADER: Condition = Condition::new(
     "other-leader",
@@ -103,8 +104,7 @@ pub const NEW_WAS_CUT_OFF: Condition = Condition::new(
                 };
                 // One fault may take over from another.
                 cuts(done).any(|last| {
-                    last.began().time < by
-                        || cuts(last.began().seq).any(|first| first.began().time < by)
+                    last.began.time < by || cuts(last.began.seq).any(|first| first.began.time < by)
                 })
             })
     },
@@ -117,9 +117,9 @@ pub const NEW_COULD_FETCH: Condition = Condition::new(
         let by = circumstances.committed().time.saturating_add(200_000_000);
         let mut early = circumstances
             .faults_meanwhile()
-            .filter(|fault| fault.began().time < by);
+            .filter(|fault| fault.began.time < by);
         // An unrecorded fault that has deposed the leader may have cut off its successor too.
-        let knows_faults = !circumstances.sources.faults.is_empty();
+        let knows_faults = !circumstances.sources.timeline.faults.is_empty();
         // After a reassignment, the new leader may not have been a replica at that time.
         let first_move = circumstances.history.first_move(circumstances.group.key);
         let was_replica = first_move.is_none_or(|seq| seq > circumstances.draft.scope.to.seq);
@@ -129,7 +129,7 @@ pub const NEW_COULD_FETCH: Condition = Condition::new(
             && !early.any(|fault| {
                 fault.separates(old, new)
                     || fault.separates(new, old)
-                    || fault.fault.effects.is_only(FaultEffect::Network)
+                    || fault.effects.is_only(FaultEffect::Network)
                     || fault.is(&["slow-disk"]) && !NO_FSYNC.holds(circumstances)
             })
     },
@@ -143,21 +143,6 @@ pub const FOLLOWER_CUT_OFF: Condition = Condition::new(
         circumstances
             .faults(at, at)
             .any(|fault| fault.separates(leader, None))
-    },
-);
-pub const ONLY_FOLLOWER_HIT: Condition = Condition::new(
-    "only-follower-hit",
-    "the fault hit a follower, and no leader was elected during it",
-    |circumstances| {
-        DURING_FAULT.holds(circumstances)
-            && circumstances.faults_meanwhile().all(|fault| {
-                fault.fault.window.leader_changes == 0
-                    && fault.fault.steps(circumstances.history).any(|step| {
-                        step.value["role"]
-                            .as_str()
-                            .is_some_and(|role| role.contains("follower"))
-                    })
-            })
     },
 );
 pub const FIRST_LEADER: Condition = Condition::new(
@@ -178,15 +163,16 @@ pub const FIRST_LEADER: Condition = Condition::new(
 pub const EPOCHS_DIFFER: Condition = Condition::new(
     "epochs-differ",
     "the two records are of different leader epochs",
-    |circumstances| {
-        let [one, other] = [0, 1].map(|at| circumstances.lead.details["epochs"][at].as_u64());
-        one.zip(other).is_some() && one != other
-    },
+    |circumstances| differ_in_epochs(&circumstances.lead.finding),
 );
+
+pub(super) fn differ_in_epochs(finding: &Finding) -> bool {
+    matches!(finding.epochs, Some([Some(one @ 0..), Some(other @ 0..)]) if one != other)
+}
 pub const ONE_LACKS_IT: Condition = Condition::new(
     "one-lacks-it",
     "one replica has nothing at that offset",
-    |circumstances| (0..2).any(|at| circumstances.lead.details["epochs"][at].is_null()),
+    |circumstances| circumstances.lead.finding.held.contains(&None),
 );
 pub const REPLICA_WAS_AWAY: Condition = Condition::new(
     "replica-was-away",
@@ -194,8 +180,9 @@ pub const REPLICA_WAS_AWAY: Condition = Condition::new(
     |circumstances| {
         let broker = circumstances
             .lead
-            .field("broker")
-            .or(circumstances.lead.field("served-by"));
+            .finding
+            .broker
+            .or(circumstances.lead.finding.served_by);
         let (from, to) = (
             circumstances.draft.scope.from.seq,
             circumstances.draft.scope.to.seq,
@@ -208,7 +195,7 @@ pub const REPLICA_LOST_POWER: Condition = Condition::new(
     "the broker with the old value lost power between the deletion and the read",
     |circumstances| {
         let lead = circumstances.lead;
-        let broker = lead.field("broker").or(lead.field("served-by"));
+        let broker = lead.finding.broker.or(lead.finding.served_by);
         let ops = lead.ops.iter().map(|op| circumstances.history.op(*op));
         let read = ops.map(|op| op.completed.seq).max().unwrap_or_default();
         let mut faults = circumstances.faults(circumstances.draft.scope.from.seq, read);
@@ -221,8 +208,7 @@ pub const LEFT_BEFORE_ABORT: Condition = Condition::new(
     "left-before-abort",
     "one of the brokers went away during an aborted transaction that wrote the record's key",
     |circumstances| {
-        let (history, details) = (circumstances.history, &circumstances.lead.details);
-        let held = [0, 1].map(|at| history.values().find(&details["values"][at]));
+        let (history, finding) = (circumstances.history, &circumstances.lead.finding);
         let sends = history.ops().iter().flat_map(|op| {
             let keyed = history.keyed(op).into_iter();
             keyed.map(move |one| (op, one))
@@ -231,15 +217,15 @@ pub const LEFT_BEFORE_ABORT: Condition = Condition::new(
             Vec::from_iter(sends.filter(|(_, one)| Some(one.key) == circumstances.group.key));
         let record = sends
             .iter()
-            .find(|(_, one)| held.contains(&Some(one.value)));
+            .find(|(_, one)| finding.held.contains(&Some(one.value)));
         sends.iter().any(|(op, one)| {
             let (from, to) = (op.invoked.seq, op.completed.seq);
-            let brokers = (0..2).filter_map(|at| details["brokers"][at].as_i64());
+            let brokers = finding.brokers.iter().flatten().copied();
             let mut absences = brokers.flat_map(|id| circumstances.absences(id, from, to));
             op.transactional
                 && op.outcome == Outcome::Fail
                 && record.is_some_and(|(_, own)| own.record_key == one.record_key)
-                && absences.any(|away| away.fault.effective > Some(from))
+                && absences.any(|away| away.effective.is_some_and(|effect| effect.seq > from))
         })
     },
 );

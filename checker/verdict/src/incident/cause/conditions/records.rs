@@ -102,7 +102,7 @@ pub const BELOW_LOG_START: Condition = Condition::new(
             .key
             .zip(circumstances.draft.offsets)
             .is_some_and(|(key, (_, last))| {
-                let log = circumstances.sources.evidence.watermarks.of(key);
+                let log = circumstances.sources.timeline.watermarks.of(key);
                 log.log_start > Some(last) && !log.was_requested(last, u32::MAX)
             })
     },
@@ -116,7 +116,7 @@ pub const LOG_WAS_EMPTIED: Condition = Condition::new(
             circumstances.history.deletions().any(|deletion| {
                 Some(deletion.key) == group.key
                     && deletion.op.invoked.seq < regression.to.seq
-                    && regression.field("from") == Some(deletion.before)
+                    && regression.finding.from == Some(deletion.before)
             })
         })
     },
@@ -124,22 +124,26 @@ pub const LOG_WAS_EMPTIED: Condition = Condition::new(
 pub const YOUNG_TOMBSTONE: Condition = Condition::new(
     "young-tombstone",
     "the first is a tombstone, younger than delete.retention.ms",
-    |circumstances| circumstances.has("tombstone"),
+    |circumstances| circumstances.lead.finding.tombstone == Some(true),
 );
-pub const FAILED_SUCCESSOR: Condition = Condition::new(
-    "failed-successor",
-    "a later write of its key failed or was aborted",
-    |circumstances| circumstances.has("failed-successor"),
-);
-pub const LATEST_VALUE: Condition = Condition::new(
-    "latest-value",
-    "the first is the latest value of its key",
-    |circumstances| circumstances.has("record-key"),
-);
-pub const CORRUPT: Condition = Condition::new(
-    "corrupt",
-    "a record differs from what was sent",
-    |circumstances| circumstances.has("corrupt"),
+
+pub const ONLY_RECREATED_LOST: Condition = Condition::new(
+    "only-recreated-lost",
+    "only a topic that had been deleted and created again lost partitions",
+    |circumstances| {
+        let lost = circumstances.sources.findings.get(Kind::LostPartition);
+        let mut keys = lost
+            .iter()
+            .flat_map(|found| &found.listed)
+            .filter_map(|one| one.key);
+        keys.all(|key| {
+            circumstances
+                .history
+                .keys()
+                .name(key)
+                .contains(".recreated-")
+        })
+    },
 );
 
 fn is_truncated(circumstances: &Circumstances) -> bool {

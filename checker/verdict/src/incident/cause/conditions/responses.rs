@@ -1,9 +1,10 @@
 //! The preconditions that concern high watermarks, reads and other responses.
 
+use checker_analysis::End;
 use std::collections::BTreeMap;
 
 use checker_analysis::Kind;
-use checker_history::{Acks, KeyId, Outcome, RunKind, observation};
+use checker_history::{Acks, KeyId, Outcome, RunKind};
 
 use super::{Circumstances, Condition};
 
@@ -19,15 +20,16 @@ pub const POLLED_FIRST: Condition = Condition::new(
 pub const ONLY_LSO: Condition = Condition::new(
     "only-last-stable-offset",
     "the high watermark covered that offset",
-    |circumstances| circumstances.lead.details["field"] == "lso",
+    |circumstances| circumstances.lead.finding.field == Some(End::Lso),
 );
 pub const LAGS_LONG: Condition = Condition::new(
     "lags-long",
     "it stayed at that offset for over a second, with no fault in effect",
     |circumstances| {
-        let mut same = circumstances.group.members.iter().filter(|one| {
-            one.field("high-watermark") == circumstances.lead.field("high-watermark")
-        });
+        let mut same =
+            circumstances.group.members.iter().filter(|one| {
+                one.finding.high_watermark == circumstances.lead.finding.high_watermark
+            });
         let later = same
             .find(|one| one.to.time.saturating_sub(circumstances.lead.from.time) > 1_000_000_000);
         later.is_some_and(|one| {
@@ -98,26 +100,10 @@ pub const CLEANER_UNSUSPECTED: Condition = Condition::new(
             && !circumstances.in_run(Kind::ReplicaDivergence)
     },
 );
-pub const NOTHING_SKIPPED: Condition = Condition::new(
-    "nothing-skipped",
-    "no consumer skipped a record",
-    |circumstances| {
-        !circumstances.in_run(Kind::PollSkip) && !circumstances.in_run(Kind::IntPollSkip)
-    },
-);
-pub const EQUAL_TIMESTAMP: Condition = Condition::new(
-    "equal-timestamp",
-    "the skipped record has exactly the requested timestamp, and the returned one has another",
-    |circumstances| {
-        circumstances.lead.field("timestamp") == circumstances.lead.field("requested")
-            && circumstances.lead.field("returned-timestamp")
-                != circumstances.lead.field("requested")
-    },
-);
 pub const FOUND_NOTHING: Condition = Condition::new(
     "found-nothing",
     "the search found no record at all",
-    |circumstances| !circumstances.has("returned"),
+    |circumstances| circumstances.lead.finding.returned.is_none(),
 );
 pub const NO_BEGINNING_DELETED: Condition = Condition::new(
     "no-beginning-deleted",
@@ -170,21 +156,12 @@ pub const BACK_TO_START: Condition = Condition::new(
 pub const RETRIED: Condition = Condition::new(
     "retried",
     "the batch had been sent before",
-    |circumstances| circumstances.lead.details["retry"] == true,
+    |circumstances| circumstances.lead.finding.retry == Some(true),
 );
 pub const FIRST_ATTEMPT: Condition = Condition::new(
     "first-attempt",
     "the client did not report the batch as a retry",
     |circumstances| !RETRIED.holds(circumstances),
-);
-pub const NO_ERROR_INJECTED: Condition = Condition::new(
-    "no-error-injected",
-    "no error code was injected, by which a later batch could have overtaken it",
-    |circumstances| {
-        !circumstances
-            .faults(0, circumstances.lead.to.seq)
-            .any(|fault| fault.is(&["error-code"]))
-    },
 );
 pub const BOTH_POLLED: Condition = Condition::new(
     "both-polled",
@@ -201,8 +178,9 @@ pub const UNDER_REPLICATED: Condition = Condition::new(
     "under-replicated",
     "a partition stayed under-replicated",
     |circumstances| {
-        let listed = |field| brokers_listed(circumstances, field);
-        listed("isr").is_some() && listed("isr") < listed("replicas")
+        let finding = &circumstances.lead.finding;
+        let both = finding.isr.as_ref().zip(finding.replicas.as_ref());
+        both.is_some_and(|(isr, replicas)| isr.len() < replicas.len())
     },
 );
 pub const TOO_MANY_REPLICAS: Condition = Condition::new(
@@ -210,7 +188,8 @@ pub const TOO_MANY_REPLICAS: Condition = Condition::new(
     "Metadata lists more replicas than there are brokers",
     |circumstances| {
         let brokers = circumstances.setting("brokers").as_u64();
-        brokers.is_some() && brokers_listed(circumstances, "replicas") > brokers
+        let both = brokers.zip(circumstances.lead.finding.replicas.as_ref());
+        both.is_some_and(|(brokers, replicas)| replicas.len() as u64 > brokers)
     },
 );
 pub const ADDED_AND_REMOVED: Condition = Condition::new(
@@ -218,27 +197,9 @@ pub const ADDED_AND_REMOVED: Condition = Condition::new(
     "every failed recovery is a reassignment that both adds and removes one broker",
     |circumstances| {
         let mut recoveries = circumstances.group.of_kind(Kind::NotWhole);
-        recoveries.all(|recovery| recovery.details[observation::ADDED_AND_REMOVED].is_array())
+        recoveries.all(|recovery| recovery.finding.added_and_removed.is_some())
     },
 );
-pub const LOG_UNREADABLE: Condition = Condition::new(
-    "log-unreadable",
-    "its error says that its log is corrupt",
-    |circumstances| {
-        circumstances
-            .group
-            .members
-            .iter()
-            .filter_map(|one| one.details["message"].as_str())
-            .any(|text| text.to_lowercase().contains("corrupt"))
-    },
-);
-
-/// The length of a list of brokers in the leading finding.
-fn brokers_listed(circumstances: &Circumstances, field: &str) -> Option<u64> {
-    let brokers = circumstances.lead.details[field].as_array()?;
-    Some(brokers.len() as u64)
-}
 
 fn polls_twice(circumstances: &Circumstances, (key, number): (KeyId, u32)) -> bool {
     let mut first = BTreeMap::new();

@@ -1,12 +1,14 @@
 //! The preconditions that concern the transaction of an incident.
 
+use checker_analysis::Isolation;
 use checker_analysis::Kind;
 use checker_analysis::profile::before_kip_890;
+use checker_analysis::timeline::Fault;
 use checker_history::{Op, Outcome, RunKind};
 
 use super::{Circumstances, Condition};
+
 use crate::blame::delays_end_txn;
-use crate::incident::faults::Suspect;
 use crate::transactions::{error_code, is_fenced};
 
 pub const PLAIN_SEND: Condition = Condition::new(
@@ -90,35 +92,23 @@ pub const TIMED_OUT: Condition = Condition::new(
             })
     },
 );
-pub const LATE_END_TXN: Condition =
-    Condition::new(
-        "late-end-txn",
-        "the transaction version is below 2, and a fault had delayed EndTxn requests",
-        |circumstances| {
-            before_kip_890(circumstances.history)
-                && !circumstances.sources.facts.excuses_aborts
-                && circumstances.writer().is_some_and(|op| op.transactional)
-                && circumstances.history.nemesis.iter().any(|step| {
-                    step.at.seq < circumstances.draft.scope.to.seq && delays_end_txn(step)
-                })
-        },
-    );
+pub const LATE_END_TXN: Condition = Condition::new(
+    "late-end-txn",
+    "the transaction version is below 2, and a fault had delayed EndTxn requests",
+    |circumstances| {
+        let mut earlier = circumstances.history.nemesis.iter();
+        let until = circumstances.draft.scope.to.seq;
+        before_kip_890(circumstances.history)
+            && !circumstances.sources.facts.excuses_aborts
+            && circumstances.writer().is_some_and(|op| op.transactional)
+            && earlier.any(|step| step.at.seq < until && delays_end_txn(step))
+    },
+);
 pub const TRANSACTION_VERSION_2: Condition = Condition::new(
     "transaction-version-2",
     "the transaction version is 2, in which the partitions' leaders begin a transaction",
     |circumstances| *circumstances.setting("transaction-version") == 2,
 );
-pub const LATE_END_TXN_IN_V2: Condition =
-    Condition::new(
-        "late-end-txn-in-v2",
-        "the transaction version is 2, and a fault had delayed or duplicated EndTxn requests",
-        |circumstances| {
-            *circumstances.setting("transaction-version") == 2
-                && circumstances.history.nemesis.iter().any(|step| {
-                    step.at.seq < circumstances.draft.scope.to.seq && delays_end_txn(step)
-                })
-        },
-    );
 pub const LATE_PRODUCE: Condition = Condition::new(
     "late-produce",
     "the transaction version is below 2, and a fault had delayed or duplicated Produce requests",
@@ -138,7 +128,7 @@ pub const LATE_MARKER: Condition = Condition::new(
     "the transaction version is below 2, and a fault delayed or duplicated WriteTxnMarkers \
      requests during each of the transactions",
     |circumstances| {
-        let delays_markers = |fault: Suspect| {
+        let delays_markers = |fault: &Fault| {
             fault.is(&["delay-request", "duplicate-request"])
                 && fault.api().is_some_and(|api| api == "WriteTxnMarkers")
         };
@@ -220,14 +210,14 @@ pub const EPOCH_REUSED: Condition = Condition::new(
 pub(super) fn broker_that_served(circumstances: &Circumstances) -> Option<i64> {
     let lead = circumstances.lead;
     if lead.kind == Kind::ReplicaDivergence {
-        let has_record = |replica: &usize| !lead.details["values"][replica].is_null();
+        let has_record = |replica: &usize| lead.finding.held[*replica].is_some();
         let holders = Vec::from_iter((0..2).filter(has_record));
         let [only] = holders[..] else { return None };
-        return lead.details["brokers"][only].as_i64();
+        return lead.finding.brokers.as_ref()?.get(only).copied();
     }
     if lead.kind == Kind::WrongFetch {
-        let is_read_committed = lead.details["isolation"] == "read_committed";
-        return lead.field("asked").filter(|_| is_read_committed);
+        let is_read_committed = lead.finding.isolation == Some(Isolation::ReadCommitted);
+        return lead.finding.asked.filter(|_| is_read_committed);
     }
     let first_poll = circumstances
         .history

@@ -7,19 +7,6 @@ use super::super::Rule;
 use super::super::conditions::*;
 use super::{ENDED_BY_LATE_MARKER, REWRITE, cause};
 
-const STALLS: &[Kind] = &[
-    BrokerExit,
-    BrokerUnavailable,
-    FetchStuck,
-    HangingTransaction,
-    IncompleteRead,
-    NotRecovered,
-    NotWhole,
-    ProducerStuck,
-    ReaderStuck,
-    Unseen,
-    WritesBlocked,
-];
 /// What a missing marker looks like once the producer's next transaction has ended.
 const WRONGLY_ENDED: &[Kind] = &[TornTransaction, G1a, LostWrite, LostTail, Vanished];
 const UNFINISHED: &[Kind] = &[HangingTransaction, ProducerStuck];
@@ -36,13 +23,6 @@ const SKIPPED_MARKER: &str = "The transaction coordinator completed the transact
     partition had not stored its marker durably.";
 
 pub const RULES: &[Rule] = &[
-    cause(
-        "service-stopped",
-        STALLS,
-        &[SERVICE_STOPPED],
-        "The brokers cannot work without a supporting service, which has stopped or did not start \
-         again.",
-    ),
     cause(
         "follower-not-truncated",
         REWRITE,
@@ -182,13 +162,6 @@ pub const RULES: &[Rule] = &[
         SKIPPED_MARKER,
     ),
     cause(
-        "coordinator-under-min-isr",
-        UNFINISHED,
-        &[COORDINATOR_ALONE, NOT_COMPLETED, ALL_RESPONDED],
-        "The transaction coordinator cannot write, because the followers of its partition do not \
-         rejoin the ISR.",
-    ),
-    cause(
         "coordinator-forgot-completion",
         UNFINISHED,
         &[
@@ -212,13 +185,8 @@ pub const RULES: &[Rule] = &[
         ],
         "The transaction coordinator does not finish a transaction that it has decided, as when it \
          does not resume the markers after a failover.",
-    ),
-    cause(
-        "timeout-not-enforced",
-        &[HangingTransaction],
-        &[STILL_ONGOING, ALL_RESPONDED, PARTITIONS_WHOLE],
-        "The transaction coordinator does not abort a transaction at its timeout.",
-    ),
+    )
+    .unless(&[COORDINATOR_ALONE]),
     cause(
         "abort-unlisted-by-former-follower",
         &[G1a, ReplicaDivergence, WrongFetch],
@@ -231,13 +199,6 @@ pub const RULES: &[Rule] = &[
         ],
         "The log has the transaction as aborted, but a replica that copied it as a follower does \
          not list it in aborted_transactions once it leads.",
-    ),
-    cause(
-        "abort-never-listed",
-        &[G1a],
-        &[ABORTED, ABORT_MARKER_FOLLOWS, NEVER_HIDDEN, NOT_COMPACTED],
-        "The log has the transaction as aborted, but Fetch responses do not list it in \
-         aborted_transactions.",
     ),
     cause(
         "overtaken-first-batch",
@@ -258,13 +219,6 @@ pub const RULES: &[Rule] = &[
         ],
         "The leader's producer state lacks a batch that its log holds, so it does not recognise \
          the retry.",
-    ),
-    cause(
-        "producer-state-differs-from-log",
-        &[SequenceRefused],
-        &[PREDECESSOR_STORED, LOG_OF_REFUSER, NO_PRODUCE_FAULT],
-        "The leader's producer state does not match its log, in which the producer's last batch \
-         ends just before this one.",
     ),
     cause(
         "commit-not-replicated",
@@ -299,11 +253,5 @@ pub const RULES: &[Rule] = &[
         &[NotWhole],
         &[UNDER_REPLICATED, OUTSIDER_BEHIND],
         "A follower has stopped replicating this partition, although its broker runs.",
-    ),
-    cause(
-        "follower-not-added-to-isr",
-        &[NotWhole],
-        &[UNDER_REPLICATED, OUTSIDER_CAUGHT_UP],
-        "A follower has caught up, but the leader or the controller does not add it to the ISR.",
     ),
 ];

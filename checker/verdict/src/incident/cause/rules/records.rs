@@ -10,40 +10,29 @@ use super::{
 
 pub const RULES: &[Rule] = &[
     cause(
-        "recreation-not-stored",
-        &[LostPartition],
-        &[AFTER_RESTART, ONLY_RECREATED_LOST],
-        "The deletion or re-creation of the topic is not stored, or not applied when the metadata \
-         is loaded at startup.",
-    ),
-    cause(
         "data-directory-lost",
         &[LostPartition],
         &[AFTER_RESTART],
         "The data directory or the metadata does not survive a restart, as on a tmpfs or a volume \
          that is not mounted.",
-    ),
-    candidates(
-        "deposed-leader-or-wrong-offset",
-        REWRITE,
-        &[WRONG_OFFSET, JUST_ELECTED],
-        "A deposed leader acknowledged a copy that was then truncated, or the base offset in the \
-         response is wrong. A run with only --nemesis drop-response tells which.",
-    ),
+    )
+    .unless(&[ONLY_RECREATED_LOST]),
     cause(
         "wrong-offset-of-retry",
         REWRITE,
         &[WRONG_OFFSET, IDEMPOTENT, SEND_MET_FAULT],
         "The Produce response to a retried batch has a wrong base offset, instead of that of the \
          first copy.",
-    ),
+    )
+    .unless(&[JUST_ELECTED]),
     cause(
         "wrong-base-offset",
         REWRITE,
         &[WRONG_OFFSET],
         "The base offset in the Produce response is not the one at which the batch was appended, \
          or its records were not appended contiguously.",
-    ),
+    )
+    .unless(&[JUST_ELECTED]),
     cause(
         "timeout-without-fencing",
         REWRITE,
@@ -71,26 +60,20 @@ pub const RULES: &[Rule] = &[
         "The partition treats the transaction as aborted: the coordinator did not keep the \
          decision that it acknowledged, or another transaction's marker ended it.",
     ),
-    candidates(
-        "transaction-partly-served",
+    cause(
+        "ended-by-abort-marker",
         REWRITE,
-        &[IN_DOUBT, HOLE],
-        "Either the transaction was aborted and some of its records were served, or it was \
-         committed and some are hidden. The marker after them in the log tells which.",
+        &[SOME_NOT_SERVED, COMMITTED, NEXT_MARKER_ABORTS],
+        "The partition has no commit marker for the transaction. Its producer's next marker there is \
+         an abort, which hides the records.",
     ),
     cause(
         "fetch-omits-batch",
         REWRITE,
         &[SOME_NOT_SERVED, HOLE, NO_MARKER_COMPACTED],
         "Fetch responses leave out batches that the log holds.",
-    ),
-    candidates(
-        "upload-or-overtaken-batch",
-        REWRITE,
-        &[NO_OFFSET, IDEMPOTENT, UPLOAD_STOPPED],
-        "The broker recorded the batch's sequence number before its upload, and took the retry for \
-         a duplicate, or a later batch overtook it. The objects in the store tell which.",
-    ),
+    )
+    .unless(&[NEXT_MARKER_ABORTS, IN_DOUBT]),
     cause(
         "overtaken-first-batch",
         REWRITE,
@@ -118,13 +101,6 @@ pub const RULES: &[Rule] = &[
         "The broker took a new batch for the retry of an old one, as happens if it gives out a \
          producer id again after a crash.",
     ),
-    candidates(
-        "offset-already-taken",
-        REWRITE,
-        &[OFFSET_WAS_TAKEN, ONE_REPLICA],
-        "The broker took a new batch for the retry of an old one, or dropped it and responded \
-         with an old offset. A run with --no-idempotence tells which.",
-    ),
     cause(
         "log-start-moved-too-far",
         REWRITE,
@@ -138,44 +114,19 @@ pub const RULES: &[Rule] = &[
         &[SERVICE_FAILED, ACKNOWLEDGED, ONE_REPLICA],
         "The broker acknowledges batches that its supporting service has not stored.",
     ),
-    candidates(
-        "cleaner-or-recovery",
-        REWRITE,
-        &[AFTER_RESTART, COMPACTED, HOLE],
-        "The cleaner or the recovery at startup removed them. A run without compaction tells \
-         which.",
-    ),
-    cause(
-        "diverged-replica-elected",
-        REWRITE,
-        &[AFTER_RESTART, OTHER_LEADER, REPLICAS_DIVERGE],
-        "Broker {new} was elected with a log that had diverged, as when a follower does not \
-         truncate (KIP-101).",
-    ),
     cause(
         "lost-in-restart",
         REWRITE,
         &[AFTER_RESTART, WAS_POLLED],
         "The brokers do not keep the records across a restart: they had not written them, or \
          dropped them at startup.",
-    ),
+    )
+    .unless(&[COMPACTED]),
     cause(
         "tombstone-removed-early",
         REWRITE,
         &[COMPACTED, HOLE, NOT_ON_LEADER, WAS_POLLED, YOUNG_TOMBSTONE],
         "The cleaner removed a tombstone before it had expired.",
-    ),
-    cause(
-        "uncommitted-write-replaced-value",
-        REWRITE,
-        &[COMPACTED, HOLE, NOT_ON_LEADER, WAS_POLLED, FAILED_SUCCESSOR],
-        "The cleaner let a write that was not committed replace the key's latest value.",
-    ),
-    cause(
-        "latest-value-removed",
-        REWRITE,
-        &[COMPACTED, HOLE, NOT_ON_LEADER, WAS_POLLED, LATEST_VALUE],
-        "The cleaner removed the latest value of a key.",
     ),
     cause(
         "acknowledged-before-fsync",
@@ -211,31 +162,19 @@ pub const RULES: &[Rule] = &[
     )
     .published_as("KAFKA-18106"),
     cause(
-        "unclean-election",
-        REWRITE,
-        &[OTHER_LEADER, UNCLEAN_ELECTIONS, NEW_WAS_CUT_OFF],
-        "An unclean election: broker {new} was not in the ISR.",
-    ),
-    cause(
         "committed-without-electable-replica",
         REWRITE,
         &[OTHER_LEADER, ACKNOWLEDGED, NEW_WAS_CUT_OFF],
         "Broker {old} committed records without broker {new}, which could still be elected: the \
          leader does not wait for every replica that the controller may choose.",
-    ),
+    )
+    .unless(&[UNCLEAN_ELECTIONS]),
     cause(
         "incomplete-replica-elected",
         REWRITE,
         &[ELECTION, NO_FSYNC, LEADER_LOST_POWER],
         "Broker {new} lost unsynced writes with its power, and was elected as if its log were \
          complete (KIP-966).",
-    ),
-    candidates(
-        "unsynced-or-truncated",
-        REWRITE,
-        &[ELECTION, LEADER_LOST_POWER],
-        "Broker {new} had not synced the records, or truncated them after its restart. A kill in \
-         place of the power loss tells which.",
     ),
     cause(
         "dirty-read",
@@ -250,7 +189,8 @@ pub const RULES: &[Rule] = &[
         &[ELECTION, WAS_POLLED, NEW_COULD_FETCH],
         "Broker {new} truncated committed records, as by going back to a high watermark that \
          lagged (KIP-101).",
-    ),
+    )
+    .unless(&[LEADER_LOST_POWER]),
     candidates(
         "unreplicated-or-truncated",
         REWRITE,
@@ -264,19 +204,6 @@ pub const RULES: &[Rule] = &[
         &[HOLE],
         "The records were never stored, were removed, or are not served. A dump of the broker's \
          log at those offsets tells which.",
-    ),
-    cause(
-        "damaged-bytes-served",
-        &[UnwrittenRead],
-        &[CORRUPT, DISK_DAMAGED],
-        "The broker serves damaged bytes from its disk under a valid batch checksum.",
-    ),
-    candidates(
-        "record-changed",
-        &[UnwrittenRead],
-        &[CORRUPT],
-        "The broker changed the record when it stored, rewrote or served it. A dump of its log at \
-         that offset tells which.",
     ),
     cause(
         "producer-state-lost-in-election",
@@ -305,12 +232,6 @@ pub const RULES: &[Rule] = &[
         MISSED_ABORT_MARKER,
     ),
     cause(
-        "cleaner-removed-needed-record",
-        &[ReplicaDivergence],
-        &[COMPACTED, ONE_LACKS_IT],
-        "The cleaner of one replica removed a record that compaction must keep.",
-    ),
-    cause(
         "tombstone-removed-early",
         &[ResurrectedKey],
         &[CONSUMERS_SKIP],
@@ -321,13 +242,6 @@ pub const RULES: &[Rule] = &[
         &[ResurrectedKey],
         &[REPLICATED, REPLICA_WAS_AWAY, AWAY_UNTIL_EXPIRY],
         "The other replicas removed the tombstone before that broker had fetched it.",
-    ),
-    candidates(
-        "tombstone-lost-or-removed",
-        &[ResurrectedKey],
-        &[REPLICATED, NO_FSYNC, REPLICA_LOST_POWER],
-        "That broker lost the tombstone in its power loss and could not fetch it again, or its own \
-         cleaner removed it too early. The times at which each replica cleaned tell which.",
     ),
     cause(
         "log-start-not-stored",

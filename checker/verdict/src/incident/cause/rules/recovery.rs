@@ -20,18 +20,6 @@ pub const RULES: &[Rule] = &[
         "The error of fsync is logged or retried, instead of being fatal.",
     ),
     cause(
-        "recovery-rejects-log",
-        &[BrokerUnavailable, BrokerExit],
-        &[LOG_UNREADABLE, DISK_INTACT],
-        "A write or an earlier recovery left a log that the broker's own recovery rejects.",
-    ),
-    cause(
-        "isr-never-shrinks",
-        &[WritesBlocked],
-        &[ONLY_FOLLOWER_HIT],
-        "A follower that does not fetch is never removed from the ISR.",
-    ),
-    cause(
         "last-batch-removed",
         &[ReaderStuck],
         &[COMPACTED],

@@ -20,20 +20,6 @@ pub const RULES: &[Rule] = &[
         &[OTHER_LEADER, KEPT, CAUGHT_UP_SOON],
         "Broker {new} responded to ListOffsets before its high watermark had caught up (KIP-207).",
     ),
-    candidates(
-        "new-leader-behind-or-late",
-        WATERMARK,
-        &[OTHER_LEADER, KEPT],
-        "Broker {new} responded before its high watermark had caught up (KIP-207), or publishes \
-         its high watermark late. If it publishes late, it also shows without faults.",
-    ),
-    cause(
-        "watermark-without-electable-replica",
-        WATERMARK,
-        &[OTHER_LEADER, NEW_WAS_CUT_OFF],
-        "The high watermark of broker {old} advanced without broker {new}, which could still be \
-         elected.",
-    ),
     cause(
         "dirty-read",
         WATERMARK,
@@ -82,18 +68,6 @@ pub const RULES: &[Rule] = &[
          watermark and its log end.",
     ),
     cause(
-        "search-passes-equal-timestamp",
-        &[PollSkip],
-        &[SEEKS_BY_TIME, NOT_COMPACTED],
-        "A search by time returns an offset after the first record with that timestamp.",
-    ),
-    cause(
-        "search-passes-equal-timestamp",
-        &[SearchSkip],
-        &[EQUAL_TIMESTAMP, POLLED_LATER],
-        "A search by time returns an offset after the first record with that timestamp.",
-    ),
-    cause(
         "search-stops-below-log-start",
         &[SearchSkip],
         &[FOUND_NOTHING, BEGINNING_DELETED],
@@ -134,13 +108,6 @@ pub const RULES: &[Rule] = &[
         "A Fetch response left out a batch that the log holds.",
     ),
     cause(
-        "sequence-checked-against-old-state",
-        &[SequenceRefused],
-        &[BEFORE_ANY_FAULT, FIRST_ATTEMPT],
-        "The broker checks a batch's sequence number against a state that lacks the producer's \
-         previous batch.",
-    ),
-    cause(
         "late-produce",
         &[SequenceRefused],
         &[LATE_PRODUCE, FIRST_ATTEMPT, FIRST_LEADER, NOTHING_DELETED],
@@ -154,18 +121,6 @@ pub const RULES: &[Rule] = &[
         "The broker expects the sequence number of a batch that arrived after its transaction, \
          does not recognise a retry, had lost the producer's state, or let its first batch be \
          overtaken (KAFKA-15591). The sequence numbers in the broker's log tell which.",
-    ),
-    cause(
-        "retry-not-recognised",
-        &[SequenceRefused],
-        &[
-            RETRIED,
-            FIRST_LEADER,
-            DURING_FAULT,
-            NOTHING_DELETED,
-            NO_ERROR_INJECTED,
-        ],
-        "The broker does not recognise the retry of one of the producer's last five batches.",
     ),
     candidates(
         "retry-refused",
@@ -181,11 +136,5 @@ pub const RULES: &[Rule] = &[
         &[],
         "The broker does not send exactly one response to each request of a connection, in their \
          order.",
-    ),
-    cause(
-        "waiting-fetch-not-completed",
-        &[LateDelivery],
-        &[BEFORE_ANY_FAULT, NOTHING_SKIPPED],
-        "A waiting Fetch request is not completed when the high watermark advances.",
     ),
 ];

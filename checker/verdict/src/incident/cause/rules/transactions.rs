@@ -6,9 +6,6 @@ use super::super::Rule;
 use super::super::conditions::*;
 use super::{ENDED_BY_LATE_MARKER, candidates, cause};
 
-const PERHAPS_LATE_MARKER: &str = "A late marker of the producer's earlier transaction ended this \
-    one (KAFKA-19446), or records or markers are missing. Their order in each log tells which.";
-
 pub const RULES: &[Rule] = &[
     cause(
         "late-end-txn",
@@ -32,12 +29,6 @@ pub const RULES: &[Rule] = &[
         ENDED_BY_LATE_MARKER,
     )
     .published_as("KAFKA-19446"),
-    candidates(
-        "perhaps-late-marker",
-        &[G1a],
-        &[NEVER_HIDDEN, LATE_MARKER, MAY_HAVE_COMMITTED_BEFORE],
-        PERHAPS_LATE_MARKER,
-    ),
     candidates(
         "rejected-batch-stored",
         &[G1a],
@@ -65,29 +56,10 @@ pub const RULES: &[Rule] = &[
          as aborted. A run without compaction tells which.",
     ),
     cause(
-        "aborts-not-rebuilt",
-        &[G1a],
-        &[ABORTED, HIDDEN_AT_FIRST, RESTART_BETWEEN],
-        "A broker that restarts or takes over does not rebuild its aborted transactions from the \
-         log.",
-    ),
-    cause(
         "abort-unlisted-in-one-response",
         &[G1a],
         &[ABORTED, HIDDEN_LATER],
         "A Fetch response had the transaction's records, but did not list it as aborted.",
-    ),
-    cause(
-        "epoch-not-raised-by-end-txn",
-        &[G1a],
-        &[
-            ABORTED,
-            NEVER_HIDDEN,
-            UNKNOWN_TO_COORDINATOR,
-            LATE_END_TXN_IN_V2,
-        ],
-        "A late EndTxn request committed the producer's next transaction: the end of a \
-         transaction does not raise the epoch (KIP-890).",
     ),
     cause(
         "fenced-without-abort",
@@ -124,12 +96,6 @@ pub const RULES: &[Rule] = &[
          which went on and committed the rest.",
     ),
     candidates(
-        "perhaps-late-marker",
-        &[TornTransaction],
-        &[COMMITTED, LATE_MARKER, MAY_HAVE_ABORTED_BEFORE],
-        PERHAPS_LATE_MARKER,
-    ),
-    candidates(
         "ended-by-different-markers",
         &[TornTransaction],
         &[],
@@ -155,12 +121,6 @@ pub const RULES: &[Rule] = &[
         &[COMMITTED],
         "The coordinator decided the transaction, but never completed it with a marker in this \
          partition.",
-    ),
-    cause(
-        "ongoing-transaction-lost",
-        &[HangingTransaction],
-        &[UNKNOWN_TO_COORDINATOR, RESTART_BETWEEN],
-        "The coordinator lost an ongoing transaction in a failover, so nothing ever ends it.",
     ),
     cause(
         "unverified-transaction",
@@ -194,25 +154,5 @@ pub const RULES: &[Rule] = &[
         &[DoubleOwnership],
         &[],
         "The coordinator gave a member an assignment that is not the one of its generation.",
-    ),
-    candidates(
-        "commit-unsafe-or-overwritten",
-        &[StaleCommittedOffset],
-        &[RESTART_BETWEEN],
-        "The coordinator acknowledged the commit before it was safe, or loads an older commit \
-         over a newer one. A dump of __consumer_offsets tells which.",
-    ),
-    cause(
-        "responds-while-loading",
-        &[CommittedOffsetRegression],
-        &[OFFSET_RETURNS, RESTART_BETWEEN],
-        "A new coordinator responds before it has loaded the group's offsets.",
-    ),
-    candidates(
-        "commit-unsafe-or-not-loaded",
-        &[CommittedOffsetRegression],
-        &[RESTART_BETWEEN],
-        "The coordinator acknowledged the commit before it was safe, or responded before it had \
-         loaded the offsets. A later OffsetFetch, with no commit in between, tells which.",
     ),
 ];

@@ -1,4 +1,5 @@
-//! What the faults of a history may have done, to which brokers, and between which events.
+//! The most that a fault, an exit or a planned restart can have done, to which brokers, and
+//! between which events. An excuse needs this upper bound, where a story needs what was observed.
 
 mod effect;
 mod outage;
@@ -6,9 +7,9 @@ mod outage;
 use checker_history::fault_effects::FaultEffect;
 use checker_history::observation::{BROKER_EXIT, BROKER_RETURNED, EXPECTED_EXIT, Observation};
 use checker_history::{FaultStage, History, KeyId, Moment, NemesisStep, Op};
-use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
+use super::Fault;
 use super::event::Event;
 pub(crate) use effect::Effect;
 pub(crate) use outage::Outage;
@@ -40,7 +41,7 @@ impl ClockError {
     }
 
     /// The most by which these faults together can falsify a measured duration.
-    pub fn sum<'f>(faults: impl Iterator<Item = &'f Fault>) -> i64 {
+    pub fn sum<'f>(faults: impl Iterator<Item = &'f Disturbance>) -> i64 {
         let size = |it: ClockError| it.ahead.saturating_add(it.behind);
         let sizes = faults.map(|it| it.clock_error.map_or(i64::MAX, size));
         sizes.fold(0, i64::saturating_add)
@@ -49,7 +50,7 @@ impl ClockError {
 
 /// One fault, a restart of all brokers, or a broker's exit.
 #[derive(Clone, Debug)]
-pub(crate) struct Fault {
+pub(crate) struct Disturbance {
     pub event: Event,
     pub effect: Effect,
     pub began: Moment,
@@ -74,7 +75,7 @@ pub(crate) struct Fault {
     stopped_at: Option<u32>,
 }
 
-impl Fault {
+impl Disturbance {
     /// Whether it may have hit that broker. `None` is a broker that the history does not name.
     pub fn may_hit(&self, broker: Option<i64>) -> bool {
         let both = self.brokers.as_ref().zip(broker);
@@ -115,9 +116,9 @@ impl Fault {
         self.effect == Effect::Move && self.partition.as_ref().is_none_or(|it| it == partition)
     }
 
-    /// `steps` are positions in the history's list. Returns `None` if it was never applied.
-    fn of_steps(history: &History, steps: &[usize]) -> Option<Fault> {
-        let all = || steps.iter().map(|&at| &history.nemesis[at]);
+    /// Returns `None` if the fault was never applied.
+    fn of_fault(history: &History, fault: &Fault) -> Option<Disturbance> {
+        let all = || fault.steps.iter();
         let first = all().next()?;
         let last = all().next_back()?;
         let side_effects = all().find_map(NemesisStep::side_effects);
@@ -151,12 +152,12 @@ impl Fault {
             .saturating_sub(first.at.time);
         let outage = Outage::of(all());
         let stopped_at = outage.as_ref().map(|outage| outage.from.seq);
-        Some(Fault {
+        Some(Disturbance {
             stopped_at: stopped_at.or_else(|| healing_at_point(all())),
             clock_error: ClockError::of(&first.value["skew"], duration),
             is_of_clients: effects.has_any(&[FaultEffect::Clients, FaultEffect::Application]),
             is_of_requests: effects.has_any(&[FaultEffect::Requests, FaultEffect::Unknown]),
-            event: Event::Fault(steps[0] as u32),
+            event: Event::Fault(fault.position),
             effect,
             began: first.at,
             last_step: last.at.seq,
@@ -217,32 +218,8 @@ fn brokers_of<'h>(steps: impl Iterator<Item = &'h NemesisStep>) -> Option<Vec<i6
     (is_complete && !brokers.is_empty()).then_some(brokers)
 }
 
-/// The positions of each fault's steps. Imported histories give their faults no ids.
-fn steps_by_fault(history: &History) -> Vec<Vec<usize>> {
-    let mut faults: Vec<Vec<usize>> = Vec::new();
-    let mut open: FxHashMap<(&str, &str), (usize, FaultStage)> = FxHashMap::default();
-    for (at, step) in history.nemesis.iter().enumerate() {
-        let name = (step.fault.as_str(), step.id.as_str());
-        let is_again = |stage| step.step == FaultStage::Asked && stage != FaultStage::Asked;
-        // A fault that found nothing to act on is healed all the same.
-        let is_healing = matches!(step.step, FaultStage::Healed | FaultStage::Verified);
-        let known = open.get(&name).filter(|&&(_, stage)| match stage {
-            FaultStage::Verified => false,
-            FaultStage::Skipped => is_healing,
-            _ => !is_again(stage),
-        });
-        let fault = known.map_or(faults.len(), |&(fault, _)| fault);
-        if fault == faults.len() {
-            faults.push(Vec::new());
-        }
-        faults[fault].push(at);
-        open.insert(name, (fault, step.step));
-    }
-    faults
-}
-
 /// The final restart, and the audit: to read a follower, the test bed may stop the other brokers.
-fn planned_restarts(history: &History) -> impl Iterator<Item = Fault> {
+fn planned_restarts(history: &History) -> impl Iterator<Item = Disturbance> {
     let phases = history.phases.iter().enumerate();
     phases.filter_map(|(at, phase)| {
         let ended = match phase.name.as_str() {
@@ -250,7 +227,7 @@ fn planned_restarts(history: &History) -> impl Iterator<Item = Fault> {
             name if name.contains("restart") => history.phases.get(at + 1).map(|next| next.at),
             _ => return None,
         };
-        Some(Fault {
+        Some(Disturbance {
             event: Event::Phase(at as u32),
             effect: Effect::Kill,
             began: phase.at,
@@ -268,7 +245,7 @@ fn planned_restarts(history: &History) -> impl Iterator<Item = Fault> {
     })
 }
 
-fn exits(history: &History) -> impl Iterator<Item = Fault> {
+fn exits(history: &History) -> impl Iterator<Item = Disturbance> {
     let unexpected = history.observed(BROKER_EXIT);
     let unexpected = unexpected.map(|exit| fault_of_exit(history, &exit, EXIT_NOTICED_WITHIN));
     let expected = history.observed(EXPECTED_EXIT).map(|exit| {
@@ -289,7 +266,7 @@ fn exits(history: &History) -> impl Iterator<Item = Fault> {
     unexpected.chain(expected)
 }
 
-fn fault_of_exit(history: &History, exit: &Observation, noticed_within: i64) -> Fault {
+fn fault_of_exit(history: &History, exit: &Observation, noticed_within: i64) -> Disturbance {
     let broker = exit.value["broker"].as_i64();
     let unnoticed_from = exit.op.completed.time.saturating_sub(noticed_within);
     let responses = history
@@ -302,7 +279,7 @@ fn fault_of_exit(history: &History, exit: &Observation, noticed_within: i64) -> 
         seq: it.seq.saturating_add(1),
         time: it.time,
     };
-    Fault {
+    Disturbance {
         event: Event::Op(exit.id),
         effect: Effect::Kill,
         began: last_alive.map_or(Moment { seq: 0, time: 0 }, after),
@@ -325,16 +302,17 @@ fn fault_of_exit(history: &History, exit: &Observation, noticed_within: i64) -> 
 
 /// All faults that can concern a broker, in the order in which they began.
 #[derive(Clone, Debug)]
-pub(crate) struct Faults {
-    all: Vec<Fault>,
+pub(crate) struct Disturbances {
+    all: Vec<Disturbance>,
     /// The history lists its faults, or says that there were none.
     pub are_recorded: bool,
 }
 
-impl Faults {
-    pub fn of(history: &History) -> Self {
-        let steps = steps_by_fault(history);
-        let injected = steps.iter().filter_map(|it| Fault::of_steps(history, it));
+impl Disturbances {
+    pub(super) fn of(history: &History, faults: &[Fault]) -> Self {
+        let injected = faults
+            .iter()
+            .filter_map(|fault| Disturbance::of_fault(history, fault));
         let all = injected
             .chain(planned_restarts(history))
             .chain(exits(history));
@@ -346,7 +324,12 @@ impl Faults {
         }
     }
 
-    pub fn iter(&self) -> impl DoubleEndedIterator<Item = &Fault> {
+    /// For code that the recheck of reasons uses too, which may rely on nothing but the history.
+    pub fn from_history(history: &History) -> Self {
+        Self::of(history, &super::fault::all(history))
+    }
+
+    pub fn iter(&self) -> impl DoubleEndedIterator<Item = &Disturbance> {
         self.all.iter()
     }
 
@@ -356,20 +339,20 @@ impl Faults {
         broker: Option<i64>,
         from: u32,
         to: u32,
-    ) -> impl DoubleEndedIterator<Item = &Fault> {
+    ) -> impl DoubleEndedIterator<Item = &Disturbance> {
         self.iter()
             .filter(move |it| it.restarts_between(from, to) && it.may_hit(broker))
     }
 
     /// The faults that may have repeated a request of an operation, or falsified a response.
-    pub(crate) fn of_requests_during(&self, op: &Op) -> impl Iterator<Item = &Fault> {
+    pub(crate) fn of_requests_during(&self, op: &Op) -> impl Iterator<Item = &Disturbance> {
         let (invoked, completed) = (op.invoked.seq, op.completed.seq);
         self.iter()
             .filter(move |fault| fault.is_of_requests && fault.overlaps(invoked, completed))
     }
 
     /// The faults that changed some broker's clock between two events.
-    pub(crate) fn of_clocks(&self, from: u32, to: u32) -> impl Iterator<Item = &Fault> {
+    pub(crate) fn of_clocks(&self, from: u32, to: u32) -> impl Iterator<Item = &Disturbance> {
         self.iter()
             .filter(move |it| it.effect == Effect::Clock && it.overlaps(from, to))
     }
@@ -379,7 +362,7 @@ impl Faults {
         &'f self,
         history: &'f History,
         key: KeyId,
-    ) -> impl Iterator<Item = &'f Fault> {
+    ) -> impl Iterator<Item = &'f Disturbance> {
         let name = history.keys().name(key);
         self.iter().filter(move |it| it.may_move(name))
     }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use checker_history::{Function, History, KeyId, Moment, Op, OpId, Outcome, Sample};
 use serde_json::Value as Json;
 
-use super::faults::{Effect, Fault, Faults};
+use super::disturbances::{Disturbance, Disturbances, Effect};
 
 /// A broker is taken to have caught up with the metadata when it has responded for this long, with
 /// no fault in effect and without claiming an earlier epoch.
@@ -14,7 +14,7 @@ pub(super) const CAUGHT_UP_NS: i64 = 1_000_000_000;
 /// The ListOffsets requests to each broker, whether it leads anything or not.
 pub(super) struct Probes<'h> {
     history: &'h History,
-    faults: &'h Faults,
+    faults: &'h Disturbances,
     by_broker: BTreeMap<i64, Vec<OpId>>,
     /// All requests were for one topic, so a response without offsets concerns that topic.
     has_one_topic: bool,
@@ -27,12 +27,12 @@ fn topic(history: &History, key: KeyId) -> &str {
 }
 
 /// Whether a fault may keep a broker from learning of an election.
-pub(super) fn delays_metadata(fault: &Fault) -> bool {
+pub(super) fn delays_metadata(fault: &Disturbance) -> bool {
     !fault.is_planned && !matches!(fault.effect, Effect::Move | Effect::Election)
 }
 
 impl<'h> Probes<'h> {
-    pub fn of(history: &'h History, faults: &'h Faults) -> Self {
+    pub fn of(history: &'h History, faults: &'h Disturbances) -> Self {
         let mut by_broker: BTreeMap<i64, Vec<OpId>> = BTreeMap::new();
         for (id, op) in history.iter() {
             if op.function == Function::ListOffsets
@@ -143,7 +143,8 @@ impl<'h> Probes<'h> {
     /// The first event between two others by which a broker has denied leading a partition for so
     /// long that it knows the metadata of the event `from`. Other brokers may be down meanwhile.
     pub fn lasting_denial(&self, broker: i64, key: KeyId, from: u32, to: u32) -> Option<u32> {
-        let is_of_others = |fault: &Fault| fault.outage.is_some() && !fault.may_hit(Some(broker));
+        let is_of_others =
+            |fault: &Disturbance| fault.outage.is_some() && !fault.may_hit(Some(broker));
         let mut denied_since = None;
         for (id, op) in self.between(broker, from, to) {
             let since = *denied_since.get_or_insert(op.completed);

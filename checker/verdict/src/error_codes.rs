@@ -2,10 +2,10 @@
 //! correct client need not survive such a fault.
 
 use checker_base::text::clip;
-use checker_history::{History, NemesisStep};
+use checker_history::NemesisStep;
 use serde::Deserialize;
 
-use super::Fault;
+use checker_analysis::timeline::Fault;
 
 /// The most warnings in one verdict.
 const WARNINGS_MAX: usize = 3;
@@ -47,17 +47,17 @@ impl UnrealError {
 }
 
 /// Whether the fault had such a code.
-pub(crate) fn is_unreal(history: &History, fault: &Fault) -> bool {
-    let mut steps = fault.steps(history);
+pub(crate) fn is_unreal(fault: &Fault) -> bool {
+    let mut steps = fault.steps.iter();
     steps.any(|step| UnrealError::of(step).is_some())
 }
 
 /// One warning for each such pair of a request and a code, which names the first fault that had it.
-pub(crate) fn warnings(history: &History, faults: &[Fault]) -> Vec<String> {
+pub(crate) fn warnings(faults: &[Fault]) -> Vec<String> {
     let mut known = Vec::new();
     let mut warnings = Vec::new();
     for fault in faults.iter().filter(|fault| !fault.skipped) {
-        let Some(error) = fault.steps(history).find_map(UnrealError::of) else {
+        let Some(error) = fault.steps.iter().find_map(UnrealError::of) else {
             continue;
         };
         if known.len() < WARNINGS_MAX && !known.contains(&error) {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use checker_history::{History, Moment};
 
-use super::faults::{Effect, Faults, Outage};
+use super::disturbances::{Disturbances, Effect, Outage};
 use super::probes::Probes;
 
 /// A broker may have run for this many ns before its response or the end of its pause was recorded.
@@ -23,7 +23,7 @@ struct Absence {
 pub(super) struct Absences(BTreeMap<i64, Vec<Absence>>);
 
 impl Absences {
-    pub fn of(history: &History, faults: &Faults, probes: &Probes) -> Self {
+    pub fn of(history: &History, faults: &Disturbances, probes: &Probes) -> Self {
         let mut by_broker: BTreeMap<i64, Vec<Absence>> = BTreeMap::new();
         for fault in faults.iter() {
             let Some(outage) = &fault.outage else {

@@ -7,19 +7,15 @@
 
 use std::ops::Range;
 
-use checker_analysis::Watermarks;
 use checker_history::History;
 use serde_json::Value as Json;
 
 use super::Fault;
 use super::refusals::Refusals;
+use crate::timeline::watermarks::Watermarks;
 
 /// Gives each fault the most leader changes of any partition that it concerns.
-pub(super) fn count_leader_changes(
-    history: &History,
-    watermarks: &Watermarks,
-    faults: &mut [Fault],
-) {
+pub(crate) fn count(history: &History, watermarks: &Watermarks, faults: &mut [Fault]) {
     let periods = Vec::from_iter((0..faults.len()).map(|at| Period::of(history, faults, at)));
     let mut refusals = Refusals::by_key(history);
     for (key, responses) in watermarks.iter() {
@@ -34,7 +30,7 @@ pub(super) fn count_leader_changes(
         let mut epochs = Epochs::new(reported.collect(), &refusals);
         for (fault, period) in faults.iter_mut().zip(&periods) {
             if period.concerns(name) {
-                let most = &mut fault.window.leader_changes;
+                let most = &mut fault.leader_changes;
                 *most = epochs.count_begun_in(period).max(*most);
             }
         }
@@ -56,21 +52,27 @@ struct Period {
 impl Period {
     fn of(history: &History, faults: &[Fault], at: usize) -> Self {
         let fault = &faults[at];
+        // An election that a fault must cause has all the time until its healing is verified.
+        let over = fault.over().filter(|_| !fault.demands_leader_change);
+        let end = over.map_or(fault.end(), |over| over.seq);
         let next_fault = faults[at + 1..]
             .iter()
-            .map(|other| other.asked)
-            .find(|&asked| asked > fault.end())
+            .map(|other| other.began.seq)
+            .find(|&asked| asked > end)
             .unwrap_or(u32::MAX);
+        // Within a chain, what follows such a fault is the work of the others.
+        let is_bystander = end < fault.end() && !fault.aimed_at_leader && !fault.can_depose();
+        let next_fault = if is_bystander { end } else { next_fault };
         let restart = history
             .phases
             .iter()
             .filter(|phase| phase.name.contains("restart"))
             .map(|phase| phase.at.seq)
-            .find(|&seq| seq > fault.asked)
+            .find(|&seq| seq > fault.began.seq)
             .unwrap_or(u32::MAX);
-        let mut named = fault.steps(history).map(|step| &step.value["partition"]);
+        let mut named = fault.steps.iter().map(|step| &step.value["partition"]);
         Self {
-            events: fault.asked..next_fault.min(restart),
+            events: fault.began.seq..next_fault.min(restart),
             restart,
             partition: named.find(|partition| !partition.is_null()).cloned(),
             demands_leader_change: fault.demands_leader_change,
@@ -194,8 +196,6 @@ mod tests {
     use checker_history::script::script;
     use serde_json::json;
 
-    use super::*;
-
     const OLD_LEADER: &str = "sample x-0 hw=2 epoch=3 asked=1";
 
     fn catching_up(broker: u32, key: &str) -> String {
@@ -239,8 +239,8 @@ mod tests {
             lines.extend([OLD_LEADER.to_owned(), fault(id), events.clone()]);
         }
         let history = script(&lines.join("\n"));
-        let faults = crate::faults::faults(&history, &Watermarks::collect(&history));
-        Vec::from_iter(faults.iter().map(|fault| fault.window.leader_changes))
+        let faults = crate::timeline::Timeline::of(&history).faults;
+        Vec::from_iter(faults.iter().map(|fault| fault.leader_changes))
     }
 
     #[test]

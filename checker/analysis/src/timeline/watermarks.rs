@@ -9,7 +9,7 @@ use std::cell::LazyCell;
 use checker_history::{History, KeyId, OpId, Outcome, Sample};
 use rustc_hash::FxHashMap;
 
-use super::terms::{self, LeadershipLosses};
+use super::without_epochs::{self, LeadershipLosses};
 
 /// One ListOffsets response for a key, with its position in real time.
 #[derive(Clone, Copy, Debug)]
@@ -267,6 +267,14 @@ impl KeyResponses {
         response.term.is_some() && !self.outdated[position] && !response.is_of_follower()
     }
 
+    /// Whether a higher term was seen before the response at `position`, or in the next one.
+    pub fn may_be_of_deposed_leader(&self, position: usize) -> bool {
+        let is_last_of_its_term = self.next_higher[position] as usize == position + 1;
+        let has_successor = position + 1 < self.answers.len();
+        self.answers[position].term.is_some()
+            && (self.outdated[position] || is_last_of_its_term && has_successor)
+    }
+
     /// Whether a response with a higher term arrived before this one.
     pub(crate) fn is_outdated(&self, response: &ListOffsetsResponse) -> bool {
         let position = (self.answers).partition_point(|other| other.completed < response.completed);
@@ -295,18 +303,6 @@ impl KeyResponses {
         let two = [self.first_above(offset), self.answers.last()];
         let mut two = two.into_iter().flatten();
         two.find(|response| response.sample.log_start > Some(offset) && response.invoked > moment)
-    }
-
-    /// The number of leader changes that were seen before the event `until`.
-    pub fn epochs_begun(&self, until: u32) -> u64 {
-        let mut highest = None;
-        let seen = self.answers.iter().filter(|it| it.completed < until);
-        let begun = seen.filter(|it| {
-            let is_new = it.term > highest;
-            highest = highest.max(it.term);
-            is_new
-        });
-        begun.skip(1).count() as u64
     }
 
     /// Whether the response at `position`, whose high watermark does not cover `offset`, is known
@@ -360,15 +356,17 @@ impl KeyResponses {
     fn infer_terms(&mut self, leadership_losses: &LeadershipLosses, cut_off: bool) {
         let claim = |response: &ListOffsetsResponse| {
             let broker = response.sample.asked.or(response.sample.leader);
-            Some(terms::Claim {
+            Some(without_epochs::Claim {
                 broker: broker.filter(|&broker| broker >= 0 && !response.is_of_follower())?,
                 completed: response.completed,
                 watermark: response.sample.high_watermark,
             })
         };
-        let claims: Vec<terms::Claim> = self.answers.iter().filter_map(claim).collect();
+        let claims: Vec<without_epochs::Claim> = self.answers.iter().filter_map(claim).collect();
         let claiming = self.answers.iter_mut().filter(|one| claim(one).is_some());
-        for (response, term) in claiming.zip(terms::infer(&claims, leadership_losses, cut_off)) {
+        for (response, term) in
+            claiming.zip(without_epochs::infer(&claims, leadership_losses, cut_off))
+        {
             response.term = term;
         }
     }

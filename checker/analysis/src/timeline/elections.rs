@@ -5,26 +5,14 @@
 //! from the last event by which the new leader had certainly not begun, until the first by which
 //! the old one had certainly ended.
 
-use std::collections::BTreeMap;
-
 use checker_history::{History, KeyId};
 
+use super::Timeline;
 use super::absences::Absences;
-use super::faults::{Fault, Faults};
+use super::disturbances::{Disturbance, Disturbances};
+use super::leaders::Leader;
 use super::probes::{CAUGHT_UP_NS, Probes, delays_metadata};
-use super::watermarks::{KeyResponses, ListOffsetsResponse, Watermarks};
-
-/// The responses of one leader in one leader epoch.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Leader {
-    /// Its [`ListOffsetsResponse::term`].
-    pub term: i64,
-    pub broker: Option<i64>,
-    pub first: ListOffsetsResponse,
-    pub last: ListOffsetsResponse,
-    /// The highest high watermark that it, or an earlier leader, reported.
-    pub committed: i64,
-}
+use super::watermarks::{KeyResponses, ListOffsetsResponse};
 
 /// A broker that may have led a partition just before an election.
 #[derive(Clone, Copy, Debug)]
@@ -94,12 +82,8 @@ pub(crate) struct Elections {
 
 impl Elections {
     /// `recovery_limit` is the time in ns after which a healthy cluster has no deposed leaders.
-    pub fn of(
-        history: &History,
-        watermarks: &Watermarks,
-        faults: &Faults,
-        recovery_limit: i64,
-    ) -> Self {
+    pub fn of(history: &History, timeline: &Timeline, recovery_limit: i64) -> Self {
+        let faults = &timeline.disturbances;
         let probes = Probes::of(history, faults);
         let absences = Absences::of(history, faults, &probes);
         let is_cut_off = history.cut_off();
@@ -107,7 +91,8 @@ impl Elections {
             let builder = Builder {
                 history,
                 key,
-                responses: watermarks.of(key),
+                leaders: &timeline.leaders(key).sampled,
+                responses: timeline.watermarks.of(key),
                 faults,
                 probes: &probes,
                 absences: &absences,
@@ -200,7 +185,7 @@ impl Elections {
     }
 
     /// Whether a fault hit a broker that may have led the partition between two events.
-    pub fn hits_leader(&self, fault: &Fault, key: KeyId, from: u32, to: u32) -> bool {
+    pub fn hits_leader(&self, fault: &Disturbance, key: KeyId, from: u32, to: u32) -> bool {
         let brokers = fault.brokers();
         (brokers.into_iter()).any(|broker| self.may_have_led(broker, key, from, to))
     }
@@ -225,8 +210,9 @@ pub(crate) fn may_be_same(one: Option<i64>, other: Option<i64>) -> bool {
 struct Builder<'a> {
     history: &'a History,
     key: KeyId,
+    leaders: &'a [Leader],
     responses: &'a KeyResponses,
-    faults: &'a Faults,
+    faults: &'a Disturbances,
     probes: &'a Probes<'a>,
     absences: &'a Absences,
     recovery_limit: i64,
@@ -234,40 +220,8 @@ struct Builder<'a> {
 }
 
 impl Builder<'_> {
-    fn leaders(&self) -> Vec<Leader> {
-        let mut by_term: BTreeMap<i64, Leader> = BTreeMap::new();
-        for response in &self.responses.answers {
-            let Some(term) = response.term else { continue };
-            let leader = by_term.entry(term).or_insert(Leader {
-                term,
-                broker: None,
-                first: *response,
-                last: *response,
-                committed: 0,
-            });
-            let sample = response.sample;
-            let broker = sample.leader.or(sample.asked).filter(|it| *it >= 0);
-            // Without leaders, any broker may have served a request.
-            let broker = broker.filter(|_| !self.history.is_leaderless());
-            leader.broker = leader.broker.or(broker);
-            leader.committed = leader.committed.max(sample.high_watermark.unwrap_or(0));
-            if !response.is_of_follower() {
-                leader.last = *response;
-            }
-        }
-        let mut committed = 0;
-        let leaders = by_term.into_values().map(|leader| {
-            committed = leader.committed.max(committed);
-            Leader {
-                committed,
-                ..leader
-            }
-        });
-        leaders.collect()
-    }
-
     fn elections(&self) -> Vec<Election> {
-        let leaders = self.leaders();
+        let leaders = self.leaders;
         let sides = || leaders.iter().copied().map(Some);
         let olds = std::iter::once(None).chain(sides());
         let news = sides().chain([None]);
@@ -376,7 +330,7 @@ impl Builder<'_> {
             .find_map(|claim| {
                 let asked = self.history.op(claim.sample.op).invoked.time;
                 let since = asked.saturating_sub(CAUGHT_UP_NS);
-                let is_in_effect = |fault: &Fault| {
+                let is_in_effect = |fault: &Disturbance| {
                     fault.began.seq <= claim.completed
                         && fault.ended.is_none_or(|ended| ended.time >= since)
                 };
