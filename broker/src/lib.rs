@@ -1,6 +1,6 @@
 //! A reference Kafka-compatible broker that never loses an acknowledged write.
 //!
-//! Each layer is a crate in a folder beside `src` (ARCHITECTURE.md has the map). This crate
+//! Each layer is a crate in a folder beside `src` (`docs/dev/broker.md` has the map). This crate
 //! assembles them into a [`node`] and a [`process`].
 
 pub mod admin;
