@@ -229,13 +229,13 @@ const timeline = (() => {
 
   // Where the address points: a part of the time, or something folded away.
   const follow = () => {
-    if (history.state?.view) return show(...history.state.view, false);
     const fragment = decodeURIComponent(location.hash.slice(1));
     const part = fragment.match(/^t=([\d.]+)-([\d.]+)$/);
-    if (part) show(part[1] * 1e9, part[2] * 1e9, false);
-    note("replaceState");
     const target = part ? $("timeline") : fragment && $(fragment);
     for (let up = target; up; up = up.parentElement) if (up.tagName === "DETAILS") up.open = true;
+    if (history.state?.view) return show(...history.state.view, false);
+    if (part) show(part[1] * 1e9, part[2] * 1e9, false);
+    note("replaceState");
     if (target) target.scrollIntoView();
   };
   addEventListener("popstate", follow);

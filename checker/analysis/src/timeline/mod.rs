@@ -14,6 +14,7 @@ mod probes;
 pub(crate) mod watermarks;
 mod without_epochs;
 
+use checker_history::fault_effects::FaultEffect;
 use std::collections::BTreeMap;
 
 use checker_history::observation::{BROKER_EXIT, EXPECTED_EXIT};
@@ -85,6 +86,12 @@ impl Timeline {
             self.final_restart
                 .is_none_or(|restart| seen.seq < restart.seq)
         })
+    }
+
+    /// Whether a broker's timestamps may disagree with the history's times.
+    pub fn has_wrong_clock(&self) -> bool {
+        let mut faults = self.faults.iter();
+        faults.any(|fault| fault.effects.has(FaultEffect::Clock))
     }
 
     /// The faults whose effect was observed.

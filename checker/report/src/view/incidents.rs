@@ -1,6 +1,5 @@
 //! The incidents: the first under the headline, and the others below it.
 
-use checker_analysis::timeline::Fault;
 use checker_base::text::{capitalised, clip, moment};
 use checker_draw::svg;
 use checker_history::Op;
@@ -125,8 +124,8 @@ fn brief(facts: &Facts<'_>, incident: &Incident) -> Vec<(&'static str, String)> 
         .iter()
         .filter(|step| step.time.is_none() && times.is_some());
     let outcome: Vec<&str> = outcome.map(|step| step.says.as_str()).collect();
-    let is_prime = |fault: &&Fault| Some(&fault.id) == incident.prime_fault.as_ref();
-    let fault = match facts.faults.iter().find(is_prime) {
+    let prime = incident.prime_fault.and_then(|at| facts.faults.get(at));
+    let fault = match prime {
         Some(fault) => fault.sentence(),
         None if facts.faults.is_empty() => "None was injected.".to_owned(),
         None => {

@@ -121,7 +121,8 @@ fn restarts_between_two_copies_outrank_the_faults_that_overlap_the_second() {
 fn a_dense_run_tells_its_elections_and_blames_no_fault_that_was_over() {
     let all = incidents("seeded-no-truncate");
     let story = all[0].lines().join("\n");
-    assert_eq!(all[0].prime_fault.as_deref(), Some("4"));
+    assert!(all[0].headline.contains("fault 4"), "{story}");
+    assert_eq!(all[0].prime_fault, Some(3));
     for epoch in [17, 19, 20] {
         assert!(
             story.contains(&format!("(leader epoch {epoch}).")),

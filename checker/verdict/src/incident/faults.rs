@@ -115,15 +115,16 @@ pub(super) fn around<'a>(
         let can_unseat = first.can_depose()
             || first.is_of_service()
             || first.has_any(&[FaultEffect::DiskFailure]);
+        // An election that was seen only later may have followed the incident.
+        let mut elections = meanwhile.elections.iter();
+        let follows_election = elections.any(|change| change.new.first.seq <= scope.to.seq);
         match equals.clone().count() {
-            _ if bearing < Bearing::Upheaval && !can_unseat && !meanwhile.elections.is_empty() => {
+            _ if bearing < Bearing::Upheaval && !can_unseat && follows_election => {
                 Some(Doubt::Election)
             }
             1 => None,
             count if equals.clone().all(|fault| fault.is_restart()) => Some(Doubt::Restarts(count)),
-            _ if bearing == Bearing::Upheaval && !meanwhile.elections.is_empty() => {
-                Some(Doubt::Election)
-            }
+            _ if bearing == Bearing::Upheaval && follows_election => Some(Doubt::Election),
             _ => Some(Doubt::Tie),
         }
     });

@@ -293,6 +293,10 @@ pub(super) fn join<'a>(sources: &Sources, parts: impl Iterator<Item = Part<'a>>)
 
 impl Joined<'_> {
     fn finish(&self, sources: &Sources) -> Incident {
+        let index_of = |fault: &Fault| {
+            let mut all = sources.timeline.faults.iter();
+            all.position(|one| one.position == fault.position)
+        };
         let (first, history) = (&self.alike[0], sources.facts.history);
         let Part {
             scope,
@@ -359,7 +363,7 @@ impl Joined<'_> {
             to: time(first.draft.scope.to),
             brokers: scope.brokers.clone(),
             faults: Vec::from_iter(suspects.iter().map(|it| it.id.clone())),
-            prime_fault: first.prime_fault().map(|fault| fault.id.clone()),
+            prime_fault: first.prime_fault().and_then(index_of),
             findings: self.first_findings(),
             blame: first.blame,
             stuck: stuck.text(),
@@ -418,8 +422,15 @@ impl Joined<'_> {
     fn rest_of_type(&self, sources: &Sources) -> Option<String> {
         let first = Some(&self.alike[0])
             .filter(|part| part.draft.what == What::Findings { is_exact: true })?;
-        let total = sources.findings.get(first.group.lead().kind)?.total;
-        let own: u64 = self.alike.iter().map(|part| part.draft.count).sum();
+        let kind = first.group.lead().kind;
+        let total = sources.findings.get(kind)?.total;
+        let members = |part: &Part| part.group.of_kind(kind).count() as u64;
+        let told = |part: &Part| match part.group.lead().kind == kind {
+            true => part.draft.count,
+            false => members(part),
+        };
+        let alike = self.alike.iter().map(told);
+        let own: u64 = alike.chain(self.effects.iter().map(members)).sum();
         (own < total).then(|| {
             let rest = plural(total - own, "belongs", "belong");
             format!(

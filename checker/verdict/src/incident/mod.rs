@@ -92,9 +92,10 @@ pub struct Incident {
     pub brokers: Vec<i64>,
     /// The ids of the faults around it, the most suspect first.
     pub faults: Vec<String>,
-    /// The id of the fault that the headline names. There is none if no fault stands out.
+    /// The fault that the headline names, if any, as an index into the verdict's faults: imported
+    /// histories give their faults no ids, or use one again.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub prime_fault: Option<String>,
+    pub prime_fault: Option<usize>,
     /// Its first finding of each type, as `checker explain` names it: `lost-write/3`.
     pub findings: Vec<String>,
     /// Whose failure it is, if a user's application or a client library is under test.

@@ -2,7 +2,6 @@
 
 use checker_base::text::moment;
 use checker_history::OpId;
-use checker_history::fault_effects::FaultEffect;
 
 use super::observations::{CoordinatorRecord, Producer, TransactionChange, TransactionPhase};
 use crate::incident::Sources;
@@ -23,8 +22,7 @@ impl<'a> FencedProducer<'a> {
         let detail = history.detail(op)?;
         let (id, epoch) = detail.producer?;
         let name = detail.transactional_id.as_ref()?;
-        let mut faults = sources.timeline.faults.iter();
-        if faults.any(|fault| fault.effects.has(FaultEffect::Clock)) {
+        if sources.timeline.has_wrong_clock() {
             return None;
         }
         let logs = sources.inspection.transaction_logs.iter();

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use checker_analysis::Kind;
 use checker_base::text::moment;
-use checker_history::fault_effects::FaultEffect;
 use checker_history::{Function, History, KeyId, Op, OpId, RunKind};
 
 use super::coordinator::Coordinator;
@@ -203,9 +202,7 @@ impl<'a> Ending<'a> {
 
 /// In transaction version 1 many transactions share an epoch, so only the time tells them apart.
 fn logged<'a>(sources: &Sources<'a>, op: &Op, producer: Producer) -> Option<Logged<'a>> {
-    let mut faults = sources.timeline.faults.iter();
-    let has_wrong_clock = faults.any(|fault| fault.effects.has(FaultEffect::Clock));
-    if has_wrong_clock || op.invoked.time < 0 || op.completed.time < 0 {
+    if sources.timeline.has_wrong_clock() || op.invoked.time < 0 || op.completed.time < 0 {
         return None;
     }
     let id = sources
@@ -381,6 +378,9 @@ fn commit<'a>(
     let is_transactional = history.op(earlier).transactional;
     let is_fetch = history.op(later).function == Function::FetchOffsets;
     if !kinds.contains(&lead.kind) || !is_fetch {
+        return None;
+    }
+    if is_transactional && sources.timeline.has_wrong_clock() {
         return None;
     }
     let (name, offset) = (lead.finding.group.as_deref()?, lead.finding.from?);
