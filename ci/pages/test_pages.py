@@ -24,7 +24,8 @@ STATE = "() => [$('theme-word').textContent, location.hash, $('found')?.textCont
 
 
 def harness(folder, line, code):
-    done = subprocess.run([HARNESS, *line.split()], cwd=folder, capture_output=True, text=True)
+    command = [HARNESS, *line.split()]
+    done = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
     assert done.returncode == code, f"harness {line}: {done.stdout}{done.stderr}"
 
 
