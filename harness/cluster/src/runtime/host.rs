@@ -1,4 +1,4 @@
-//! What containers and processes do differently. Each `NodeId` here is one of the cluster's.
+//! What containers, processes and the drivers of external clusters do differently. Each `NodeId` here is one of the cluster's.
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -7,7 +7,10 @@ use std::time::Duration;
 use async_trait::async_trait;
 use nemesis_core::agent::counters::ProcessCounters;
 use nemesis_core::agent::{AgentCommand, AgentReply};
-use nemesis_core::{ClockReading, ClusterError, Listener, NodeId, NodeState, Skew};
+use nemesis_core::{
+    ClockReading, ClusterChange, ClusterError, DiskOrder, Firewall, Listener, NodeId, NodeState,
+    Skew,
+};
 
 use super::plan::Node;
 use super::{RuntimeError, RuntimeKind, refused};
@@ -25,10 +28,22 @@ pub enum NodeSignal {
     Resume,
 }
 
-/// Starts, signals and enters the nodes of a [`StartedCluster`](super::started::StartedCluster).
+/// What is about to happen to a node's disk.
+#[derive(Clone, Copy)]
+pub enum DiskFault {
+    Order(DiskOrder),
+    FailureAtPoint,
+}
+
+/// Starts, signals and enters the nodes of a [`HostedCluster`](super::hosted::HostedCluster).
 #[async_trait]
 pub trait Host: Send + Sync {
     const KIND: RuntimeKind;
+
+    /// A node with its present addresses, where a restart may change them.
+    fn locate(&self, node: &Node) -> Node {
+        *node
+    }
 
     /// Starts a stopped node on its data, and watches for its exit.
     async fn start_process(&self, node: NodeId) -> Result<(), ClusterError>;
@@ -50,6 +65,22 @@ pub trait Host: Send + Sync {
         Ok(())
     }
 
+    /// See [`nemesis_core::Cluster::change`].
+    async fn apply_change(&self, change: ClusterChange) -> Result<(), ClusterError>;
+
+    /// See [`nemesis_core::Cluster::until_outage_ends`].
+    async fn outage_end(&self, _node: NodeId) {
+        std::future::pending().await
+    }
+
+    /// Lets a platform that restarts nodes by itself prepare for a fault of a node's disk.
+    async fn expect(&self, _node: NodeId, _fault: DiskFault) {}
+
+    /// See [`nemesis_core::Cluster::firewall`].
+    fn own_firewall(&self) -> Option<&dyn Firewall> {
+        None
+    }
+
     /// See [`nemesis_core::Cluster::agent`].
     async fn run_agent(
         &self,
@@ -61,15 +92,21 @@ pub trait Host: Send + Sync {
     /// Returns its exit code, which is 0 if there is no such command, or `None` after `limit`.
     async fn run_task(
         &self,
-        node: NodeId,
-        task: Task,
-        limit: Duration,
-    ) -> Result<Option<i64>, ClusterError>;
+        _node: NodeId,
+        _task: Task,
+        _limit: Duration,
+    ) -> Result<Option<i64>, ClusterError> {
+        Ok(Some(0))
+    }
 
     /// Describes each agent that is dead or frozen.
     async fn failed_agents(&self) -> Vec<String>;
 
-    async fn counters(&self, node: NodeId, port: u16) -> Result<ProcessCounters, ClusterError>;
+    async fn counters(
+        &self,
+        node: NodeId,
+        port: u16,
+    ) -> Result<Option<ProcessCounters>, ClusterError>;
 
     /// See [`nemesis_core::Cluster::running_release`].
     async fn release(&self, node: NodeId) -> Result<Option<String>, ClusterError>;
@@ -84,13 +121,18 @@ pub trait Host: Send + Sync {
         Err(refused("a clock fault", node, NO_CLOCKS))
     }
 
-    /// As the brokers see it.
-    fn address_of_clients(&self) -> Ipv4Addr;
+    /// As the brokers see them.
+    fn addresses_of_clients(&self) -> Vec<Ipv4Addr>;
 
     /// See [`nemesis_core::Cluster::reach`].
-    async fn connect(&self, node: &Node, listener: Listener, limit: Duration) -> Option<Duration>;
+    async fn connect(
+        &self,
+        node: &Node,
+        listener: Listener,
+        limit: Duration,
+    ) -> Result<Option<Duration>, ClusterError>;
 
-    /// Empties the data of a stopped node that has no fault-injecting disk, and returns its size.
+    /// Empties the data of a stopped node, and returns its size.
     async fn replace_data(&self, node: NodeId) -> Result<u64, ClusterError>;
 
     /// See [`super::Runtime::copy_data`].

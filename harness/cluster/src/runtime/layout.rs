@@ -1,4 +1,4 @@
-//! The nodes of a cluster that the harness starts, and what each of them runs: the reference
+//! The nodes of a cluster and, if the harness starts it, what each of them runs: the reference
 //! broker, or the broker and the services of a target file.
 
 use std::collections::btree_map::Entry;
@@ -20,6 +20,9 @@ use super::{ClusterSpec, RuntimeError, data, lock, refused};
 use crate::target::Setting;
 use crate::target_file::{Instance, Launch, Process, Site, TargetCluster, TargetFile};
 
+/// A fault on an external cluster gets this long to wear off, or the recovery limit if that is longer.
+const EXTERNAL_HEALING_LIMIT: Duration = Duration::from_secs(60);
+
 /// A broker, or one instance of a service.
 struct Member {
     id: NodeId,
@@ -29,7 +32,18 @@ struct Member {
     index: u32,
 }
 
+/// What the driver of an external cluster tells of it.
+pub struct ExternalLayout {
+    pub services: Vec<Service>,
+    /// See [`nemesis_core::Cluster::scheduling_time`].
+    pub scheduling_time: Duration,
+    /// Whether its brokers can be killed, and come back with their data.
+    pub restarts: bool,
+}
+
 pub struct Layout {
+    /// `None` if the harness starts the cluster.
+    pub external: Option<ExternalLayout>,
     pub spec: ClusterSpec,
     pub target: Option<TargetCluster>,
     pub limits: Limits,
@@ -87,17 +101,40 @@ impl Layout {
             brokers.clone().map(|(id, _)| NodeId(id)),
             file.map(Arc::as_ref),
         );
+        let members = brokers.chain(services).map(member).collect();
         Ok(Self {
-            spec: spec.clone(),
-            exits: Arc::new(exits),
-            members: brokers.chain(services).map(member).collect(),
             target,
+            ..Self::of(spec.clone(), members, exits)
+        })
+    }
+
+    /// The layout of an external cluster with these brokers. Its driver watches their exits.
+    pub fn external(spec: ClusterSpec, brokers: &[NodeId], external: ExternalLayout) -> Self {
+        let member = |(&id, index)| Member {
+            id,
+            service: None,
+            index,
+        };
+        let members = brokers.iter().zip(1..).map(member).collect();
+        Self {
+            external: Some(external),
+            ..Self::of(spec, members, Exits::new(std::iter::empty(), None))
+        }
+    }
+
+    fn of(spec: ClusterSpec, members: Vec<Member>, exits: Exits) -> Self {
+        Self {
+            external: None,
+            spec,
+            exits: Arc::new(exits),
+            members,
+            target: None,
             limits: Limits::default(),
             initialized: Mutex::default(),
             upgraded: Mutex::default(),
             ended: Mutex::default(),
             config_dirs: Mutex::default(),
-        })
+        }
     }
 
     /// The directory of a node's configuration files. They may hold secrets, so it is not in the
@@ -118,6 +155,9 @@ impl Layout {
             // Once to open the ports, and once to form a cluster.
             limits.allow_for_start(file.start_timeout() * 2);
         }
+        if let Some(external) = &self.external {
+            limits.allow_for_start(external.scheduling_time);
+        }
         self.limits = limits.clone();
         self
     }
@@ -132,14 +172,22 @@ impl Layout {
 
     /// See [`nemesis_core::Cluster::healing_limit`].
     pub fn healing_limit(&self) -> Duration {
-        let of_file = self.file().map(TargetFile::start_timeout);
-        let usual = of_file.unwrap_or(self.spec.program.comes_up_within());
+        let usual = match (&self.external, self.file()) {
+            (Some(external), _) => {
+                let limit = EXTERNAL_HEALING_LIMIT.max(self.limits.recovery().time());
+                // A new pod also waits for its readiness probe, and for its peers' DNS caches.
+                limit.max(external.scheduling_time / 2)
+            }
+            (None, Some(file)) => file.start_timeout(),
+            (None, None) => self.spec.program.comes_up_within(),
+        };
         usual.min(self.limits.start().time())
     }
 
     /// Whether brokers survive a restart with their records.
     pub fn keeps_data(&self) -> bool {
-        self.file().is_none_or(TargetFile::keeps_data)
+        let restarts = self.external.as_ref().is_none_or(|it| it.restarts);
+        restarts && self.file().is_none_or(TargetFile::keeps_data)
     }
 
     /// At least one broker serves clients, however few `--brokers` there are.
@@ -203,6 +251,9 @@ impl Layout {
     }
 
     pub fn services(&self) -> Vec<Service> {
+        if let Some(external) = &self.external {
+            return external.services.clone();
+        }
         let ids = self.ids().filter(|id| !self.is_broker(*id));
         let service = |id| {
             self.process(id)

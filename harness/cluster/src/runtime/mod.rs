@@ -19,6 +19,7 @@ pub mod doctor;
 mod driverless;
 pub mod exits;
 mod host;
+mod hosted;
 pub mod in_image;
 mod layout;
 mod node;
@@ -27,7 +28,6 @@ mod plan;
 mod probing;
 mod processes;
 mod proxies;
-mod started;
 mod startup;
 
 use std::collections::BTreeSet;
@@ -38,7 +38,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use clap::ValueEnum;
-use futures_util::future::try_join_all;
+use futures_util::future::join_all;
 use harness_base::limits::Limits;
 use harness_base::threads::lock;
 use harness_security::Connector;
@@ -177,7 +177,7 @@ fn refused(what: impl Into<String>, node: NodeId, why: impl Display) -> ClusterE
 }
 
 /// The specification of a cluster.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct ClusterSpec {
     /// Names the run in labels and in the journal: letters, digits, `-`.
     pub run_id: String,
@@ -287,15 +287,16 @@ pub trait Runtime: Cluster {
 
     /// Whether data directories can be copied ([`Runtime::copy_data`]).
     fn copies_data(&self) -> bool {
-        true
+        self.kind() != RuntimeKind::External
     }
 
     /// Sends SIGKILL to all brokers at once, then starts them. Returns when the processes exist.
     async fn restart_all(&self) -> Result<(), ClusterError> {
         let nodes = self.nodes();
-        try_join_all(nodes.iter().map(|node| self.kill(*node))).await?;
-        try_join_all(nodes.iter().map(|node| self.start(*node))).await?;
-        Ok(())
+        let killed = join_all(nodes.iter().map(|node| self.kill(*node))).await;
+        // Start the others even if one could not be killed.
+        let started = join_all(nodes.iter().map(|node| self.start(*node))).await;
+        killed.into_iter().chain(started).collect()
     }
 
     /// Restarts the cluster without the disks, clocks and proxies that end with this process, if

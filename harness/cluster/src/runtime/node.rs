@@ -13,6 +13,8 @@ pub struct Node {
     pub client: SocketAddr,
     /// The admin listener, as reached from outside the cluster.
     pub admin: SocketAddr,
+    /// The ports at `ip`; `None` if only the client listener is known.
+    pub ports: Option<Ports>,
 }
 
 impl Node {
@@ -29,6 +31,7 @@ impl Node {
             ip,
             client: at(Listener::Client),
             admin: at(Listener::Admin),
+            ports: Some(ports),
         }
     }
 }

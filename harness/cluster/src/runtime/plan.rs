@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use nemesis_core::agent::disk::{DiskUsage, PointReport, PointRequest, UsageRequest};
@@ -130,8 +131,8 @@ impl Program {
 }
 
 /// The fault-injecting disks of a cluster: one per node, or none if the run has no disk faults.
-#[derive(Default)]
-pub struct Disks(pub BTreeMap<NodeId, Disk>);
+#[derive(Clone, Default)]
+pub struct Disks(pub BTreeMap<NodeId, Arc<Disk>>);
 
 impl Disks {
     /// If this fails, the disks mounted so far still need [`Disks::unmount`].
@@ -153,7 +154,8 @@ impl Disks {
             let what = format!("mounting a fault-injecting disk (FUSE) for {node:#}");
             let disk = Disk::mount(agent, &dir, node, (ordered, seed)).await;
             let disk = disk.map_err(|why| format!("{why}; only disk faults need such a disk"));
-            self.0.insert(node, disk.map_err(RuntimeError::at(what))?);
+            let disk = disk.map_err(RuntimeError::at(what))?;
+            self.0.insert(node, Arc::new(disk));
         }
         Ok(())
     }

@@ -16,7 +16,7 @@ use harness_base::interrupt::{self, ChildKind};
 
 use nemesis_core::agent::counters::ProcessCounters;
 use nemesis_core::agent::{AgentCommand, AgentReply};
-use nemesis_core::{Cluster, ClusterError, Listener, NodeId, NodeState};
+use nemesis_core::{Cluster, ClusterChange, ClusterError, Listener, NodeId, NodeState};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use tokio::time::timeout;
@@ -24,11 +24,11 @@ use tokio::time::timeout;
 use super::changes;
 use super::exits::LogStart;
 use super::host::{Host, NodeSignal};
+use super::hosted::HostedCluster;
 use super::in_image::ImageDefaults;
 use super::layout::{Dirs, Layout};
 use super::plan::{self, Node};
 use super::proxies::ClientProxies;
-use super::started::StartedCluster;
 use super::{Runtime, RuntimeError, RuntimeKind, data, lock, refused};
 use super::{commands, startup};
 use crate::artifacts::Executable;
@@ -72,7 +72,7 @@ pub trait Network: Send + Sync + 'static {
     async fn reach(&self, node: &Node, to: Listener, limit: Duration) -> Option<Duration>;
 }
 
-pub type ProcessCluster<N> = StartedCluster<Processes<N>>;
+pub type ProcessCluster<N> = HostedCluster<Processes<N>>;
 
 pub struct Processes<N> {
     /// The harness's own program, unless a target file has the commands.
@@ -335,11 +335,19 @@ impl<N: Network> Host for ProcessCluster<N> {
         Ok(process.ended().flatten().map(i64::from))
     }
 
+    async fn apply_change(&self, change: ClusterChange) -> Result<(), ClusterError> {
+        changes::change(self, &self.layout, change).await
+    }
+
     async fn failed_agents(&self) -> Vec<String> {
         self.platform.network.own_failures()
     }
 
-    async fn counters(&self, node: NodeId, _port: u16) -> Result<ProcessCounters, ClusterError> {
+    async fn counters(
+        &self,
+        node: NodeId,
+        _port: u16,
+    ) -> Result<Option<ProcessCounters>, ClusterError> {
         let running = self
             .broker(node)?
             .filter(|process| process.ended().is_none());
@@ -349,7 +357,7 @@ impl<N: Network> Host for ProcessCluster<N> {
         // A target file's command may be a script.
         let mut pids = descendant_ids(first.pid());
         pids.push(first.pid());
-        Ok(ProcessCounters::of(pids))
+        Ok(Some(ProcessCounters::of(pids)))
     }
 
     async fn release(&self, id: NodeId) -> Result<Option<String>, ClusterError> {
@@ -364,12 +372,17 @@ impl<N: Network> Host for ProcessCluster<N> {
         Ok(launch.map(|launch| changes::release_of(None, &launch)))
     }
 
-    fn address_of_clients(&self) -> Ipv4Addr {
-        N::CLIENTS
+    fn addresses_of_clients(&self) -> Vec<Ipv4Addr> {
+        vec![N::CLIENTS]
     }
 
-    async fn connect(&self, node: &Node, listener: Listener, limit: Duration) -> Option<Duration> {
-        self.platform.network.reach(node, listener, limit).await
+    async fn connect(
+        &self,
+        node: &Node,
+        listener: Listener,
+        limit: Duration,
+    ) -> Result<Option<Duration>, ClusterError> {
+        Ok(self.platform.network.reach(node, listener, limit).await)
     }
 
     async fn replace_data(&self, node: NodeId) -> Result<u64, ClusterError> {

@@ -1,14 +1,14 @@
-//! The Kafka proxies between the clients and a cluster that the harness starts.
+//! The Kafka proxies between the clients and a cluster.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use harness_kafka::wire::{Addresses, KafkaProxies};
 use nemesis_core::{ClusterError, NodeId, WireCommand, WireStatus};
 
-use super::RuntimeError;
 use super::layout::Layout;
 use super::plan::Node;
+use super::{RuntimeError, refused};
 
 pub enum ClientProxies {
     /// Each broker advertises its proxy. A run that needs no proxy has none.
@@ -16,6 +16,12 @@ pub enum ClientProxies {
     /// Brokers advertise their own addresses, which the proxies replace in responses.
     Rewriting {
         addresses: Arc<Addresses>,
+        bootstrap: String,
+    },
+    /// Like `Rewriting`, for an external cluster. Any proxies are opened once it responds.
+    External {
+        addresses: OnceLock<Arc<Addresses>>,
+        /// The brokers themselves, by the names that they advertise.
         bootstrap: String,
     },
 }
@@ -63,7 +69,7 @@ impl ClientProxies {
 
     /// The clients' `bootstrap.servers`.
     pub fn bootstrap(&self, layout: &Layout, nodes: &[Node]) -> String {
-        if let Self::Rewriting { bootstrap, .. } = self {
+        if let Self::Rewriting { bootstrap, .. } | Self::External { bootstrap, .. } = self {
             return bootstrap.clone();
         }
         let mut addresses = layout.proxies_in_front(nodes);
@@ -82,7 +88,7 @@ impl ClientProxies {
     pub fn bypass(&self, node: &Node) -> SocketAddr {
         match self {
             Self::Advertised(proxies) => proxies.behind(node.id).unwrap_or(node.client),
-            Self::Rewriting { .. } => node.client,
+            Self::Rewriting { .. } | Self::External { .. } => node.client,
         }
     }
 
@@ -95,6 +101,10 @@ impl ClientProxies {
         match self {
             Self::Advertised(proxies) => proxies.obey(node, command),
             Self::Rewriting { addresses, .. } => addresses.obey(node, command).await,
+            Self::External { addresses, .. } => match addresses.get() {
+                Some(addresses) => addresses.obey(node, command).await,
+                None => Err(refused("a request fault", node, "its clients use no proxy")),
+            },
         }
     }
 }

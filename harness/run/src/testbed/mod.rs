@@ -434,7 +434,7 @@ impl Testbed {
         }
         self.restarted().await?;
         if let Some(driven) = &self.driven {
-            driven.detach().await?;
+            driven.tear_down().await?;
         }
         Ok(())
     }

@@ -31,13 +31,12 @@ use futures_util::future::join_all;
 use harness_base::limits::Limits;
 use harness_security::Connector;
 use nemesis_core::agent::counters::ProcessCounters;
-use nemesis_core::agent::disk::{DiskUsage, PointReport, PointRequest, UsageRequest};
+use nemesis_core::agent::disk::PointRequest;
 use nemesis_core::agent::{AgentCommand, AgentReply};
 use nemesis_core::cluster::ProcessCommand;
 use nemesis_core::journal::Lease;
 use nemesis_core::{
-    Capability, Cluster, ClusterError, DiskOrder, DiskReport, FaultKind, NodeId, NodeState,
-    Platform, Service,
+    Capability, Cluster, DiskOrder, FaultKind, NodeId, NodeState, Platform, Service,
 };
 use serde_json::{Value as Json, json};
 
@@ -54,7 +53,9 @@ use super::launcher::{AgentImage, Launcher, Network};
 use crate::artifacts::{Executable, Role};
 use crate::runtime::driver::file::NodeEntry;
 use crate::runtime::driver::{Driver, DriverRun, Holder, NodeEvent, NodeNetwork, Survival};
-use crate::runtime::{lock, refused};
+use crate::runtime::host::DiskFault;
+use crate::runtime::lock;
+use crate::runtime::plan::Disks;
 
 /// How much is fetched of the log of a container, which may have run for months.
 const LOG_LINES: &str = "20000";
@@ -368,17 +369,6 @@ impl ComposeDriver {
         }
         Ok(())
     }
-
-    fn disks(&self, node: NodeId) -> Result<Arc<Session>, ClusterError> {
-        let session = self.session().filter(|it| it.disks.0.contains_key(&node));
-        session.ok_or_else(|| {
-            refused(
-                "a disk fault",
-                node,
-                "disk faults work only on the brokers in a copy of the project",
-            )
-        })
-    }
 }
 
 /// What `heal` needs beside the brokers.
@@ -598,13 +588,6 @@ impl Driver for ComposeDriver {
         matches!(state, Ok(NodeState::Stopped { .. }))
     }
 
-    async fn own_failures(&self) -> Vec<String> {
-        match self.session() {
-            Some(session) => session.disks.failures().await,
-            None => Vec::new(),
-        }
-    }
-
     async fn settle(&self) -> Vec<NodeEvent> {
         self.restarts.take_crashes()
     }
@@ -679,13 +662,17 @@ impl Driver for ComposeDriver {
         containers::state(&engine::connect().await?, &name).await
     }
 
-    async fn disk(
-        &self,
-        cluster: &dyn Cluster,
-        node: NodeId,
-        order: DiskOrder,
-    ) -> Result<(), ClusterError> {
-        let session = self.disks(node)?;
+    fn disks(&self) -> Disks {
+        self.session()
+            .map(|session| session.disks.clone())
+            .unwrap_or_default()
+    }
+
+    async fn expect(&self, node: NodeId, fault: DiskFault) {
+        let DiskFault::Order(order) = fault else {
+            self.restarts.excuse(node);
+            return self.restarts.forget(node).await;
+        };
         if restarts::may_stop_broker(&order) {
             self.restarts.forget(node).await;
         }
@@ -694,57 +681,12 @@ impl Driver for ComposeDriver {
         }
         if matches!(order, DiskOrder::LosePower { .. }) {
             // A disk that has stopped at a point changes no more, and its threads cannot be frozen.
-            let points = session.disks.points(node, &PointRequest::List).await;
-            if points.unwrap_or_default().path.is_none() {
+            let points = self.disks().points(node, &PointRequest::List).await;
+            if points.is_ok_and(|points| points.path.is_none()) {
                 // Until the kill arrives, a running broker would sync what it is about to lose.
                 // This fails if it has exited already.
                 let _ = self.control(node, ProcessCommand::Pause).await;
             }
-        }
-        session.disks.apply(cluster, node, order).await
-    }
-
-    async fn disk_points(
-        &self,
-        node: NodeId,
-        request: &PointRequest,
-    ) -> Result<PointReport, ClusterError> {
-        if matches!(request, PointRequest::Fail { .. }) {
-            self.restarts.excuse(node);
-            self.restarts.forget(node).await;
-        }
-        self.disks(node)?.disks.points(node, request).await
-    }
-
-    async fn disk_usage(
-        &self,
-        node: NodeId,
-        request: UsageRequest,
-    ) -> Result<Option<DiskUsage>, ClusterError> {
-        match self.disks(node) {
-            Ok(session) => session.disks.usage(node, request).await,
-            Err(_) => Ok(None),
-        }
-    }
-
-    async fn disk_report(&self, node: NodeId) -> Result<Option<DiskReport>, ClusterError> {
-        match self.disks(node) {
-            Ok(session) => session.disks.report(node).await,
-            Err(_) => Ok(None),
-        }
-    }
-
-    async fn replace_disk(&self, node: NodeId) -> Result<u64, ClusterError> {
-        let at = self.disks(node)?.disks.0[&node].at().to_owned();
-        let emptied = tokio::task::spawn_blocking(move || storage::empty(&at)).await;
-        let emptied = emptied.unwrap_or_else(|error| Err(error.into()));
-        emptied.map_err(|why| refused("replacing the disk", node, why))
-    }
-
-    async fn power_on(&self, cluster: &dyn Cluster, node: NodeId) -> Result<(), ClusterError> {
-        match self.disks(node) {
-            Ok(session) => session.disks.power_on(cluster, node).await,
-            Err(_) => Ok(()),
         }
     }
 }

@@ -49,9 +49,9 @@ use self::clocks::Clocks;
 use self::engine::Engine;
 use self::image::Images;
 use self::network::Access;
+use super::hosted::HostedCluster;
 use super::layout::Layout;
 use super::proxies::ClientProxies;
-use super::started::StartedCluster;
 use super::{
     ClusterSpec, Definition, Healed, Runtime, RuntimeError, data, disks, namespaces, startup,
 };
@@ -109,7 +109,7 @@ pub async fn broker_image(artifacts: &Artifacts) -> Result<String, RuntimeError>
 }
 
 /// A cluster in containers.
-pub type Containers = StartedCluster<InEngine>;
+pub type Containers = HostedCluster<InEngine>;
 
 pub struct InEngine {
     docker: Docker,

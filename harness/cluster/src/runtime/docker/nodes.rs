@@ -13,7 +13,9 @@ use futures_util::StreamExt;
 use futures_util::future::try_join_all;
 use nemesis_core::agent::counters::ProcessCounters;
 use nemesis_core::agent::{AgentCommand, AgentReply};
-use nemesis_core::{ClockReading, Cluster, ClusterError, Listener, NodeId, NodeState, Skew};
+use nemesis_core::{
+    ClockReading, Cluster, ClusterChange, ClusterError, Listener, NodeId, NodeState, Skew,
+};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -125,18 +127,28 @@ impl Host for Containers {
         }
     }
 
+    async fn apply_change(&self, change: ClusterChange) -> Result<(), ClusterError> {
+        changes::change(self, &self.layout, change).await
+    }
+
     async fn failed_agents(&self) -> Vec<String> {
         self.failed_sidecars().await
     }
 
-    async fn counters(&self, node: NodeId, port: u16) -> Result<ProcessCounters, ClusterError> {
+    async fn counters(
+        &self,
+        node: NodeId,
+        port: u16,
+    ) -> Result<Option<ProcessCounters>, ClusterError> {
         let launcher = Launcher {
             docker: self.platform.docker.clone(),
             image: AgentImage::new(self.platform.images.agent.clone(), &self.platform.agent),
             labels: self.platform.labels.clone(),
         };
         let counters = launcher.counters(&self.broker(node), port).await;
-        counters.map_err(|why| refused("reading counters", node, why))
+        counters
+            .map(Some)
+            .map_err(|why| refused("reading counters", node, why))
     }
 
     async fn release(&self, node: NodeId) -> Result<Option<String>, ClusterError> {
@@ -165,11 +177,16 @@ impl Host for Containers {
         clocks::read_in_run(address, connector, &self.layout.limits, ids.collect(), node).await
     }
 
-    fn address_of_clients(&self) -> Ipv4Addr {
-        self.platform.access.client_address(self.platform.subnet)
+    fn addresses_of_clients(&self) -> Vec<Ipv4Addr> {
+        vec![self.platform.access.client_address(self.platform.subnet)]
     }
 
-    async fn connect(&self, node: &Node, listener: Listener, limit: Duration) -> Option<Duration> {
+    async fn connect(
+        &self,
+        node: &Node,
+        listener: Listener,
+        limit: Duration,
+    ) -> Result<Option<Duration>, ClusterError> {
         let to = match listener {
             Listener::Client => self.kafka_proxies.bypass(node),
             Listener::Admin => node.admin,
@@ -186,10 +203,13 @@ impl Host for Containers {
             Ok::<_, std::io::Error>(())
         };
         let reached = timeout(limit, reaching).await;
-        matches!(reached, Ok(Ok(()))).then(|| begin.elapsed())
+        Ok(matches!(reached, Ok(Ok(()))).then(|| begin.elapsed()))
     }
 
     async fn replace_data(&self, node: NodeId) -> Result<u64, ClusterError> {
+        if self.has_disk(node) {
+            return self.layout.empty_host_dirs(node);
+        }
         self.replace_volumes(node).await
     }
 

@@ -39,7 +39,7 @@ impl Driven {
                 sleep(COUNTERS_INTERVAL).await;
             }
         };
-        if self.driver.has_resident_agents() {
+        if self.platform.driver.has_resident_agents() {
             join_all(self.nodes().into_iter().map(watch)).await;
         }
         std::future::pending().await
@@ -61,18 +61,18 @@ impl Driven {
             });
         }
         if let Some(tag) = tag_of_rules(request) {
-            lock(&self.rules).insert((node, tag.to_owned()));
+            lock(&self.platform.rules).insert((node, tag.to_owned()));
         }
         let response = self.send(node, request).await?;
         if let (AgentCommand::Heal { tag }, true) = (request, response.ok) {
             let is_healed = |own: &String| tag.as_ref().is_none_or(|tag| tag == own);
-            lock(&self.rules).retain(|(at, own)| *at != node || !is_healed(own));
+            lock(&self.platform.rules).retain(|(at, own)| *at != node || !is_healed(own));
         }
         Ok(response)
     }
 
     async fn send(&self, node: NodeId, request: &AgentCommand) -> Result<AgentReply, ClusterError> {
-        let response = self.driver.agent(node, request).await;
+        let response = self.platform.driver.agent(node, request).await;
         response.map_err(|why| refused(format!("the agent's `{}`", request.name()), node, why))
     }
 
@@ -98,13 +98,13 @@ impl Driven {
         limit: Duration,
     ) -> Result<ProbeResult, ClusterError> {
         let node = broker.node;
-        if lock(&self.rules).iter().all(|(at, _)| *at != node) {
+        if lock(&self.platform.rules).iter().all(|(at, _)| *at != node) {
             return Ok(self.probe(broker, limit).await);
         }
         let to = self.endpoint(node, Listener::Client)?;
         let refused = probing::refused(to);
         // The network namespace of a stopped container is gone, and so is its agent.
-        if self.driver.is_stopped(&broker.entry).await {
+        if self.platform.driver.is_stopped(&broker.entry).await {
             return Ok(refused);
         }
         let command = api_versions(to, limit);
@@ -115,7 +115,7 @@ impl Driven {
         };
         let mut result = response.probes.into_iter().next().unwrap_or(refused);
         // The agent does not speak TLS. Only a running broker rejects its plaintext request.
-        if self.tls.is_some() && result.connect_us.is_some() && !result.is_too_late() {
+        if self.platform.tls.is_some() && result.connect_us.is_some() && !result.is_too_late() {
             result.answer_us = result.answer_us.or(result.connect_us);
         }
         Ok(result)
@@ -124,7 +124,7 @@ impl Driven {
     /// Sends ApiVersions to a broker from the harness.
     pub(super) async fn probe(&self, broker: &Broker, limit: Duration) -> ProbeResult {
         let at = broker.look_up().await;
-        if let Some(tls) = &self.tls {
+        if let Some(tls) = &self.platform.tls {
             return admission::probe(at, &broker.entry.address, tls, limit).await;
         }
         let command = api_versions(at, limit);
@@ -134,8 +134,8 @@ impl Driven {
     }
 
     /// Describes each agent that has rules and does not respond. No traffic depends on the others.
-    pub(super) async fn failed_agents(&self) -> Vec<String> {
-        let nodes = BTreeSet::from_iter(lock(&self.rules).iter().map(|(node, _)| *node));
+    pub(super) async fn silent_agents(&self) -> Vec<String> {
+        let nodes = BTreeSet::from_iter(lock(&self.platform.rules).iter().map(|(node, _)| *node));
         let request = AgentCommand::Status;
         let mut failures = Vec::new();
         for node in nodes {
@@ -150,7 +150,7 @@ impl Driven {
 
     /// Removes the rules that faults have left, so that the brokers can shut down gracefully.
     pub(super) async fn remove_rules(&self) {
-        let rules = std::mem::take(&mut *lock(&self.rules));
+        let rules = std::mem::take(&mut *lock(&self.platform.rules));
         let heal = |(node, tag)| async move {
             // The driver's tear-down ends an agent that cannot be reached.
             let command = AgentCommand::Heal { tag: Some(tag) };

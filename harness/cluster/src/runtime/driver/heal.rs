@@ -9,7 +9,7 @@ use nemesis_core::journal::{Found, Lease};
 use nemesis_core::{Cluster as _, ClusterChange, FaultKind, NodeId};
 use serde_json::Value as Json;
 
-use super::{Driven, Driver, FileDriver, STARTED_KIND, pods};
+use super::{Driven, Driver, DriverRun, FileDriver, STARTED_KIND, pods};
 use crate::runtime::docker::ComposeDriver;
 use crate::runtime::{Healed, RuntimeError};
 use harness_kafka::secure::{Access, Source};
@@ -80,7 +80,8 @@ pub async fn heal(dir: &Path, open: &[Lease], healed: &mut Healed) -> Result<(),
     if open.is_empty() || driver.is_disposable() {
         return Ok(());
     }
-    let cluster = Driven::of(driver, String::new(), dir, &access).await?;
+    let run = DriverRun::new(String::new(), dir, Path::new(""), Vec::new());
+    let cluster = Driven::of(driver, &run, &access).await?;
     let (started, faults): (Vec<&Lease>, Vec<&Lease>) =
         open.iter().partition(|lease| lease.kind == STARTED_KIND);
     let started: Vec<NodeId> = started
@@ -88,7 +89,7 @@ pub async fn heal(dir: &Path, open: &[Lease], healed: &mut Healed) -> Result<(),
         .flat_map(|lease| lease.nodes.clone())
         .collect();
     // Links first: an isolated broker may never finish starting.
-    if let Some(firewall) = &cluster.firewall {
+    if let Some(firewall) = cluster.firewall() {
         let cuts = faults
             .iter()
             .filter(|lease| lease.kind == FaultKind::Partition.name());

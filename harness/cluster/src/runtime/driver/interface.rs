@@ -10,20 +10,15 @@ use std::time::Duration;
 use async_trait::async_trait;
 use harness_base::limits::Limits;
 use nemesis_core::agent::counters::ProcessCounters;
-use nemesis_core::agent::disk::{DiskUsage, PointReport, PointRequest, UsageRequest};
 use nemesis_core::agent::{AgentCommand, AgentReply};
 use nemesis_core::cluster::ProcessCommand;
 use nemesis_core::journal::Lease;
-use nemesis_core::{
-    Cluster, ClusterChange, ClusterError, DiskOrder, DiskReport, FaultKind, Firewall, NodeId,
-    NodeState, Ports, Service,
-};
+use nemesis_core::{ClusterChange, FaultKind, Firewall, NodeId, NodeState, Ports, Service};
 
 use super::file::NodeEntry;
 use super::{Holder, Survival};
-use crate::runtime::refused;
-
-const NO_DISKS: &str = "the harness does not own this cluster's disks";
+use crate::runtime::host::DiskFault;
+use crate::runtime::plan::Disks;
 
 /// The run for which a driver is set up.
 #[derive(Clone, Debug)]
@@ -163,7 +158,7 @@ pub trait Driver: Send + Sync {
         ))
     }
 
-    /// See [`Cluster::running_release`].
+    /// See [`nemesis_core::Cluster::running_release`].
     async fn running_release(&self, _node: &NodeEntry) -> Result<Option<String>, String> {
         Ok(None)
     }
@@ -194,12 +189,12 @@ pub trait Driver: Send + Sync {
         }
     }
 
-    /// See [`Cluster::scheduling_time`].
+    /// See [`nemesis_core::Cluster::scheduling_time`].
     fn scheduling_time(&self) -> Duration {
         Duration::ZERO
     }
 
-    /// See [`Cluster::until_outage_ends`].
+    /// See [`nemesis_core::Cluster::until_outage_ends`].
     async fn until_outage_ends(&self, _node: NodeId) {
         std::future::pending().await
     }
@@ -207,11 +202,6 @@ pub trait Driver: Send + Sync {
     /// Waits for the nodes that their platform is restarting by itself, and returns what has
     /// happened since the last call.
     async fn settle(&self) -> Vec<NodeEvent> {
-        Vec::new()
-    }
-
-    /// See [`crate::runtime::Runtime::own_failures`].
-    async fn own_failures(&self) -> Vec<String> {
         Vec::new()
     }
 
@@ -256,7 +246,7 @@ pub trait Driver: Send + Sync {
         self.has_agents()
     }
 
-    /// See [`Cluster::process_counters`]. The processes are those that listen on the port.
+    /// See [`nemesis_core::Cluster::process_counters`]. The processes are those that listen on the port.
     async fn process_counters(
         &self,
         _node: NodeId,
@@ -291,46 +281,11 @@ pub trait Driver: Send + Sync {
         Err(format!("{node:#} is not a service"))
     }
 
-    /// See [`Cluster::disk`]. `cluster` is the cluster that this driver controls.
-    async fn disk(
-        &self,
-        _cluster: &dyn Cluster,
-        node: NodeId,
-        order: DiskOrder,
-    ) -> Result<(), ClusterError> {
-        Err(refused(format!("{order:?}"), node, NO_DISKS))
+    /// The fault-injecting disks on which [`Driver::set_up`] has put the brokers.
+    fn disks(&self) -> Disks {
+        Disks::default()
     }
 
-    /// See [`Cluster::disk_points`].
-    async fn disk_points(
-        &self,
-        node: NodeId,
-        _request: &PointRequest,
-    ) -> Result<PointReport, ClusterError> {
-        Err(refused("watching the points of the disk", node, NO_DISKS))
-    }
-
-    /// See [`Cluster::disk_usage`].
-    async fn disk_usage(
-        &self,
-        _node: NodeId,
-        _request: UsageRequest,
-    ) -> Result<Option<DiskUsage>, ClusterError> {
-        Ok(None)
-    }
-
-    /// See [`Cluster::disk_report`].
-    async fn disk_report(&self, _node: NodeId) -> Result<Option<DiskReport>, ClusterError> {
-        Ok(None)
-    }
-
-    /// See [`Cluster::replace_disk`].
-    async fn replace_disk(&self, node: NodeId) -> Result<u64, ClusterError> {
-        Err(refused("replacing the disk", node, NO_DISKS))
-    }
-
-    /// Called before a broker or a service is started, to end a power loss.
-    async fn power_on(&self, _cluster: &dyn Cluster, _node: NodeId) -> Result<(), ClusterError> {
-        Ok(())
-    }
+    /// Called before a fault of one of those disks.
+    async fn expect(&self, _node: NodeId, _fault: DiskFault) {}
 }

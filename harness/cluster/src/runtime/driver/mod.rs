@@ -7,12 +7,12 @@
 
 pub(super) mod addresses;
 mod agents;
-mod cluster;
 mod commands;
 mod exec;
 pub mod file;
 mod firewall;
 mod heal;
+mod host;
 mod interface;
 mod network;
 pub mod pods;
@@ -22,25 +22,29 @@ pub(super) mod survival;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
-use std::net::SocketAddrV4;
-use std::path::{Path, PathBuf};
+use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
 use harness_base::interrupt;
-use harness_base::limits::Limits;
 use harness_base::secrets;
 use harness_security::Connector;
 use nemesis_core::agent::ProbeResult;
 use nemesis_core::cluster::ProcessCommand;
 use nemesis_core::journal::Lease;
-use nemesis_core::{Cluster, ClusterError, Firewall, Journal, NodeId, NodeState, Platform};
+use nemesis_core::{
+    Cluster, ClusterError, FaultKind, Firewall, Journal, NodeId, NodeState, Platform, Ports,
+};
 use tokio::time::{Instant, sleep, timeout};
 
 use self::file::NodeEntry;
-use super::{Definition, Runtime, RuntimeError, data, lock, patience, refused};
+use super::hosted::HostedCluster;
+use super::layout::{ExternalLayout, Layout};
+use super::plan::{Node, Program};
+use super::proxies::ClientProxies;
+use super::{ClusterSpec, Definition, Runtime, RuntimeError, data, lock, patience, refused};
 use harness_kafka::secure::Access;
 use harness_kafka::wire::Addresses;
 
@@ -65,8 +69,6 @@ pub(super) const RUNTIME: Definition = Definition {
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(1000);
 /// The effect of a command that needs no help from the broker must be observed within this time.
 const EFFECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// A fault gets this long to wear off, or the recovery limit if that is longer.
-const HEALING_LIMIT: Duration = Duration::from_secs(60);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL: Duration = Duration::from_millis(50);
 /// A broker that is silent for this long may have exited, so the end of its log is printed.
@@ -101,9 +103,9 @@ impl Broker {
 }
 
 /// An external cluster that a [`Driver`] controls.
-pub struct Driven {
-    run_id: String,
-    dir: PathBuf,
+pub type Driven = HostedCluster<External>;
+
+pub struct External {
     brokers: Vec<Broker>,
     driver: Arc<dyn Driver>,
     firewall: Option<Box<dyn Firewall>>,
@@ -111,13 +113,10 @@ pub struct Driven {
     tls: Option<Arc<Connector>>,
     /// Brokers that were down and have been started for this run.
     started: Mutex<Vec<NodeId>>,
-    limits: Limits,
     /// A broker that was to be paused had already exited.
     found_down: AtomicBool,
     /// The nodes on which faults have rules, with the faults' tags.
     rules: Mutex<BTreeSet<(NodeId, String)>>,
-    /// The Kafka proxies that clients go through, if any.
-    proxies: OnceLock<Arc<Addresses>>,
     /// What each broker had logged before the run, which is no evidence about the run.
     earlier_logs: BTreeMap<NodeId, Vec<u8>>,
 }
@@ -136,9 +135,7 @@ pub async fn up_for(
         let what = format!("preparing {}", driver.name());
         driver.set_up(run).await.map_err(RuntimeError::at(what))?;
         store()?;
-        let mut cluster = Driven::of(driver.clone(), run.id.clone(), &run.dir, access).await?;
-        cluster.limits = run.limits.clone();
-        cluster.limits.allow_for_start(driver.scheduling_time());
+        let mut cluster = Driven::of(driver.clone(), run, access).await?;
         // Disk faults get a new copy of the cluster, whose whole logs belong to the run.
         if !run.needs_disks() {
             cluster.note_earlier_logs().await;
@@ -171,34 +168,61 @@ async fn tear_down(driver: &dyn Driver) -> Result<(), RuntimeError> {
 impl Driven {
     async fn of(
         driver: Arc<dyn Driver>,
-        run_id: String,
-        dir: &Path,
+        run: &DriverRun,
         access: &Access,
     ) -> Result<Self, RuntimeError> {
         let what = format!("asking {} for the brokers", driver.name());
         let entries = driver.nodes().await.map_err(RuntimeError::at(what))?;
-        let firewall = driver.firewall(&entries, &dir.join("brokers"));
+        let firewall = driver.firewall(&entries, &run.dir.join("brokers"));
         let firewall = firewall.filter(|_| !driver.has_agents());
         let brokers = try_join_all(entries.into_iter().map(resolve)).await?;
-        Ok(Self {
-            run_id,
-            dir: dir.to_owned(),
+        let ids: Vec<NodeId> = brokers.iter().map(|broker| broker.node).collect();
+        let spec = ClusterSpec {
+            run_id: run.id.clone(),
+            nodes: ids.len() as u32,
+            dir: run.dir.clone(),
+            program: Program::Kafka,
+            ..ClusterSpec::default()
+        };
+        let external = ExternalLayout {
+            services: driver.services(),
+            scheduling_time: driver.scheduling_time(),
+            restarts: driver.why_not(FaultKind::Kill).is_none() && driver.reaches_brokers(),
+        };
+        // `Host::locate` adds the addresses, which may change.
+        let unlocated = |id| Node {
+            ports: None,
+            ..Node::at(id, Ipv4Addr::UNSPECIFIED, Ports::REFERENCE)
+        };
+        let services = external.services.iter().map(|service| service.node);
+        let nodes = ids.iter().copied().chain(services).map(unlocated).collect();
+        let addresses: Vec<&str> = brokers.iter().map(|it| it.entry.address.as_str()).collect();
+        let kafka_proxies = ClientProxies::External {
+            addresses: OnceLock::new(),
+            bootstrap: addresses.join(","),
+        };
+        let disks = driver.disks();
+        let platform = External {
             brokers,
             driver,
             firewall,
             tls: access.connector.clone().filter(|it| it.has_tls()),
             started: Mutex::default(),
-            limits: Limits::default(),
             found_down: AtomicBool::new(false),
             rules: Mutex::default(),
-            proxies: OnceLock::new(),
             earlier_logs: BTreeMap::new(),
+        };
+        let layout = Layout::external(spec, &ids, external).in_run(&run.limits);
+        Ok(Self {
+            kafka_proxies,
+            disks,
+            ..Self::new(layout, nodes, platform)
         })
     }
 
     async fn begin(&self, journal: &Journal) -> Result<(), RuntimeError> {
         let mut down = Vec::new();
-        for broker in &self.brokers {
+        for broker in &self.platform.brokers {
             if matches!(self.state(broker.node).await?, NodeState::Stopped { .. }) {
                 down.push(broker.node);
             }
@@ -206,12 +230,12 @@ impl Driven {
         if down.is_empty() {
             return Ok(());
         }
-        if !self.driver.has(ProcessCommand::Start) {
+        if !self.platform.driver.has(ProcessCommand::Start) {
             return Err(RuntimeError::failed(
                 format!("brokers {}", listed(&down)),
                 format!(
                     "they do not respond, and {} has no `start`",
-                    self.driver.name()
+                    self.platform.driver.name()
                 ),
             ));
         }
@@ -225,29 +249,37 @@ impl Driven {
         };
         let writing = format!("writing {}", journal.path().display());
         journal.lease(&lease).map_err(RuntimeError::at(writing))?;
-        *lock(&self.started) = down.clone();
+        *lock(&self.platform.started) = down.clone();
         try_join_all(down.iter().map(|node| self.start(*node))).await?;
         try_join_all(down.iter().map(|node| self.until_responding(*node))).await?;
         Ok(())
     }
 
     fn broker(&self, node: NodeId) -> Result<&Broker, ClusterError> {
-        let found = self.brokers.iter().find(|broker| broker.node == node);
+        let found = self
+            .platform
+            .brokers
+            .iter()
+            .find(|broker| broker.node == node);
         found.ok_or(ClusterError::NoSuchNode(node))
     }
 
     fn is_service(&self, node: NodeId) -> bool {
-        self.driver.services().iter().any(|it| it.node == node)
+        self.platform
+            .driver
+            .services()
+            .iter()
+            .any(|it| it.node == node)
     }
 
     async fn act(&self, node: NodeId, action: ProcessCommand) -> Result<(), ClusterError> {
         if self.is_service(node) {
-            let done = self.driver.act_on_service(node, action).await;
+            let done = self.platform.driver.act_on_service(node, action).await;
             return done.map_err(|why| command_failed(action, node, why));
         }
         let broker = self.broker(node)?;
-        let logs = self.dir.join("brokers");
-        let done = self.driver.act(&broker.entry, action, &logs).await;
+        let logs = self.layout.spec.dir.join("brokers");
+        let done = self.platform.driver.act(&broker.entry, action, &logs).await;
         done.map_err(|why| command_failed(action, node, why))
     }
 
@@ -272,7 +304,7 @@ impl Driven {
     ) -> Result<(), ClusterError> {
         let deadline = Instant::now() + EFFECT_TIMEOUT;
         // Brokers are also stopped in the cleanup after an interrupt.
-        let shutdown = self.limits.stop().wait(&|| false);
+        let shutdown = self.layout.limits.stop().wait(&|| false);
         loop {
             let state = self.state(node).await?;
             if wanted(state) {
@@ -301,7 +333,7 @@ impl Driven {
     async fn until_responding(&self, node: NodeId) -> Result<(), ClusterError> {
         let began = Instant::now();
         let mut warned = false;
-        let wait = self.limits.start().wait(&interrupt::is_interrupted);
+        let wait = self.layout.limits.start().wait(&interrupt::is_interrupted);
         while self.state_after(node, began.elapsed()).await? != NodeState::Running {
             if let Err(unmet) = wait.check("it does not respond") {
                 let log = self.log_tail(node).await;
@@ -325,6 +357,8 @@ impl Driven {
     /// The end of a broker's log, as a message for the user.
     pub async fn log_tail(&self, node: NodeId) -> String {
         let commands = self
+            .layout
+            .spec
             .dir
             .join("brokers")
             .join(format!("{}.commands.log", node.0));
@@ -370,19 +404,19 @@ impl Driven {
         match self.state(node).await? {
             NodeState::Stopped { .. } => return Ok(()),
             // A paused broker would not handle the signal.
-            NodeState::Paused if self.driver.has(ProcessCommand::Resume) => {
+            NodeState::Paused if self.platform.driver.has(ProcessCommand::Resume) => {
                 self.resume(node).await?
             }
             NodeState::Paused | NodeState::Running => {}
         }
-        if !self.driver.has(ProcessCommand::Stop) {
+        if !self.platform.driver.has(ProcessCommand::Stop) {
             return self.kill(node).await;
         }
         self.act(node, ProcessCommand::Stop).await?;
         let gone = |state| matches!(state, NodeState::Stopped { .. });
         match self.until(node, ProcessCommand::Stop, gone).await {
-            Err(_) if self.driver.has(ProcessCommand::Kill) => {
-                let (id, limit) = (node.0, self.limits.stop());
+            Err(_) if self.platform.driver.has(ProcessCommand::Kill) => {
+                let (id, limit) = (node.0, self.layout.limits.stop());
                 warning!(
                     Occurrence,
                     "broker {id} did not shut down within {limit}; killing it"
@@ -395,54 +429,59 @@ impl Driven {
 
     /// Lets request faults act on the proxies that the clients go through.
     pub fn use_proxies(&self, proxies: Arc<Addresses>) {
-        self.proxies.get_or_init(|| proxies);
+        if let ClientProxies::External { addresses, .. } = &self.kafka_proxies {
+            addresses.get_or_init(|| proxies);
+        }
     }
 
     /// Undoes the driver's set-up, and leaves the brokers running.
-    pub async fn detach(&self) -> Result<(), RuntimeError> {
-        tear_down(self.driver.as_ref()).await
+    pub async fn tear_down(&self) -> Result<(), RuntimeError> {
+        tear_down(self.platform.driver.as_ref()).await
     }
 
     /// Whether a fault found that its broker had already exited.
     pub fn found_down(&self) -> bool {
-        self.found_down.load(Ordering::Relaxed)
+        self.platform.found_down.load(Ordering::Relaxed)
     }
 
     /// See [`Driver::notes`].
     pub fn notes(&self) -> Vec<String> {
-        self.driver.notes()
+        self.platform.driver.notes()
     }
 
     /// The state of a node whose response has been awaited for some time already.
     async fn state_after(&self, node: NodeId, waited: Duration) -> Result<NodeState, ClusterError> {
         if self.is_service(node) {
-            let state = self.driver.service_state(node).await;
+            let state = self.platform.driver.service_state(node).await;
             return state.map_err(|why| refused("reading the process state", node, why));
         }
         let broker = self.broker(node)?;
-        let limit = patience::lengthened(&self.limits, RESPONSE_TIMEOUT, waited);
+        let limit = patience::lengthened(&self.layout.limits, RESPONSE_TIMEOUT, waited);
         let probe = self.health(broker, limit).await?;
         Ok(self.state_by(broker, &probe).await)
     }
 
     /// The state that a probe implies, corrected by the driver.
     async fn state_by(&self, broker: &Broker, probe: &ProbeResult) -> NodeState {
-        self.driver.state(&broker.entry, state_of(probe)).await
+        self.platform
+            .driver
+            .state(&broker.entry, state_of(probe))
+            .await
     }
 
     /// See [`Driver::settle`].
     pub async fn settle(&self) -> Vec<NodeEvent> {
-        self.driver.settle().await
+        self.platform.driver.settle().await
     }
 
     /// See [`Driver::role_of`].
     pub async fn role_of(&self, role: &str, partition: Option<(&str, u32)>) -> Option<NodeId> {
-        self.driver.role_of(role, partition).await
+        self.platform.driver.role_of(role, partition).await
     }
 
     /// A broker's log without secrets, if the driver can fetch it.
     async fn log(&self, broker: &Broker) -> Result<Option<Vec<u8>>, String> {
-        let mut log = self.driver.log(&broker.entry).await?;
+        let mut log = self.platform.driver.log(&broker.entry).await?;
         if let Some(text) = &mut log {
             secrets::hide(text);
         }
@@ -450,32 +489,37 @@ impl Driven {
     }
 
     async fn note_earlier_logs(&mut self) {
-        for broker in &self.brokers {
+        let mut logs = BTreeMap::new();
+        for broker in &self.platform.brokers {
             // A broker that has never run may have no log.
             if let Ok(Some(text)) = self.log(broker).await {
-                self.earlier_logs.insert(broker.node, text);
+                logs.insert(broker.node, text);
             }
         }
+        self.platform.earlier_logs = logs;
     }
 
     /// By file name, the beginning of each stored log that is older than the run. A log that has
     /// been rotated meanwhile is left out.
     pub fn earlier_logs(&self) -> impl Iterator<Item = (OsString, &[u8])> {
-        self.earlier_logs.iter().filter_map(|(node, earlier)| {
-            let path = data::log_file(&self.dir, *node);
-            let name = path.file_name()?.to_owned();
-            let stored = std::fs::read(&path).ok()?;
-            stored
-                .starts_with(earlier)
-                .then_some((name, earlier.as_slice()))
-        })
+        self.platform
+            .earlier_logs
+            .iter()
+            .filter_map(|(node, earlier)| {
+                let path = data::log_file(&self.layout.spec.dir, *node);
+                let name = path.file_name()?.to_owned();
+                let stored = std::fs::read(&path).ok()?;
+                stored
+                    .starts_with(earlier)
+                    .then_some((name, earlier.as_slice()))
+            })
     }
 
     /// Stores the brokers' logs in the run's folder, and returns a message for each failure.
     pub async fn gather_logs(&self) -> Vec<String> {
         let mut failures = Vec::new();
-        for broker in &self.brokers {
-            let path = data::log_file(&self.dir, broker.node);
+        for broker in &self.platform.brokers {
+            let path = data::log_file(&self.layout.spec.dir, broker.node);
             let stored = match self.log(broker).await {
                 Ok(None) => Ok(()),
                 Ok(Some(text)) => std::fs::write(path, text).map_err(|error| error.to_string()),

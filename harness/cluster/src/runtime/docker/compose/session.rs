@@ -147,7 +147,7 @@ async fn mount(
     for (&node, paths) in data_dirs {
         // An unknown broker may rely on the ordering of ext4 and XFS, as Apache Kafka does.
         let disk = Disk::mount(agent, &dir, node, (true, seed)).await?;
-        let disk = disks.0.entry(node).or_insert(disk);
+        let disk = disks.0.entry(node).or_insert(Arc::new(disk));
         let index = original.index(node).ok_or("a disk has no broker")?;
         let Container { service, image, .. } = &original.containers[index];
         let interceptor = Interceptor::new(docker, image, disk, agent).await?;

@@ -14,7 +14,6 @@ use nemesis_core::NodeId;
 
 use super::containers::inspect;
 use super::project::Project;
-use crate::runtime::data;
 use crate::runtime::docker::launcher::Launcher;
 use crate::runtime::docker::{engine, heal};
 
@@ -90,13 +89,6 @@ pub fn make_durable(dir: &Path) -> io::Result<()> {
     fs::set_permissions(dir, fs::Permissions::from_mode(ANYBODY))?;
     File::open(dir)?.sync_all()?;
     File::open(dir.parent().unwrap_or(dir))?.sync_all()
-}
-
-/// Empties each directory on a disk for good, and returns the bytes that they held.
-pub fn empty(disk: &Path) -> io::Result<u64> {
-    fs::read_dir(disk)?
-        .map(|dir| data::empty(&dir?.path()))
-        .sum()
 }
 
 /// The bytes below a directory. It stops beyond `limit`.

@@ -1,7 +1,7 @@
-//! A cluster that the harness starts. It owns the layout, the disks and the proxies, and leaves it
-//! to its [`Host`] to start, signal and enter a node.
+//! A real cluster, which the harness starts or drives. It owns the layout, the disks and the
+//! proxies, and leaves it to its [`Host`] to start, signal and enter a node.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -12,21 +12,19 @@ use nemesis_core::agent::counters::ProcessCounters;
 use nemesis_core::agent::disk::{DiskUsage, PointReport, PointRequest, UsageRequest};
 use nemesis_core::agent::{AgentCommand, AgentReply};
 use nemesis_core::{
-    ClockReading, Cluster, ClusterChange, ClusterError, DiskOrder, DiskReport, Listener, NodeId,
-    NodeState, Ports, Service, Skew, TimeLimits, WireCommand, WireStatus,
+    ClockReading, Cluster, ClusterChange, ClusterError, DiskOrder, DiskReport, Firewall, Listener,
+    NodeId, NodeState, Ports, Service, Skew, TimeLimits, WireCommand, WireStatus,
 };
 
 use super::exits::Exits;
-use super::host::{Host, NodeSignal};
+use super::host::{DiskFault, Host, NodeSignal};
 use super::layout::Layout;
-use super::plan::{self, Disks, Node};
+use super::plan::{self, Disks, Node, Program};
 use super::proxies::ClientProxies;
-use super::{
-    Healed, Runtime, RuntimeError, RuntimeKind, changes, data, patience, refused, startup,
-};
+use super::{Healed, Runtime, RuntimeError, RuntimeKind, data, patience, refused, startup};
 use crate::target_file::Task;
 
-pub struct StartedCluster<P> {
+pub struct HostedCluster<P> {
     pub(super) layout: Layout,
     pub(super) nodes: Vec<Node>,
     /// Between clients and brokers, in runs with request faults.
@@ -34,11 +32,11 @@ pub struct StartedCluster<P> {
     pub(super) disks: Disks,
     /// The proxies, disks and clocks are no longer used; see [`Runtime::detach`].
     pub(super) detached: AtomicBool,
-    /// The state of its containers or processes.
+    /// The state of its containers, processes or driver.
     pub(super) platform: P,
 }
 
-impl<P> StartedCluster<P> {
+impl<P> HostedCluster<P> {
     pub(super) fn new(layout: Layout, nodes: Vec<Node>, platform: P) -> Self {
         Self {
             layout,
@@ -63,6 +61,13 @@ impl<P> StartedCluster<P> {
         self.disks.0.contains_key(&id) && !self.is_detached()
     }
 
+    fn located(&self, id: NodeId) -> Result<Node, ClusterError>
+    where
+        Self: Host,
+    {
+        Ok(self.locate(self.node(id)?))
+    }
+
     /// Refuses `what` unless the node's process has ended.
     async fn require_stopped(&self, node: NodeId, what: &str) -> Result<(), ClusterError>
     where
@@ -76,7 +81,7 @@ impl<P> StartedCluster<P> {
 }
 
 #[async_trait]
-impl<P: Send + Sync> Cluster for StartedCluster<P>
+impl<P: Send + Sync> Cluster for HostedCluster<P>
 where
     Self: Host,
 {
@@ -89,11 +94,44 @@ where
     }
 
     fn address(&self, node: NodeId) -> Result<Ipv4Addr, ClusterError> {
-        Ok(self.node(node)?.ip)
+        Ok(self.located(node)?.ip)
     }
 
+    /// Those of the first broker. Others may differ, as [`Cluster::endpoint`] shows.
     fn ports(&self) -> Ports {
-        self.layout.ports()
+        let Some(first) = self.nodes.first().map(|node| self.locate(node)) else {
+            return self.layout.ports();
+        };
+        first.ports.unwrap_or(Ports {
+            client: first.client.port(),
+            ..Ports::REFERENCE
+        })
+    }
+
+    fn endpoint(&self, node: NodeId, listener: Listener) -> Result<SocketAddrV4, ClusterError> {
+        let located = self.located(node)?;
+        let port = match located.ports {
+            Some(ports) => ports.of(listener),
+            None if listener == Listener::Client => located.client.port(),
+            None => {
+                let why = "only the client port of this broker is known";
+                return Err(refused(format!("finding the {listener} port"), node, why));
+            }
+        };
+        Ok(SocketAddrV4::new(located.ip, port))
+    }
+
+    fn scheduling_time(&self) -> Duration {
+        let external = self.layout.external.as_ref();
+        external.map_or(Duration::ZERO, |it| it.scheduling_time)
+    }
+
+    async fn until_outage_ends(&self, node: NodeId) {
+        self.outage_end(node).await;
+    }
+
+    fn firewall(&self) -> Option<&dyn Firewall> {
+        self.own_firewall()
     }
 
     fn healing_limit(&self) -> Duration {
@@ -108,12 +146,13 @@ where
         self.layout.standbys()
     }
 
+    /// Only the harness's own programs are known to survive it.
     fn outlives_full_disk(&self) -> bool {
-        self.layout.target.is_none()
+        self.layout.spec.program != Program::Kafka
     }
 
     fn watches_exits(&self) -> bool {
-        true
+        self.layout.external.is_none()
     }
 
     async fn is_being_restarted(&self, node: NodeId) -> bool {
@@ -125,7 +164,7 @@ where
     }
 
     fn client_addresses(&self) -> Vec<Ipv4Addr> {
-        vec![self.address_of_clients()]
+        self.addresses_of_clients()
     }
 
     async fn agent(
@@ -142,7 +181,7 @@ where
         listener: Listener,
         limit: Duration,
     ) -> Result<Option<Duration>, ClusterError> {
-        Ok(self.connect(self.node(node)?, listener, limit).await)
+        self.connect(self.node(node)?, listener, limit).await
     }
 
     async fn kill(&self, node: NodeId) -> Result<(), ClusterError> {
@@ -182,15 +221,14 @@ where
     }
 
     async fn disk(&self, node: NodeId, order: DiskOrder) -> Result<(), ClusterError> {
-        self.disks.apply(self, self.node(node)?.id, order).await
+        self.expect(self.node(node)?.id, DiskFault::Order(order))
+            .await;
+        self.disks.apply(self, node, order).await
     }
 
     async fn replace_disk(&self, node: NodeId) -> Result<u64, ClusterError> {
         self.require_stopped(node, "replacing the disk").await?;
-        match self.has_disk(node) {
-            true => self.layout.empty_host_dirs(node),
-            false => self.replace_data(node).await,
-        }
+        self.replace_data(node).await
     }
 
     async fn disk_points(
@@ -198,6 +236,9 @@ where
         node: NodeId,
         request: &PointRequest,
     ) -> Result<PointReport, ClusterError> {
+        if matches!(request, PointRequest::Fail { .. }) {
+            self.expect(node, DiskFault::FailureAtPoint).await;
+        }
         self.disks.points(self.node(node)?.id, request).await
     }
 
@@ -222,7 +263,7 @@ where
     }
 
     async fn change(&self, change: ClusterChange) -> Result<(), ClusterError> {
-        changes::change(self, &self.layout, change).await
+        self.apply_change(change).await
     }
 
     async fn process_counters(
@@ -230,7 +271,7 @@ where
         node: NodeId,
         port: u16,
     ) -> Result<Option<ProcessCounters>, ClusterError> {
-        self.counters(node, port).await.map(Some)
+        self.counters(node, port).await
     }
 
     async fn running_release(&self, node: NodeId) -> Result<Option<String>, ClusterError> {
@@ -243,7 +284,7 @@ where
 }
 
 #[async_trait]
-impl<P: Send + Sync> Runtime for StartedCluster<P>
+impl<P: Send + Sync> Runtime for HostedCluster<P>
 where
     Self: Host,
 {
@@ -260,7 +301,7 @@ where
     }
 
     fn exits(&self) -> Option<&Exits> {
-        Some(&self.layout.exits)
+        self.watches_exits().then_some(&self.layout.exits)
     }
 
     async fn own_failures(&self) -> Vec<String> {
@@ -272,12 +313,12 @@ where
     fn client_address(&self, node: NodeId) -> Result<SocketAddr, ClusterError> {
         match self.is_detached() {
             true => self.direct_address(node),
-            false => Ok(self.node(node)?.client),
+            false => Ok(self.located(node)?.client),
         }
     }
 
     fn direct_address(&self, node: NodeId) -> Result<SocketAddr, ClusterError> {
-        Ok(self.kafka_proxies.bypass(self.node(node)?))
+        Ok(self.kafka_proxies.bypass(&self.located(node)?))
     }
 
     fn bootstrap(&self) -> String {
@@ -306,7 +347,8 @@ where
     }
 
     fn admin_address(&self, node: NodeId) -> Result<SocketAddr, ClusterError> {
-        Ok(self.node(node)?.admin)
+        self.endpoint(node, Listener::Admin)?;
+        Ok(self.located(node)?.admin)
     }
 
     fn log_file(&self, node: NodeId) -> Result<PathBuf, ClusterError> {
