@@ -7,16 +7,14 @@ use async_trait::async_trait;
 use checker_history::conformance::{CaseResult, Defect};
 use checker_history::observation::MALFORMED_RESPONSE;
 use harness_conform::Listener;
-use harness_workload::clients::crash;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::outcome::Summary;
 use crate::phases::Session;
 use crate::shutdown::Shutdown;
 use crate::testbed::Testbed;
 
-/// The time for healing the faults. The clients may never end, since they wait for a dead thread.
-const ENDED_WITHIN: Duration = Duration::from_secs(5);
+const AGAIN: Duration = Duration::from_millis(100);
 /// The cases get the recovery limit, and at least this time.
 const EXAMINED_WITHIN: Duration = Duration::from_secs(20);
 /// The cases that exchange what librdkafka sends in every run.
@@ -35,14 +33,21 @@ impl Session<'_> {
         testbed: &Testbed,
         run: impl Future<Output = Summary>,
     ) -> Result<Summary, String> {
-        let (crashed, mut run) = (crash::next(), std::pin::pin!(run));
-        let what = tokio::select! {
-            summary = &mut run => return Ok(summary),
-            what = crashed => what,
+        let abort_after_crash = async {
+            while testbed.limits().crash().is_none() {
+                sleep(AGAIN).await;
+            }
+            self.shutdown.request(Shutdown::Abort);
+            std::future::pending().await
+        };
+        let summary = tokio::select! {
+            summary = run => summary,
+            never = abort_after_crash => never,
+        };
+        let Some(what) = testbed.limits().crash() else {
+            return Ok(summary);
         };
         notice!("{what}");
-        self.shutdown.request(Shutdown::Abort);
-        let _ = timeout(ENDED_WITHIN, run).await;
         if self.config.workload.existing_topic().is_none() && self.sharing.is_primary() {
             // Whatever it finds by then is recorded.
             let _ = timeout(

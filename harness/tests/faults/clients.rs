@@ -65,10 +65,10 @@ pub async fn every_fault_of_clients(kind: RuntimeKind) {
     stage.make_topic(TOPIC, PARTITIONS).await;
     let path = stage.dir.join("history.jsonl");
     let (recorder, writing) = history::start(&path).unwrap();
-    let slots = Arc::new(ClientSlots::new(stage::harness().path()));
+    let slots = Arc::new(ClientSlots::default());
     let settings = settings(stage.cluster.bootstrap());
-    let clients = Clients::new(recorder, settings, TOPIC.into(), PARTITIONS, RUN);
-    let clients = clients.in_subprocesses(Some(slots.clone()));
+    let mut clients = Clients::new(recorder, settings, TOPIC.into(), PARTITIONS, RUN);
+    clients.slots = Some(slots.clone());
     let threads = at_work(&clients);
     stage.clients = Some(slots);
     let stats = &clients.stats;
@@ -92,11 +92,12 @@ pub async fn every_fault_of_clients(kind: RuntimeKind) {
 pub async fn freeze_one_and_print(done: &str) {
     let dir = tempfile::tempdir().unwrap();
     let (recorder, _writing) = history::start(&dir.path().join("history.jsonl")).unwrap();
-    let slots = Arc::new(ClientSlots::new(stage::harness().path()));
+    let slots = Arc::new(ClientSlots::default());
     // Nothing listens there, so every operation times out.
     let settings = settings("127.0.0.1:1".to_owned());
-    let clients = Clients::new(recorder, settings, TOPIC.into(), PARTITIONS, RUN);
-    let _threads = at_work(&clients.in_subprocesses(Some(slots.clone())));
+    let mut clients = Clients::new(recorder, settings, TOPIC.into(), PARTITIONS, RUN);
+    clients.slots = Some(slots.clone());
+    let _threads = at_work(&clients);
     let client = Client::Producer { number: 0 };
     assert_eq!(
         slots.strike("f1", client, ClientFault::Freeze, 5).await,
@@ -116,7 +117,10 @@ pub fn settings(bootstrap: String) -> ClientSettings {
         delivery_timeout: Duration::from_secs(30),
         tuning: Vec::new(),
         library: Library::Librdkafka,
-        options: ClientOptions::default(),
+        options: ClientOptions {
+            program: stage::harness_path(),
+            ..ClientOptions::default()
+        },
         identity: ClientIdentity::default(),
     }
 }

@@ -97,9 +97,12 @@ pub const HARNESS: &str = "TEST_HARNESS";
 
 /// The harness, which every node runs.
 pub fn harness() -> Executable {
+    Executable::open(&harness_path()).expect("the harness can be read")
+}
+
+pub fn harness_path() -> PathBuf {
     let ours = || env!("CARGO_BIN_EXE_harness").into();
-    let path: PathBuf = std::env::var_os(HARNESS).map_or_else(ours, Into::into);
-    Executable::open(&path).expect("the harness can be read")
+    std::env::var_os(HARNESS).map_or_else(ours, Into::into)
 }
 
 /// The agent, which also stands in for the broker.

@@ -51,6 +51,8 @@ pub(super) struct Requests {
     slowest_overdue: Duration,
     /// The first request that failed through a defect of the harness.
     own_failure: Option<String>,
+    /// The first crash of librdkafka, which a malformed response may have caused.
+    crash: Option<String>,
 }
 
 impl Requests {
@@ -58,6 +60,7 @@ impl Requests {
         self.enter(FaultStage::Before);
         self.unanswered = None;
         self.own_failure = None;
+        self.crash = None;
         self.slowest_overdue = Duration::ZERO;
     }
 
@@ -161,6 +164,14 @@ impl Limits {
 
     pub fn own_failure(&self) -> Option<String> {
         self.state().requests.own_failure.clone()
+    }
+
+    pub fn note_crash(&self, what: String) {
+        self.state().requests.crash.get_or_insert(what);
+    }
+
+    pub fn crash(&self) -> Option<String> {
+        self.state().requests.crash.clone()
     }
 }
 

@@ -10,7 +10,6 @@ use harness_base::limits::{Limits, Wait};
 use harness_base::note::{self, Note};
 use harness_base::threads::lock;
 use harness_cluster::runtime::Driverless;
-use harness_workload::clients::ClientSlots;
 use harness_workload::traffic::Clients;
 use nemesis_core::executor::ExecutedFault;
 use nemesis_core::{ClientControl, Executor, FaultKind, Journal, NemesisError, Step, StepKind};
@@ -171,9 +170,7 @@ impl Run<'_> {
         );
         let mut slots = clients.slots.clone();
         if let Some(application) = self.activities.iter().find_map(|it| it.application()) {
-            slots
-                .get_or_insert_with(|| Arc::new(ClientSlots::new("/proc/self/exe")))
-                .add_application(application);
+            slots.get_or_insert_default().add_application(application);
         }
         let mut executor = Executor::new(
             (backend.cluster().or(testbed.proxied.clone()))

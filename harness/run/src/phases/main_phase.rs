@@ -345,13 +345,11 @@ impl<'a> Run<'a> {
         };
         let panics = tokio::select! {
             biased;
-            panics = clients.await_end(workers.join()) => panics,
+            panics = workers.join() => panics,
             never = abandon => never,
         };
-        match panics {
-            Ok(0) => {}
-            Ok(panics) => self.testbed_failed(format!("{panics} client threads panicked")),
-            Err(stuck) => self.testbed_failed(stuck.to_string()),
+        if panics > 0 {
+            self.testbed_failed(format!("{panics} client threads panicked"));
         }
     }
 

@@ -100,7 +100,6 @@ pub(crate) struct Comparison<'a> {
     committed: BTreeMap<i32, i64>,
     /// Why a leader could not be read.
     problem: Option<String>,
-    is_consumer_stuck: bool,
 }
 
 impl<'a> Comparison<'a> {
@@ -120,7 +119,6 @@ impl<'a> Comparison<'a> {
             read: 0,
             committed: BTreeMap::new(),
             problem: None,
-            is_consumer_stuck: false,
         }
     }
 
@@ -150,7 +148,6 @@ impl<'a> Comparison<'a> {
         });
         let result = result.map_err(|why| match self.is_over() {
             true if self.shutdown.is_requested() => "the run was interrupted".to_owned(),
-            true if self.is_consumer_stuck => "the harness's consumer is stuck".to_owned(),
             true => "the time limit (four times --recovery-limit) was reached".to_owned(),
             false => why,
         });

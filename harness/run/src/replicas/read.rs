@@ -33,10 +33,6 @@ struct Log {
     error: Option<String>,
 }
 
-/// A consumer that runs this long past its deadline has deadlocked, as librdkafka's can after an
-/// election.
-const CONSUMER_ENDS_WITHIN: Duration = Duration::from_secs(60);
-
 type Logs = BTreeMap<i32, Log>;
 
 impl Comparison<'_> {
@@ -48,18 +44,15 @@ impl Comparison<'_> {
         }
         let mut settings = self.clients.settings.clone();
         (settings.options.reset, settings.options.seeks_by_time) = (OffsetReset::Error, false);
+        // Elections are what makes librdkafka deadlock. The comparison is then incomplete.
+        settings.options.is_expendable = true;
         let is_wanted = |(name, _): &(String, String)| !UNWANTED.contains(&name.as_str());
         settings.tuning.retain(is_wanted);
         let (topic, run) = (self.clients.topic.clone(), self.clients.run);
         let (library, limits) = (settings.library, (self.deadline, self.shutdown.clone()));
         let work = async move { consume(&settings, (&topic, run), logs, limits).await };
         let began = Instant::now();
-        let reading = run_concurrently(library, "replicas", work);
-        let Ok(logs) = tokio::time::timeout_at(self.deadline + CONSUMER_ENDS_WITHIN, reading).await
-        else {
-            self.is_consumer_stuck = true;
-            return;
-        };
+        let logs = run_concurrently(library, "replicas", work).await;
         let took = self.clients.settings.record_keys().map(|_| began.elapsed());
         let after = self.leaders().await.unwrap_or_default();
         let mut entries = Vec::new();

@@ -29,7 +29,10 @@ pub fn settings(bootstrap: &str, delivery_timeout: Duration) -> ClientSettings {
         delivery_timeout,
         tuning: Vec::new(),
         library: Library::Librdkafka,
-        options: ClientOptions::default(),
+        options: ClientOptions {
+            program: env!("CARGO_BIN_EXE_harness").into(),
+            ..ClientOptions::default()
+        },
         identity: ClientIdentity::default(),
     }
 }

@@ -1,7 +1,7 @@
-//! One interface over the client libraries: our own, and librdkafka in this process or in
-//! subprocesses. The workload is the same code for all of them.
+//! One interface over the client libraries: our own, and those in subprocesses. The
+//! workload is the same code for all of them.
 //!
-//! librdkafka's calls block their thread, so a future over them is ready at its first poll
+//! Calls of a subprocess block their thread, so a future over them is ready at its first poll
 //! ([`expect_ready`]), and concurrent work needs its own thread ([`run_concurrently`]).
 
 use std::time::Duration;
@@ -13,45 +13,36 @@ use super::own::{OwnMember, OwnProducer, OwnReader};
 use super::subprocess::{SubprocessClient, killed};
 use super::tasks::{KILLED, unless_killed};
 use super::{
-    AssignmentChange, BatchOutcome, BatchProducer, ClientSettings, GroupReader, Library, LogReader,
-    NotCommitted, Outgoing, Received,
+    AssignmentChange, BatchOutcome, ClientSettings, Library, NotCommitted, Outgoing, Received,
 };
 use harness_kafka::kafka::Membership;
 
-/// A producer of either library; see [`BatchProducer`].
+/// A producer of either library; see [`super::BatchProducer`].
 pub enum Producer {
-    /// librdkafka's, in this process.
-    Librdkafka(Box<BatchProducer>),
     Own(Box<OwnProducer>),
-    /// librdkafka's, in a subprocess that faults can pause or kill.
-    Apart(Box<SubprocessClient>),
+    Subprocess(Box<SubprocessClient>),
 }
 
 impl Producer {
     /// Fails if librdkafka rejects the configuration.
     pub fn new(settings: &ClientSettings) -> Result<Self, String> {
-        match (settings.library, &settings.identity.slot) {
-            (Library::Own, _) => Ok(Self::Own(Box::new(OwnProducer::new(settings)))),
-            (Library::Librdkafka, Some(slot)) => {
-                let producer = SubprocessClient::producer(slot, settings, None)?;
-                Ok(Self::Apart(Box::new(producer)))
+        Ok(match settings.library {
+            Library::Own => Self::Own(Box::new(OwnProducer::new(settings))),
+            Library::Librdkafka => {
+                Self::Subprocess(Box::new(SubprocessClient::producer(settings, None)?))
             }
-            (Library::Librdkafka, None) => match BatchProducer::new(settings) {
-                Ok(producer) => Ok(Self::Librdkafka(Box::new(producer))),
-                Err(error) => Err(error.to_string()),
-            },
-        }
+        })
     }
 
     /// Whether its process was killed during an operation.
     pub fn is_gone(&self) -> bool {
-        matches!(self, Self::Apart(producer) if producer.is_gone())
+        matches!(self, Self::Subprocess(producer) if producer.is_gone())
     }
 
     /// Whether it is to go on after a failed send. Another library's producer does, as it would in
     /// an application, unless it reports the error as fatal.
     pub(crate) fn survives_failure(&self) -> bool {
-        matches!(self, Self::Apart(producer) if producer.is_usable())
+        matches!(self, Self::Subprocess(producer) if producer.is_usable())
     }
 
     /// Sends the messages in order, and returns when each has an outcome.
@@ -63,31 +54,27 @@ impl Producer {
         give_up: &(dyn Fn() -> bool + Send + Sync),
     ) -> BatchOutcome {
         match self {
-            Self::Librdkafka(producer) => producer.send_batch(topic, run, batch, give_up),
             Self::Own(producer) => {
                 let sent = unless_killed(producer.send_batch(topic, run, batch, give_up));
                 sent.await.unwrap_or_else(|| killed(batch))
             }
-            Self::Apart(producer) => producer.send_batch(topic, run, batch, give_up),
+            Self::Subprocess(producer) => producer.send_batch(topic, run, batch, give_up),
         }
     }
 
     /// The longest time for which a broker throttled it since the last call, where that is known.
-    pub(crate) fn take_throttle_time(&self) -> Option<Duration> {
+    pub(crate) fn take_throttle_time(&mut self) -> Option<Duration> {
         match self {
-            Self::Librdkafka(producer) => producer.take_throttle_time(),
-            Self::Own(_) | Self::Apart(_) => None,
+            Self::Subprocess(producer) => producer.take_throttle_time(),
+            Self::Own(_) => None,
         }
     }
 }
 
-/// A consumer of either library; see [`LogReader`].
+/// A consumer of either library; see [`super::LogReader`].
 pub enum Reader {
-    /// librdkafka's, in this process.
-    Librdkafka(Box<LogReader>),
     Own(Box<OwnReader>),
-    /// librdkafka's, in a subprocess that faults can pause or kill.
-    Apart(Box<SubprocessClient>),
+    Subprocess(Box<SubprocessClient>),
 }
 
 impl Reader {
@@ -110,7 +97,7 @@ impl Reader {
     pub(crate) fn retried_problem(&self, partition: i32) -> Option<super::ReadProblem> {
         match self {
             Self::Own(reader) => reader.retried_problem(partition),
-            Self::Librdkafka(_) | Self::Apart(_) => None,
+            Self::Subprocess(_) => None,
         }
     }
 
@@ -121,50 +108,39 @@ impl Reader {
         run: u64,
         from: &[(i32, i64)],
     ) -> Result<Self, String> {
-        match (settings.library, &settings.identity.slot) {
-            (Library::Own, _) => {
-                let reader = OwnReader::start(settings, topic, run, from);
-                Ok(Self::Own(Box::new(reader)))
+        Ok(match settings.library {
+            Library::Own => Self::Own(Box::new(OwnReader::start(settings, topic, run, from))),
+            Library::Librdkafka => {
+                let reader = SubprocessClient::reader(settings, topic, run, from)?;
+                Self::Subprocess(Box::new(reader))
             }
-            (Library::Librdkafka, Some(slot)) => {
-                let reader = SubprocessClient::reader(slot, settings, topic, run, from)?;
-                Ok(Self::Apart(Box::new(reader)))
-            }
-            (Library::Librdkafka, None) => match LogReader::start(settings, topic, run, from) {
-                Ok(reader) => Ok(Self::Librdkafka(Box::new(reader))),
-                Err(error) => Err(error.to_string()),
-            },
-        }
+        })
     }
 
     /// Returns as soon as something was delivered, at the latest after `within`.
     pub async fn poll(&mut self, within: Duration) -> Received {
         match self {
-            Self::Librdkafka(reader) => reader.poll(within),
             Self::Own(reader) => {
                 let polled = unless_killed(reader.poll(within)).await;
                 polled.unwrap_or_else(|| Received::crashed(KILLED))
             }
-            Self::Apart(reader) => reader.poll(within).0,
+            Self::Subprocess(reader) => reader.poll(within).0,
         }
     }
 
     /// The longest time for which a broker throttled it since the last call, where that is known.
-    pub(crate) fn take_throttle_time(&self) -> Option<Duration> {
+    pub(crate) fn take_throttle_time(&mut self) -> Option<Duration> {
         match self {
-            Self::Librdkafka(reader) => reader.take_throttle_time(),
-            Self::Own(_) | Self::Apart(_) => None,
+            Self::Subprocess(reader) => reader.take_throttle_time(),
+            Self::Own(_) => None,
         }
     }
 }
 
-/// A member of a group; see [`GroupReader`].
+/// A member of a group; see [`super::GroupReader`].
 pub enum Member {
-    /// librdkafka's, in this process.
-    Here(Box<GroupReader>),
     Own(Box<OwnMember>),
-    /// librdkafka's, in a subprocess.
-    Apart(Box<SubprocessClient>),
+    Subprocess(Box<SubprocessClient>),
 }
 
 impl Member {
@@ -176,39 +152,33 @@ impl Member {
         partitions: i32,
         run: u64,
     ) -> Result<Self, String> {
-        if settings.library == Library::Own {
-            return Ok(Self::Own(Box::new(OwnMember::new(
-                settings, group, topic, partitions, run,
-            ))));
-        }
-        if let Some(slot) = &settings.identity.slot {
-            let member = SubprocessClient::member(slot, settings, group, topic, run)?;
-            return Ok(Self::Apart(Box::new(member)));
-        }
-        let joined = GroupReader::new(settings, group, topic, run).and_then(|member| {
-            member.subscribe()?;
-            Ok(Self::Here(Box::new(member)))
-        });
-        joined.map_err(|error| error.to_string())
+        Ok(match settings.library {
+            Library::Own => {
+                let member = OwnMember::new(settings, group, topic, partitions, run);
+                Self::Own(Box::new(member))
+            }
+            Library::Librdkafka => {
+                let member = SubprocessClient::member(settings, group, topic, run)?;
+                Self::Subprocess(Box::new(member))
+            }
+        })
     }
 
-    /// See [`GroupReader::poll`].
+    /// See [`super::GroupReader::poll`].
     pub async fn poll(&mut self, within: Duration) -> (Received, Vec<AssignmentChange>) {
         match self {
             Self::Own(member) => {
                 let polled = unless_killed(member.poll(within)).await;
                 polled.unwrap_or_else(|| (Received::crashed(KILLED), Vec::new()))
             }
-            Self::Here(member) => member.poll(within),
-            Self::Apart(member) => member.poll(within),
+            Self::Subprocess(member) => member.poll(within),
         }
     }
 
-    /// See [`GroupReader::commit`].
+    /// See [`super::GroupReader::commit`].
     pub async fn commit(&mut self, next: &[(i32, i64)]) -> Result<(), NotCommitted> {
         match self {
-            Self::Here(member) => member.commit(next),
-            Self::Apart(member) => member.commit_offsets(next),
+            Self::Subprocess(member) => member.commit_offsets(next),
             Self::Own(member) => {
                 let committed = unless_killed(member.commit(next)).await;
                 committed.unwrap_or(Err(NotCommitted::open(RDKafkaErrorCode::BrokerDestroy)))
@@ -220,8 +190,7 @@ impl Member {
     /// `None` if the client was killed before it could tell.
     pub(crate) fn unanswered_commits(&mut self) -> Option<usize> {
         match self {
-            Self::Here(member) => Some(member.unanswered().len()),
-            Self::Apart(member) => member.take_unanswered(false).map(|apis| apis.len()),
+            Self::Subprocess(member) => member.take_unanswered(false).map(|apis| apis.len()),
             Self::Own(member) => Some(member.unanswered),
         }
     }
@@ -230,7 +199,7 @@ impl Member {
     pub fn membership(&self) -> Option<&Membership> {
         match self {
             Self::Own(member) => Some(member.membership()),
-            Self::Here(_) | Self::Apart(_) => None,
+            Self::Subprocess(_) => None,
         }
     }
 

@@ -6,12 +6,10 @@
 //!   and reports the partition of every error.
 //! * [`GroupReader`] is a member of a group, and reports assignments and revocations.
 //!
-//! Each is used by one thread at a time, and blocks it. [`Producer`], [`TransactionalProducer`],
-//! [`Reader`] and [`Member`] are either these, or the same in a [`subprocess`] that can be killed
-//! and paused, or our [`own`] clients.
+//! They run only in a [`subprocess`], where a crash or a deadlock of librdkafka harms nothing else.
+//! The workload uses [`Producer`], [`TransactionalProducer`], [`Reader`] and [`Member`], which are
+//! either a client in such a process, or one of our [`own`].
 
-mod blocking_calls;
-pub mod crash;
 mod features;
 mod group;
 mod health;
@@ -37,7 +35,6 @@ mod transaction_log;
 mod transaction_outcome;
 mod transactional;
 
-pub use blocking_calls::BlockingCalls;
 pub use features::{Feature, Features};
 pub use group::{GroupReader, NotCommitted};
 pub use library::{Member, Producer, Reader, expect_ready, run_concurrently};

@@ -233,9 +233,7 @@ impl Event {
         // SAFETY: as above; what is not asked for may be null.
         unsafe {
             let other = rd_kafka_event_log(self.native, &mut facility, &mut line, level);
-            (other == 0)
-                .then(|| (text(facility), text(line)))
-                .inspect(|it| super::crash::note(&it.1))
+            (other == 0).then(|| (text(facility), text(line)))
         }
     }
 

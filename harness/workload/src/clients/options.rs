@@ -1,6 +1,7 @@
 //! Options of our own clients, where real clients differ from each other, and the protocol
 //! violations that they observe in brokers' responses.
 
+use std::path::PathBuf;
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -8,7 +9,6 @@ use std::time::Duration;
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
-use super::blocking_calls::BlockingCalls;
 use harness_base::history::Recorder;
 use harness_base::limits::Limits;
 use harness_base::record::Described;
@@ -54,9 +54,15 @@ pub struct ClientOptions {
     /// The limits of the run. A client in a subprocess does not have them.
     #[serde(skip)]
     pub limits: Limits,
-    /// Likewise the calls of librdkafka that they are in.
+    /// The harness's executable, whose command `client` runs librdkafka.
     #[serde(skip)]
-    pub blocking_calls: BlockingCalls,
+    pub program: PathBuf,
+    /// Records pass between the harness and that process as they are. Otherwise the process makes
+    /// and verifies them, which spares both sides their encoding.
+    pub forwards_records: bool,
+    /// Nothing that the verdict needs rests on this client, so its deadlock is no failure of the run.
+    #[serde(skip)]
+    pub is_expendable: bool,
     /// The least time that librdkafka waits for a response.
     #[serde(default, skip_serializing_if = "Duration::is_zero")]
     pub least_timeout: Duration,
@@ -77,7 +83,9 @@ impl Default for ClientOptions {
             uses_any_broker: false,
             first_turn: Arc::default(),
             breaches: ProtocolViolations::default(),
-            blocking_calls: BlockingCalls::default(),
+            program: "/proc/self/exe".into(),
+            forwards_records: false,
+            is_expendable: false,
             records: None,
             limits: Limits::default(),
             least_timeout: Duration::ZERO,

@@ -17,7 +17,6 @@ use rdkafka::types::RDKafkaErrorCode;
 use rdkafka::{ClientConfig, ClientContext, TopicPartitionList};
 use tokio::time::Instant;
 
-use super::blocking_calls::{BlockingCalls, Watched};
 use super::native;
 use super::reports::{Listener, Reports};
 use super::{
@@ -69,7 +68,6 @@ pub struct BatchProducer {
     /// The first ticket of the current batch, to recognize late reports of earlier batches.
     first_ticket: usize,
     logs_failed_requests: bool,
-    calls: BlockingCalls,
 }
 
 impl BatchProducer {
@@ -90,12 +88,7 @@ impl BatchProducer {
             format: settings.record_format(),
             first_ticket: 0,
             logs_failed_requests,
-            calls: settings.options.blocking_calls.clone(),
         })
-    }
-
-    fn watch(&self, function: &'static str) -> Watched<'_> {
-        self.calls.watch(function, self.delivery_timeout)
     }
 
     /// Creates a transactional producer, which fences the previous one with that id and aborts its
@@ -124,9 +117,7 @@ impl BatchProducer {
     pub fn commit(&self) -> (Kind, bool, Option<String>) {
         let deadline = Instant::now() + self.delivery_timeout;
         loop {
-            let call = self.watch("commit_transaction");
             let committed = native::commit_transaction(self.inner.client(), self.delivery_timeout);
-            drop(call);
             let Err(error) = committed else {
                 return (Kind::Ok, true, None);
             };
@@ -151,7 +142,6 @@ impl BatchProducer {
         next: &TopicPartitionList,
         member: &ConsumerGroupMetadata,
     ) -> KafkaResult<()> {
-        let _call = self.watch("send_offsets_to_transaction");
         self.inner
             .send_offsets_to_transaction(next, member, self.delivery_timeout)
     }
@@ -168,7 +158,6 @@ impl BatchProducer {
 
     /// Aborts the transaction. If no coordinator confirms that, the transaction will time out.
     pub fn abort(&self) -> KafkaResult<()> {
-        let _call = self.watch("abort_transaction");
         self.inner.abort_transaction(self.delivery_timeout)
     }
 

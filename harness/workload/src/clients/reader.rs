@@ -23,7 +23,7 @@ use rdkafka::types::RDKafkaErrorCode;
 use super::native::Message;
 use super::throttle::{STATISTICS_INTERVAL_MS, Throttle};
 use super::{ClientSettings, ReadProblem, Received};
-use harness_base::record::{Format, Record};
+use harness_base::record::Format;
 
 /// Records taken from librdkafka at once.
 const BATCH: usize = 1000;
@@ -107,32 +107,12 @@ impl LogReader {
 
     /// Returns as soon as something was delivered, at the latest after `within`.
     pub fn poll(&mut self, within: Duration) -> Received {
-        let format = (self.run, &self.format);
-        self.poll_with(within, |message, received| received.take(message, format))
-    }
-
-    /// Like [`LogReader::poll`], but passes on each record as it is, with its partition and offset.
-    pub(crate) fn poll_records(
-        &self,
-        within: Duration,
-        mut each: impl FnMut(i32, i64, &Record<&[u8]>),
-    ) -> Received {
-        self.poll_with(within, |it, _| {
-            each(it.partition(), it.offset(), &it.record())
-        })
-    }
-
-    fn poll_with(
-        &self,
-        within: Duration,
-        mut take: impl FnMut(Message<'_>, &mut Received),
-    ) -> Received {
         let messages = NativeMessages::take(self.queue, within);
         let mut received = Received::default();
         for message in messages.iter() {
             let (partition, offset) = (message.partition(), message.offset());
             match message.error() {
-                None => take(message, &mut received),
+                None => received.take(message, (self.run, &self.format)),
                 Some(RDKafkaErrorCode::PartitionEOF) => received.ends.push((partition, offset)),
                 Some(code) => {
                     let partition = (partition >= 0).then_some(partition);

@@ -69,7 +69,7 @@ impl FromStr for Acks {
 pub struct ClientIdentity {
     /// Its name, which is also its `client.id`.
     pub client: Option<Client>,
-    /// Its slot, if it runs in a subprocess.
+    /// Its slot, whose process hosts it. Without one, a client of librdkafka starts its own process.
     #[serde(skip)]
     pub slot: Option<Arc<ClientSlot>>,
 }
@@ -394,9 +394,9 @@ impl ClientSettings {
 
     pub fn producer(&self) -> ClientConfig {
         let mut config = self.common();
-        // librdkafka has one codec for each producer, and some have a process of their own.
+        // librdkafka has one codec for each producer.
         static PRODUCERS: AtomicUsize = AtomicUsize::new(0);
-        let turn = PRODUCERS.fetch_add(1, Ordering::Relaxed) + std::process::id() as usize;
+        let turn = PRODUCERS.fetch_add(1, Ordering::Relaxed);
         let timeout = self.delivery_timeout.as_millis().to_string();
         config
             .set("acks", self.acks.to_string())

@@ -7,14 +7,11 @@ use super::subprocess::{SubprocessClient, killed};
 use super::tasks::{self, KILLED, unless_killed};
 use super::transaction_log::APIS;
 use super::transaction_outcome::{Ended, TransactionError};
-use super::{BatchOutcome, BatchProducer, ClientSettings, Library, Member, Outgoing};
+use super::{BatchOutcome, ClientSettings, Library, Member, Outgoing};
 use harness_base::history::Kind;
 use harness_kafka::kafka::TransactionVersion;
 
 enum Inner {
-    /// librdkafka's, in this process.
-    InProcess(Box<BatchProducer>),
-    /// librdkafka's, in a subprocess.
     Subprocess(Box<SubprocessClient>),
     Own(Box<OwnTransactions>),
 }
@@ -39,20 +36,16 @@ impl TransactionalProducer {
         (id, version): (&str, TransactionVersion),
         (topic, run): (&str, u64),
     ) -> Result<Self, TransactionError> {
-        let inner = match (settings.library, &settings.identity.slot) {
-            (Library::Own, _) => {
+        let inner = match settings.library {
+            Library::Own => {
                 let start = OwnTransactions::start(settings, (id, version), topic);
                 let started = unless_killed(start).await;
                 let producer = started.unwrap_or_else(|| Err(was_killed()))?;
                 Inner::Own(Box::new(producer))
             }
-            (Library::Librdkafka, Some(slot)) => {
-                let producer = SubprocessClient::producer(slot, settings, Some(id));
+            Library::Librdkafka => {
+                let producer = SubprocessClient::producer(settings, Some(id));
                 Inner::Subprocess(Box::new(producer.map_err(TransactionError::of_librdkafka)?))
-            }
-            (Library::Librdkafka, None) => {
-                let producer = BatchProducer::transactional(settings, id);
-                Inner::InProcess(Box::new(producer.map_err(TransactionError::of_librdkafka)?))
             }
         };
         let topic = topic.to_owned();
@@ -61,7 +54,6 @@ impl TransactionalProducer {
 
     pub fn begin(&mut self) -> Result<(), TransactionError> {
         match &mut self.inner {
-            Inner::InProcess(it) => it.begin().map_err(TransactionError::of_librdkafka),
             Inner::Subprocess(it) => it.begin(),
             Inner::Own(_) => Ok(()),
         }
@@ -74,7 +66,6 @@ impl TransactionalProducer {
         give_up: &(dyn Fn() -> bool + Send + Sync),
     ) -> BatchOutcome {
         match &mut self.inner {
-            Inner::InProcess(it) => it.send_batch(&self.topic, self.run, batch, give_up),
             Inner::Subprocess(it) => it.send_batch(&self.topic, self.run, batch, give_up),
             Inner::Own(producer) => {
                 let send = producer.send_batch((&self.topic, self.run), batch, give_up);
@@ -91,19 +82,14 @@ impl TransactionalProducer {
         after: Duration,
     ) -> (BatchOutcome, Result<(), TransactionError>) {
         let to = (self.topic.as_str(), self.run);
-        let (outcome, aborted) = match &mut self.inner {
+        match &mut self.inner {
             Inner::Own(producer) => {
                 let send = producer.send_and_abort(to, batch, after);
                 let ended = unless_killed(send).await;
-                return ended.unwrap_or_else(|| (killed(batch), Err(was_killed())));
+                ended.unwrap_or_else(|| (killed(batch), Err(was_killed())))
             }
-            Inner::InProcess(it) => {
-                let (outcome, aborted) = it.send_and_abort(to, batch, after);
-                (outcome, aborted.map_err(|error| error.to_string()))
-            }
-            Inner::Subprocess(it) => return it.send_and_abort(to, batch, after),
-        };
-        (outcome, aborted.map_err(TransactionError::of_librdkafka))
+            Inner::Subprocess(it) => it.send_and_abort(to, batch, after),
+        }
     }
 
     /// Adds the next offsets of a member, which is of the same library and in the same process.
@@ -117,27 +103,19 @@ impl TransactionalProducer {
                 let sent = unless_killed(producer.send_offsets(member, next));
                 sent.await.unwrap_or_else(|| Err(was_killed()))
             }
-            (Inner::InProcess(producer), Member::Here(member)) => {
-                let metadata = member.metadata().ok_or("the member has no group");
-                let metadata = metadata.map_err(TransactionError::of_librdkafka)?;
-                let sent = (member.list(next)).and_then(|it| producer.send_offsets(&it, &metadata));
-                sent.map_err(TransactionError::of_librdkafka)
-            }
-            (Inner::Subprocess(producer), Member::Apart(_)) => producer.send_offsets(next),
+            (Inner::Subprocess(producer), Member::Subprocess(_)) => producer.send_offsets(next),
             _ => unreachable!("a processor's clients share their library and process"),
         }
     }
 
     pub async fn commit(&mut self) -> Ended {
-        let (kind, is_usable, why) = match &mut self.inner {
+        match &mut self.inner {
             Inner::Own(producer) => {
                 let ended = unless_killed(producer.commit()).await;
-                return ended.unwrap_or_else(|| Ended::new(Kind::Info, false, Some(was_killed())));
+                ended.unwrap_or_else(|| Ended::new(Kind::Info, false, Some(was_killed())))
             }
-            Inner::InProcess(producer) => producer.commit(),
-            Inner::Subprocess(producer) => return producer.commit_transaction(),
-        };
-        Ended::new(kind, is_usable, why.map(TransactionError::of_librdkafka))
+            Inner::Subprocess(producer) => producer.commit_transaction(),
+        }
     }
 
     /// After an error the producer is unusable, and its transaction may stay open.
@@ -147,7 +125,6 @@ impl TransactionalProducer {
                 let aborted = unless_killed(producer.abort()).await;
                 aborted.unwrap_or_else(|| Err(was_killed()))
             }
-            Inner::InProcess(it) => it.abort().map_err(TransactionError::of_librdkafka),
             Inner::Subprocess(it) => it.abort_transaction(),
         }
     }
@@ -156,7 +133,6 @@ impl TransactionalProducer {
     pub(crate) fn identity(&mut self) -> Option<(i64, i16)> {
         match &mut self.inner {
             Inner::Own(producer) => Some(producer.identity()),
-            Inner::InProcess(producer) => producer.identity(),
             Inner::Subprocess(producer) => producer.identity(),
         }
     }
@@ -166,7 +142,6 @@ impl TransactionalProducer {
     pub(crate) fn take_unanswered(&mut self, is_discarded: bool) -> Vec<String> {
         let known = match &mut self.inner {
             Inner::Own(producer) => Some(producer.take_unanswered()),
-            Inner::InProcess(it) => Some(it.take_unanswered(is_discarded)),
             Inner::Subprocess(it) => it.take_unanswered(is_discarded),
         };
         known.unwrap_or_else(|| APIS.map(str::to_owned).into())
@@ -179,10 +154,10 @@ impl TransactionalProducer {
     }
 
     /// The longest time for which a broker throttled it since the last call, where that is known.
-    pub(crate) fn take_throttle_time(&self) -> Option<Duration> {
-        match &self.inner {
-            Inner::InProcess(producer) => producer.take_throttle_time(),
-            Inner::Subprocess(_) | Inner::Own(_) => None,
+    pub(crate) fn take_throttle_time(&mut self) -> Option<Duration> {
+        match &mut self.inner {
+            Inner::Subprocess(producer) => producer.take_throttle_time(),
+            Inner::Own(_) => None,
         }
     }
 }

@@ -187,7 +187,6 @@ pub(super) async fn poll_with_foreign(
 ) -> Received {
     clients.record(process, Kind::Invoke, "poll", Value::Polling);
     let received = reader.poll(within).await;
-    clients.poll_signal().notify_waiters();
     let mut event = polled(clients, process, &received);
     if !received.ends.is_empty() {
         let ends: serde_json::Map<String, Json> = received

@@ -22,6 +22,7 @@ use tokio::time::Instant;
 use super::Clients;
 use super::consumers::{POLL, assign, poll_with_foreign};
 use super::throttling::Api;
+use crate::clients::run_concurrently;
 use crate::clients::{OffsetReset, ReadProblem, Received};
 pub use crate::sampler::Ranges;
 use crate::sampler::Sampler;
@@ -206,10 +207,8 @@ async fn drain_share(
             let throttled = read(&own, process, &mut positions, waits, &mut drained).await;
             (positions, drained, throttled)
         };
-        let Some(result) = clients.run_consumer("drain", Box::pin(work)).await else {
-            // The operation stays open, so it proves no record absent.
-            return Drained::default();
-        };
+        let library = clients.settings.library;
+        let result = run_concurrently(library, "drain", Box::pin(work)).await;
         let throttled;
         (positions, drained, throttled) = result;
         if begin_where_named(&mut positions) {

@@ -4,17 +4,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::Clients;
+use crate::clients::Feature;
 use crate::clients::library_client::LibraryClient;
-use crate::clients::{ClientSlots, Feature};
 
 const AGAIN: Duration = Duration::from_millis(100);
 
 impl Clients {
-    /// A copy for one client of the library. It needs a slot even if no fault aims at it.
+    /// A copy for one client of the library.
     pub(crate) fn run_by(&self, client: Arc<LibraryClient>) -> Self {
         let mut clients = self.clone();
-        let unexposed = || Arc::new(ClientSlots::new("/proc/self/exe"));
-        clients.slots.get_or_insert_with(unexposed);
         clients.library_client = Some(client);
         clients
     }

@@ -15,7 +15,6 @@
 pub mod committed;
 pub mod consumers;
 pub mod drain;
-mod ending;
 pub mod large_batch;
 mod library;
 pub mod members;

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::Clients;
 use super::consumers::{POLL, assign, poll};
-use crate::clients::OffsetReset;
+use crate::clients::{OffsetReset, run_concurrently};
 
 /// A read that gets nothing for this long is given up.
 const SILENCE: Duration = Duration::from_secs(2);
@@ -18,11 +18,10 @@ pub async fn count(clients: &Clients, partition: i32, offsets: Range<i64>) -> (u
     clients.settings.options.reset = OffsetReset::Error;
     let silence = clients.limits().current_timeout(SILENCE);
     clients.settings.wait_for_responses(silence);
-    let consumer = clients.clone();
+    let library = clients.settings.library;
     // Without optimisation, every caller would keep several copies of this future on its stack.
-    let work = Box::pin(async move { read(&consumer, partition, offsets).await });
-    let counted = clients.run_consumer("reread", work).await;
-    counted.unwrap_or((0, false))
+    let work = Box::pin(async move { read(&clients, partition, offsets).await });
+    run_concurrently(library, "reread", work).await
 }
 
 /// [`count`] on the caller's thread, which librdkafka blocks.

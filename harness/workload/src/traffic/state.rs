@@ -94,7 +94,7 @@ pub struct Clients {
     /// Distinguishes this run's messages from another's.
     pub run: u64,
     pub stats: Arc<Stats>,
-    /// Set if each client runs in a subprocess, to be killed and paused.
+    /// Set if faults may kill and pause the processes of these clients.
     pub slots: Option<Arc<ClientSlots>>,
     /// The same for the harness's own clients, which are tasks.
     task_slots: Option<Arc<TaskSlots>>,
@@ -150,7 +150,6 @@ struct Control {
     stopped: Condvar,
     /// Like `stopped`, for asynchronous waiters.
     notified: Notify,
-    poll_signal: Notify,
 }
 
 impl Control {
@@ -276,11 +275,6 @@ impl Clients {
         self.other_group.is_some()
     }
 
-    /// Runs each client in a subprocess, if there are slots.
-    pub fn in_subprocesses(self, slots: Option<Arc<ClientSlots>>) -> Self {
-        Self { slots, ..self }
-    }
-
     /// Lets faults kill and freeze each client of the main phase.
     pub fn exposed_to_faults(self) -> Self {
         match self.settings.library {
@@ -288,9 +282,10 @@ impl Clients {
                 task_slots: Some(Arc::default()),
                 ..self
             },
-            Library::Librdkafka => {
-                self.in_subprocesses(Some(Arc::new(ClientSlots::new("/proc/self/exe"))))
-            }
+            Library::Librdkafka => Self {
+                slots: Some(Arc::default()),
+                ..self
+            },
         }
     }
 
@@ -423,11 +418,6 @@ impl Clients {
     /// Whether operations in flight are to be abandoned.
     pub fn abandoned(&self) -> bool {
         self.control.abandon.load(Ordering::Acquire)
-    }
-
-    /// Notified whenever one of these clients has completed a poll of assigned partitions.
-    pub(super) fn poll_signal(&self) -> &Notify {
-        &self.control.poll_signal
     }
 
     /// Waits for `pause`, or less if the clients are stopped; returns whether they are.

@@ -1,6 +1,6 @@
-//! One thread for each client of the main phase. If clients can be killed and paused
-//! ([`crate::clients::subprocess`]), each new occupant of a slot does the same work on a new
-//! thread, while its predecessor may still be running.
+//! One thread for each client of the main phase that runs in a [`crate::clients::subprocess`]. Each
+//! new occupant of its slot does the same work on a new thread, while a paused predecessor may still
+//! be running.
 
 use std::io;
 use std::thread::{Builder, JoinHandle, scope};
@@ -18,9 +18,8 @@ pub fn spawn(
 ) -> io::Result<JoinHandle<()>> {
     let thread = Builder::new().name(client.to_string());
     let clients = clients.named(client);
-    let Some(slot) = clients.slots.as_ref().map(|slots| slots.open(client)) else {
-        return thread.spawn(move || work(&clients));
-    };
+    let exposed = clients.slots.as_ref().map(|slots| slots.open(client));
+    let slot = exposed.unwrap_or_default();
     if let Some(client) = &clients.library_client {
         slot.reserve_for(client.clone());
     }

@@ -171,7 +171,7 @@ fn new_session(clients: &Clients, writer: &Mutex<Writer>) -> Session {
     Session::new(clients, &id, writer.version)
 }
 
-/// A slot holds one subprocess, so an occupant's further clients run in this process.
+/// A slot holds one subprocess, so each further client of its occupant starts another.
 fn outside_the_slot(clients: &Clients) -> Clients {
     let mut clients = clients.clone();
     clients.settings.identity.slot = None;

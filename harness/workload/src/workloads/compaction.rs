@@ -81,7 +81,7 @@ impl Activity for Rereads {
             let work = async move { reread_until_stopped(&clients).await };
             self.task = Some(tokio::spawn(run_concurrently(library, "reread", work)));
         } else if let Some(task) = self.task.take_if(|_| stage == Stage::Finish) {
-            let ended = context.consumers.await_end(task).await?;
+            let ended = task.await;
             ensure!(ended.is_ok(), "the consumer that rereads the log panicked");
         }
         Ok(None)

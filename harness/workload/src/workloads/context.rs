@@ -326,7 +326,8 @@ impl Context {
             spec.sub_via == SubVia::Assign && spec.adapter_with(Feature::Assign).is_none();
         if spec.has_client_library() && !reads_all {
             // librdkafka reads every partition beside the library.
-            let clients = self.consumers.clone().in_subprocesses(None);
+            let mut clients = self.consumers.clone();
+            clients.slots = None;
             let number = spec.consumers + spec.members;
             let partitions = (0..clients.partitions).collect();
             started.threads.push(consumers::spawn(

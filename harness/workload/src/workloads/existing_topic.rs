@@ -94,7 +94,9 @@ async fn blocking_transaction(context: &Context) -> Option<(i32, i64)> {
                 continue;
             };
             let read = Box::pin(is_foreign_at(clients.clone(), partition, stable));
-            if clients.run_consumer("open-transaction", read).await? {
+            if crate::clients::run_concurrently(clients.settings.library, "open-transaction", read)
+                .await
+            {
                 return Some((partition, stable));
             }
         }

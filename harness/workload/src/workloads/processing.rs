@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use async_trait::async_trait;
-use checker_history::observation::TESTBED_FAILURE;
 use harness_base::history::Proof;
 use harness_base::limits::Limit;
 use harness_base::seed::{self, Use};
@@ -53,7 +52,7 @@ impl Activity for Processing {
                         true => clients.abandon(),
                         false => clients.stop(),
                     }
-                    let panics = clients.await_end(workers.join()).await?;
+                    let panics = workers.join().await;
                     ensure!(panics == 0, "{panics} processors panicked");
                 }
             }
@@ -104,21 +103,19 @@ impl Processing {
                 churn: MemberChurn::new(seed::stream(seed, Use::Whims, FIRST_STREAM + number)),
                 is_overtaken: is_overtaken.clone(),
             };
-            let member = context.member(&input);
+            let mut member = context.member(&input);
             let client = Client::Producer { number: writer };
             if let Some(command) = spec.adapter_with(Feature::SendOffsets) {
-                let member = context.of_library(&member, client, command)?;
-                let work = move |input: &Clients| expect_ready(new_processor(input.clone()).run());
-                workers.threads.push(threads::spawn(&member, client, work)?);
+                member = context.of_library(&member, client, command)?;
             } else if input.settings.library == Library::Own {
                 let work = move |input| new_processor(input).run();
                 workers.tasks.push(tasks::spawn(&member, client, work));
+                continue;
             } else {
-                let processor = new_processor(member);
-                let thread = std::thread::Builder::new().name(format!("processor-{number}"));
-                let work = move || expect_ready(processor.run());
-                workers.threads.push(thread.spawn(work)?);
+                member.slots = None;
             }
+            let work = move |input: &Clients| expect_ready(new_processor(input.clone()).run());
+            workers.threads.push(threads::spawn(&member, client, work)?);
         }
         self.running = Some((input, workers));
         Ok(())
@@ -134,11 +131,6 @@ impl Processing {
             && !context.has_library_failed()
             && !self.is_overtaken.load(Ordering::Relaxed)
         {
-            // The cluster is not to blame for the input that such a processor leaves.
-            if let Some(stuck) = input.settings.options.blocking_calls.overdue() {
-                input.recorder.observe(TESTBED_FAILURE, stuck);
-                return None;
-            }
             if let Ok(now) = committed::peek(input).await
                 && now != committed
             {

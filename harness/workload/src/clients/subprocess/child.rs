@@ -1,7 +1,8 @@
 //! `harness client`: librdkafka behind the client protocol. It executes commands line by line until
-//! its input is closed, and exists to be killed and paused without warning.
+//! its input is closed, and may be killed and paused without warning.
 
 use std::io::{self, BufRead as _, Write as _};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -13,10 +14,11 @@ use harness_base::threads::lock;
 use serde::Serialize;
 
 use super::config::{self, GROUP_ID, InternalCreation, TRANSACTIONAL_ID};
+use super::librdkafka::GIVE_UP;
 use super::outcomes::{encode, failure_of};
 use super::protocol::{
-    Announcement, Batch, Command, Creation, Failure, InternalBatch, JsonRecord, Position, Response,
-    VERSION,
+    Announcement, Batch, Command, Creation, Failure, InternalBatch, InternalResponse, JsonRecord,
+    Position, Response, VERSION,
 };
 use crate::clients::{BatchProducer, Features, GroupReader, LogReader, Outgoing, TransactionError};
 
@@ -27,6 +29,8 @@ pub fn serve() -> Exit {
 }
 
 fn respond_to_commands() -> io::Result<Exit> {
+    let mut hosted = Hosted::default();
+    signal_hook::flag::register(GIVE_UP as i32, hosted.gives_up.clone())?;
     write_line(&Announcement {
         protocol: VERSION,
         library: format!("librdkafka {}", rdkafka::util::get_rdkafka_version().1),
@@ -35,7 +39,6 @@ fn respond_to_commands() -> io::Result<Exit> {
             .map(|feature| feature.to_string())
             .collect(),
     })?;
-    let mut hosted = Hosted::default();
     for line in io::stdin().lock().lines() {
         let command = match serde_json::from_str(&line?) {
             Ok(command) => command,
@@ -91,8 +94,11 @@ struct Hosted {
     producer: Option<BatchProducer>,
     reader: Option<LogReader>,
     member: Option<GroupReader>,
-    /// `None` if the commands have the `internal` fields.
+    /// `None` if this process makes and verifies the records.
     verbatim: Option<Arc<Verbatim>>,
+    /// Whether the clients were created with the `internal` fields, and so respond with them.
+    is_internal: bool,
+    gives_up: Arc<AtomicBool>,
 }
 
 impl Hosted {
@@ -171,13 +177,20 @@ impl Hosted {
     }
 
     fn settle(&mut self, creation: Creation) -> serde_json::Result<InternalCreation> {
-        if let Some(internal) = creation.internal {
-            return serde_json::from_value(internal);
+        self.is_internal = creation.internal.is_some();
+        let mut settled = match creation.internal {
+            Some(internal) => serde_json::from_value(internal)?,
+            None => InternalCreation {
+                settings: config::for_librdkafka(&creation.config),
+                run: 0,
+            },
+        };
+        let options = &mut settled.settings.options;
+        if options.forwards_records {
+            let verbatim: Arc<Verbatim> = self.verbatim.get_or_insert_default().clone();
+            options.records = Some(verbatim);
         }
-        let mut settings = config::for_librdkafka(&creation.config);
-        let verbatim: Arc<Verbatim> = self.verbatim.get_or_insert_default().clone();
-        settings.options.records = Some(verbatim);
-        Ok(InternalCreation { settings, run: 0 })
+        Ok(settled)
     }
 
     fn number(&self, records: Vec<JsonRecord>) -> InternalBatch {
@@ -196,21 +209,31 @@ impl Hosted {
     fn send(&mut self, batch: Batch) -> anyhow::Result<Response> {
         let InternalBatch { run, messages } =
             batch.internal.unwrap_or_else(|| self.number(batch.records));
+        let gives_up = self.gives_up.clone();
+        gives_up.store(false, Ordering::Relaxed);
         let producer = self.producer()?;
-        let Some(after) = batch.abort_after_us.map(Duration::from_micros) else {
-            // The harness gives up by killing this process.
-            let outcome = producer.send_batch(&batch.topic, run, &messages, &|| false);
-            return Ok(encode(&outcome));
+        let (outcome, aborted) = match batch.abort_after_us.map(Duration::from_micros) {
+            Some(after) => producer.send_and_abort((&batch.topic, run), &messages, after),
+            None => {
+                let give_up = || gives_up.load(Ordering::Relaxed);
+                let outcome = producer.send_batch(&batch.topic, run, &messages, &give_up);
+                (outcome, Ok(()))
+            }
         };
-        let (outcome, aborted) = producer.send_and_abort((&batch.topic, run), &messages, after);
-        Ok(Response {
-            error: aborted.err().map(failure),
-            ..encode(&outcome)
-        })
+        let throttle_time = producer.take_throttle_time();
+        let mut response = encode(&outcome);
+        response.error = aborted.err().map(failure);
+        response.internal = self.is_internal.then(|| InternalResponse {
+            acknowledged_by: outcome.acknowledged_by,
+            retried: outcome.retried,
+            throttle_time,
+            ..InternalResponse::default()
+        });
+        Ok(response)
     }
 
     fn poll(&mut self, within: Duration) -> anyhow::Result<Response> {
-        let (received, rebalances) = match &mut self.reader {
+        let (mut received, rebalances) = match &mut self.reader {
             Some(reader) => (reader.poll(within), Vec::new()),
             None => self.member()?.poll(within),
         };
@@ -218,20 +241,28 @@ impl Hosted {
             rebalances: Some(rebalances),
             ..Response::default()
         };
-        let Some(verbatim) = &self.verbatim else {
-            response.internal = Some(received);
-            return Ok(response);
-        };
-        let mut records = std::mem::take(&mut *lock(&verbatim.polled));
-        for (record, polled) in records.iter_mut().zip(&received.records) {
-            record.offset = Some(polled.offset);
+        if let Some(verbatim) = &self.verbatim {
+            let mut records = std::mem::take(&mut *lock(&verbatim.polled));
+            for (record, polled) in records.iter_mut().zip(received.records.drain(..)) {
+                record.offset = Some(polled.offset);
+            }
+            // The harness counts them when it verifies the records.
+            received.bytes = 0;
+            response.records = Some(records);
         }
-        response.records = Some(records);
-        response.error = received.problem().map(|problem| Failure {
-            fatal: problem.ends,
-            partition: problem.partition,
-            ..Failure::new(&problem.code, &problem.message)
-        });
+        if self.is_internal {
+            response.internal = Some(InternalResponse {
+                received,
+                throttle_time: self.reader.as_ref().and_then(LogReader::take_throttle_time),
+                ..InternalResponse::default()
+            });
+        } else {
+            response.error = received.problem().map(|problem| Failure {
+                fatal: problem.ends,
+                partition: problem.partition,
+                ..Failure::new(&problem.code, &problem.message)
+            });
+        }
         Ok(response)
     }
 }

@@ -17,6 +17,7 @@ pub struct InternalCreation {
 
 pub const TRANSACTIONAL_ID: &str = "transactional.id";
 pub const GROUP_ID: &str = "group.id";
+pub const CODEC: &str = "compression.type";
 const DELIVERY_TIMEOUT: &str = "delivery.timeout.ms";
 const REQUEST_TIMEOUT: &str = "request.timeout.ms";
 
@@ -31,7 +32,7 @@ const COMMON: [&str; 6] = [
 ];
 const OF_PRODUCERS: [&str; 8] = [
     "acks",
-    "compression.type",
+    CODEC,
     "enable.idempotence",
     "linger.ms",
     "max.in.flight.requests.per.connection",
@@ -118,7 +119,10 @@ pub fn for_librdkafka(config: &Config) -> ClientSettings {
         delivery_timeout: Duration::from_millis(timeout.unwrap_or(30_000)),
         tuning,
         library: Library::Librdkafka,
-        options: ClientOptions::default(),
+        options: ClientOptions {
+            forwards_records: true,
+            ..ClientOptions::default()
+        },
         identity: ClientIdentity::default(),
     }
 }

@@ -10,16 +10,16 @@ use std::thread::Builder;
 use std::time::{Duration, Instant};
 
 use checker_base::text::{clip, visible};
-use harness_base::limits::{Limit, Limits, Wait};
+use harness_base::limits::{Limit, Wait};
 use harness_base::process::Process;
 use harness_base::program::{Instance, Program};
-use harness_base::starvation::{self, Subject, Watched};
 use harness_base::threads::lock;
 
+use super::librdkafka::Watchdog;
 use super::protocol::{Announcement, Command, Response, VERSION, parse_object};
 use super::work::Work;
-use crate::clients::Features;
 use crate::clients::library_client::{LibraryClient, StartNotice, last_output};
+use crate::clients::{ClientSettings, Features};
 
 /// How often a waiting call checks whether to give up.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -44,14 +44,8 @@ pub(super) struct Connection {
     is_gone: AtomicBool,
     /// `None` for the harness's own subprocess.
     instance: Mutex<Option<Instance>>,
-    own: Option<OwnProcess>,
-}
-
-/// Keeps the failures and the starvation of the harness's own subprocess from counting against the
-/// cluster.
-struct OwnProcess {
-    limits: Limits,
-    _watched: Watched,
+    /// `None` for an adapter.
+    watchdog: Option<Watchdog>,
 }
 
 /// Starts an adapter only to learn its features. The error says what the adapter did instead.
@@ -109,7 +103,7 @@ impl Connection {
             lines: Mutex::new(lines),
             is_gone: AtomicBool::new(false),
             instance: Mutex::new(None),
-            own: None,
+            watchdog: None,
         })
     }
 
@@ -120,18 +114,10 @@ impl Connection {
         Ok(connection)
     }
 
-    pub(crate) fn to_own_client(
-        process: Process,
-        input: ChildStdin,
-        output: ChildStdout,
-        limits: &Limits,
-    ) -> io::Result<Self> {
-        let own = OwnProcess {
-            limits: limits.clone(),
-            _watched: starvation::watch(Subject::Own(process.pid())),
-        };
-        let mut connection = Self::new(process, input, output)?;
-        connection.own = Some(own);
+    pub(crate) fn to_librdkafka(settings: &ClientSettings) -> io::Result<Self> {
+        let (watchdog, input, output) = Watchdog::spawn(settings)?;
+        let mut connection = Self::new(watchdog.process().clone(), input, output)?;
+        connection.watchdog = Some(watchdog);
         Ok(connection)
     }
 
@@ -183,14 +169,20 @@ impl Connection {
         let _ = self.commands.send(line);
         let began = Instant::now();
         let name = command.name();
-        let close_time = library.map_or(CLOSES_WITHIN, |it| it.limits.probe_timeout(CLOSES_WITHIN));
+        let watchdog = self.watchdog.as_ref();
+        let limits = library
+            .map(|it| &it.limits)
+            .or(watchdog.map(Watchdog::limits));
+        let close_time = limits.map_or(CLOSES_WITHIN, |it| it.probe_timeout(CLOSES_WITHIN));
         let mut silence_check = library.map(|library| library.silence_check(name));
+        let mut must_kill = watchdog.map(|watchdog| watchdog.check(command, give_up));
         let line = self.next_line(|| {
             let is_slow_to_close = command.closes() && began.elapsed() >= close_time;
             if let Some(check) = &mut silence_check {
                 check();
             }
-            give_up() || is_slow_to_close || library.is_some_and(LibraryClient::must_end)
+            let is_given_up = must_kill.as_mut().map_or_else(give_up, |check| check());
+            is_given_up || is_slow_to_close || library.is_some_and(LibraryClient::must_end)
         });
         match (line, library) {
             (Ok(line), _) => match Response::parse(&line, command) {
@@ -198,17 +190,19 @@ impl Connection {
                 Err(why) => {
                     let why = visible(&clip(&why, 200));
                     let what = format!("responded to `{name}` with `{}`: {why}", quoted(&line));
-                    match library {
-                        Some(library) => library.report_mistake(&what),
-                        None => self.report_own_failure(&what),
+                    if let Some(library) = library {
+                        library.report_mistake(&what);
+                    } else if let Some(watchdog) = watchdog {
+                        watchdog.report(&what);
                     }
                 }
             },
             (Err(NoLine::OutputEnded), _) if !self.work.was_killed() => {
                 let how = format!("{} during `{name}`", self.await_exit());
-                match library {
-                    Some(library) => library.report_exit(&how),
-                    None => self.report_own_failure(&how),
+                if let Some(library) = library {
+                    library.report_exit(&how);
+                } else if let Some(watchdog) = watchdog {
+                    watchdog.report_exit(&how);
                 }
             }
             (Err(NoLine::GaveUp), Some(library)) if command.closes() && !library.must_end() => {
@@ -220,12 +214,6 @@ impl Connection {
         }
         self.end();
         None
-    }
-
-    fn report_own_failure(&self, what: &str) {
-        if let Some(own) = &self.own {
-            note_own_failure(&own.limits, what);
-        }
     }
 
     fn next_line(&self, mut give_up: impl FnMut() -> bool) -> Result<Vec<u8>, NoLine> {
@@ -264,9 +252,13 @@ impl Connection {
     }
 }
 
-/// Notes what a subprocess of the harness did, although no fault had struck it.
-pub(super) fn note_own_failure(limits: &Limits, what: &str) {
-    limits.note_own_failure(format!("one of the harness's own client processes {what}"));
+impl Drop for Connection {
+    fn drop(&mut self) {
+        // A paused process would not notice the end of its input.
+        if self.watchdog.is_some() {
+            self.end();
+        }
+    }
 }
 
 fn quoted(line: &[u8]) -> String {
@@ -301,29 +293,44 @@ fn listen(output: ChildStdout, sender: &SyncSender<Vec<u8>>, work: &Work) {
 
 #[cfg(test)]
 mod tests {
-    use harness_base::process::Spawner;
+    use std::os::unix::fs::PermissionsExt as _;
 
+    use harness_base::limits::{Given, Limits};
+
+    use super::super::config::for_librdkafka;
     use super::*;
 
-    /// The failure that is noted for a subprocess that exits at its first command.
-    fn own_failure(is_killed: bool) -> Option<String> {
-        let spawner = Spawner::start();
-        let mut shell = std::process::Command::new("sh");
-        shell.args(["-c", "read command; exit 3"]);
-        let (process, input, output) = spawner.spawn_piped(shell).unwrap();
-        let limits = Limits::default();
-        let connection = Connection::to_own_client(process, input, output, &limits).unwrap();
-        if is_killed {
-            connection.work.kill().unwrap();
-        }
-        let response = connection.call(&Command::ProducerId, None, &|| false);
-        assert!(response.is_none());
-        limits.own_failure()
+    /// Polls a process that runs `script` after it has read the command, and returns its limits.
+    fn poll(script: &str, prepare: impl Fn(&Connection)) -> Limits {
+        let folder = tempfile::tempdir().unwrap();
+        let program = folder.path().join("client");
+        std::fs::write(&program, format!("#!/bin/sh\nread command\n{script}\n")).unwrap();
+        std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o700)).unwrap();
+        let mut given = Given::default();
+        given.response = Some(Duration::from_secs(2));
+        let mut settings = for_librdkafka(&Default::default());
+        settings.options.program = program;
+        settings.options.limits = Limits::new(given);
+        let connection = Connection::to_librdkafka(&settings).unwrap();
+        prepare(&connection);
+        let response = connection.call(&Command::Poll { timeout_ms: 1 }, None, &|| false);
+        assert!(response.is_none() && connection.is_gone());
+        settings.options.limits
     }
 
+    /// One test, because a program cannot start while another thread's child has it open to write.
     #[test]
-    fn an_exit_of_our_own_client_is_our_failure_unless_a_fault_killed_it() {
-        assert!(own_failure(false).is_some());
-        assert_eq!(own_failure(true), None);
+    fn an_exit_a_crash_or_a_hang_of_librdkafka_is_reported_unless_a_fault_killed_it() {
+        let exited = poll("exit 3", |_| ()).own_failure().unwrap();
+        assert!(exited.contains("exited with code 3"), "{exited}");
+
+        let killed = poll("exit 3", |connection| connection.work.kill().unwrap());
+        assert_eq!((killed.own_failure(), killed.crash()), (None, None));
+
+        let crashed = poll("kill -SEGV $$", |_| ()).crash().unwrap();
+        assert_eq!(crashed, "librdkafka crashed (SIGSEGV)");
+
+        let hung = poll("read never", |_| ()).own_failure().unwrap();
+        assert!(hung.contains("did not respond to `poll`"), "{hung}");
     }
 }

@@ -90,7 +90,12 @@ pub fn decode(response: &Response, messages: usize) -> BatchOutcome {
             false => DeliveryOutcome::Unknown(code_named(failure)),
         });
     }
+    let internal = response.internal.as_ref();
     BatchOutcome {
+        acknowledged_by: internal
+            .map(|it| it.acknowledged_by.clone())
+            .unwrap_or_default(),
+        retried: internal.and_then(|it| it.retried.clone()),
         heard,
         errors,
         epoch_bumped: response.epoch_bumped == Some(true),

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use harness_base::history::Kind;
 use harness_base::payload::Identity;
-use harness_base::record::Format;
+use harness_base::record::{Format, Record};
 use rdkafka::types::RDKafkaErrorCode;
 
 use super::config;
@@ -25,6 +25,9 @@ use crate::clients::{
 
 const KILLED: &str = "the client's process was killed";
 
+/// A record after its partition and offset.
+type Placed = ((i32, i64), Record);
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Hosted {
     Producer,
@@ -39,9 +42,12 @@ pub struct SubprocessClient {
     /// `None` until the subprocess has created the client.
     hosted: Option<Hosted>,
     format: Format,
+    forwards_records: bool,
     /// The run whose messages a consumer expects.
     run: u64,
     had_fatal_error: bool,
+    /// The longest since it was last taken.
+    throttle_time: Option<Duration>,
 }
 
 fn transaction_error(failure: Failure) -> TransactionError {
@@ -54,12 +60,8 @@ fn was_killed() -> Failure {
 
 impl SubprocessClient {
     /// Starts a producer, which is transactional if it has an `id`.
-    pub fn producer(
-        slot: &Arc<ClientSlot>,
-        settings: &ClientSettings,
-        id: Option<&str>,
-    ) -> Result<Self, String> {
-        let client = Self::connect(slot, settings, 0)?;
+    pub fn producer(settings: &ClientSettings, id: Option<&str>) -> Result<Self, String> {
+        let client = Self::connect(settings, 0)?;
         let creation = client.creation(settings, config::of_producer(settings, id));
         client.update_health(|health| health.uses_coordinator |= id.is_some());
         let hosted = id.map_or(Hosted::Producer, |_| Hosted::TransactionalProducer);
@@ -68,13 +70,12 @@ impl SubprocessClient {
 
     /// Starts a consumer of manually assigned partitions.
     pub fn reader(
-        slot: &Arc<ClientSlot>,
         settings: &ClientSettings,
         topic: &str,
         run: u64,
         from: &[(i32, i64)],
     ) -> Result<Self, String> {
-        let client = Self::connect(slot, settings, run)?;
+        let client = Self::connect(settings, run)?;
         let command = Command::Assign {
             topic: topic.to_owned(),
             offsets: Position::list(from),
@@ -86,13 +87,12 @@ impl SubprocessClient {
 
     /// Starts a consumer that subscribes as a member of `group`.
     pub fn member(
-        slot: &Arc<ClientSlot>,
         settings: &ClientSettings,
         group: &str,
         topic: &str,
         run: u64,
     ) -> Result<Self, String> {
-        let client = Self::connect(slot, settings, run)?;
+        let client = Self::connect(settings, run)?;
         client.update_health(Health::subscribed);
         let command = Command::Subscribe {
             topic: topic.to_owned(),
@@ -101,25 +101,33 @@ impl SubprocessClient {
         client.create(Hosted::Consumer, &command)
     }
 
-    fn connect(
-        slot: &Arc<ClientSlot>,
-        settings: &ClientSettings,
-        run: u64,
-    ) -> Result<Self, String> {
-        let connection = slot.connect(&settings.options.limits);
+    fn connect(settings: &ClientSettings, run: u64) -> Result<Self, String> {
+        let slot = settings.identity.slot.clone().unwrap_or_default();
+        let connection = slot.connect(settings);
+        let options = &settings.options;
         Ok(Self {
-            slot: slot.clone(),
             connection: connection.map_err(|why| format!("a client's process {why}"))?,
             hosted: None,
             format: settings.record_format(),
+            forwards_records: slot.library().is_some()
+                || options.forwards_records
+                || options.records.is_some(),
+            slot,
             run,
             had_fatal_error: false,
+            throttle_time: None,
         })
     }
 
     fn creation(&self, settings: &ClientSettings, config: Config) -> Creation {
+        let mut settings = settings.clone();
+        settings.options.forwards_records = self.forwards_records;
+        // The codecs take turns over all processes.
+        if let Some(codec) = config.get(config::CODEC) {
+            settings.use_codecs(codec);
+        }
         let internal = config::InternalCreation {
-            settings: settings.clone(),
+            settings,
             run: self.run,
         };
         Creation {
@@ -179,7 +187,7 @@ impl SubprocessClient {
             abort_after_us: None,
             internal: None,
         };
-        if self.is_adapter() {
+        if self.forwards_records {
             batch.records = messages.iter().map(record).collect();
         } else {
             let messages = messages.to_vec();
@@ -188,7 +196,7 @@ impl SubprocessClient {
         batch
     }
 
-    /// See [`crate::clients::BatchProducer::send_batch`]. Giving up kills the client.
+    /// See [`crate::clients::BatchProducer::send_batch`]. Giving up kills an adapter.
     pub fn send_batch(
         &mut self,
         topic: &str,
@@ -245,16 +253,9 @@ impl SubprocessClient {
         self.call(&command, &|| false)?.unanswered
     }
 
-    /// See [`crate::clients::BatchProducer::abort`].
-    pub fn abort(&mut self) -> Result<(), String> {
-        self.abort_transaction().map_err(|error| error.to_string())
-    }
-
-    /// See [`crate::clients::BatchProducer::commit`].
-    pub fn commit(&mut self) -> (Kind, bool, Option<String>) {
-        let ended = self.commit_transaction();
-        let why = ended.error.map(|error| error.to_string());
-        (ended.kind, ended.is_usable, why)
+    /// The longest time for which a broker throttled it since the last call, where that is known.
+    pub(in crate::clients) fn take_throttle_time(&mut self) -> Option<Duration> {
+        self.throttle_time.take()
     }
 
     pub(in crate::clients) fn begin(&mut self) -> Result<(), TransactionError> {
@@ -292,19 +293,14 @@ impl SubprocessClient {
 
     /// See [`crate::clients::GroupReader::poll`].
     pub fn poll(&mut self, within: Duration) -> (Received, Vec<AssignmentChange>) {
-        let timeout_ms = within.as_millis() as u64;
         let began = std::time::Instant::now();
-        let Some(response) = self.call(&Command::Poll { timeout_ms }, &|| false) else {
-            return (Received::crashed(KILLED), Vec::new());
-        };
-        let mut received = response.internal.unwrap_or_default();
-        for record in response.records.into_iter().flatten() {
-            let position = (record.partition, record.offset.unwrap_or_default());
-            let record = record.into_record();
+        let (mut received, records, rebalances) = self.poll_records(within);
+        for (position, record) in records {
             received.add(&record.borrowed(), position, (self.run, &self.format));
         }
-        received.problems.extend(response.error.map(read_problem));
-        let rebalances = response.rebalances.unwrap_or_default();
+        if self.is_gone() {
+            return (received, rebalances);
+        }
         self.update_health(|health| {
             health.rebalanced(&rebalances);
             health.polled(&received);
@@ -314,6 +310,26 @@ impl SubprocessClient {
             std::thread::sleep(within.saturating_sub(began.elapsed()));
         }
         (received, rebalances)
+    }
+
+    /// A poll that leaves the forwarded records as they are, each with its partition and offset.
+    pub(crate) fn poll_records(
+        &mut self,
+        within: Duration,
+    ) -> (Received, Vec<Placed>, Vec<AssignmentChange>) {
+        let timeout_ms = within.as_millis() as u64;
+        let Some(response) = self.call(&Command::Poll { timeout_ms }, &|| false) else {
+            return (Received::crashed(KILLED), Vec::new(), Vec::new());
+        };
+        let mut received = response.internal.unwrap_or_default().received;
+        received.problems.extend(response.error.map(read_problem));
+        let placed = |record: JsonRecord| {
+            let position = (record.partition, record.offset.unwrap_or_default());
+            (position, record.into_record())
+        };
+        let records = response.records.into_iter().flatten().map(placed);
+        let rebalances = response.rebalances.unwrap_or_default();
+        (received, records.collect(), rebalances)
     }
 
     /// See [`crate::clients::GroupReader::commit`].
@@ -343,6 +359,9 @@ impl SubprocessClient {
         let response = self.connection.call(command, self.slot.library(), give_up);
         self.update_health(Health::responded);
         let response = response?;
+        if let Some(internal) = &response.internal {
+            self.throttle_time = self.throttle_time.max(internal.throttle_time);
+        }
         if let Some(failure) = response.failures().next() {
             self.update_health(|health| health.failed(failure.code.as_deref(), &failure.message));
         }
@@ -359,11 +378,10 @@ impl SubprocessClient {
     }
 }
 
-/// An adapter may be slow to start, so its process stays for the slot's next client. The harness's
-/// own subprocess closes its client when its input ends.
+/// The process stays for the slot's next client.
 impl Drop for SubprocessClient {
     fn drop(&mut self) {
-        let command = match self.hosted.filter(|_| self.is_adapter()) {
+        let command = match self.hosted {
             Some(Hosted::Consumer) => Command::CloseConsumer,
             Some(_) => Command::CloseProducer,
             None => return,

@@ -1,10 +1,10 @@
 //! The client protocol of `docs/client-libraries.md`: an adapter announces itself in one line of
 //! JSON, and then responds to each command with one line.
 //!
-//! The fields named `internal` pass only between the harness and its own subprocesses. With them
-//! the subprocess makes and verifies the payloads, which spares both sides their encoding.
+//! The fields named `internal` pass only between the harness and librdkafka's process.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -13,7 +13,7 @@ use harness_base::secrets;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::clients::outcome::{code_name, code_of};
-use crate::clients::{AssignmentChange, Outgoing, Received};
+use crate::clients::{AssignmentChange, Outgoing, Received, Responders};
 
 pub const VERSION: u32 = 1;
 
@@ -54,6 +54,22 @@ pub struct Batch {
     pub abort_after_us: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub internal: Option<InternalBatch>,
+}
+
+impl Batch {
+    pub fn len(&self) -> usize {
+        let internal = self.internal.as_ref();
+        internal.map_or(self.records.len(), |batch| batch.messages.len())
+    }
+}
+
+/// What librdkafka tells of a send or a poll, beyond the protocol.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct InternalResponse {
+    pub received: Received,
+    pub acknowledged_by: Responders,
+    pub retried: Option<BTreeSet<i32>>,
+    pub throttle_time: Option<Duration>,
 }
 
 /// The next offset to read in a partition.
@@ -235,7 +251,7 @@ pub struct Response {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unanswered: Option<Vec<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub internal: Option<Received>,
+    pub internal: Option<InternalResponse>,
 }
 
 impl Response {
@@ -250,8 +266,7 @@ impl Response {
     pub fn parse(line: &[u8], command: &Command) -> Result<Self, String> {
         let response: Self = parse_object(line)?;
         if let Command::Send(batch) = command {
-            let internal = batch.internal.as_ref();
-            let records = internal.map_or(batch.records.len(), |batch| batch.messages.len());
+            let records = batch.len();
             let results = response.results.as_ref().map_or(0, Vec::len);
             let has_failed_as_a_whole = results == 0 && response.error.is_some();
             if results != records && !has_failed_as_a_whole {
@@ -279,7 +294,7 @@ impl Response {
 
     pub fn is_success(&self) -> bool {
         let mut polls = self.internal.iter();
-        self.failures().next().is_none() && polls.all(|poll| poll.problems.is_empty())
+        self.failures().next().is_none() && polls.all(|poll| poll.received.problems.is_empty())
     }
 }
 

@@ -5,8 +5,6 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
-use std::path::PathBuf;
-use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
@@ -16,12 +14,13 @@ use nemesis_core::{ApplicationControl, Client, ClientControl, ClientFault, Fault
 use nix::sys::signal::Signal;
 use tokio::time::{Instant, sleep};
 
-use super::connection::{Connection, note_own_failure};
+use super::connection::Connection;
+use super::librdkafka::note_own_failure;
 use super::work::Work;
+use crate::clients::ClientSettings;
 use crate::clients::library_client::LibraryClient;
 use harness_base::interrupt;
-use harness_base::limits::Limits;
-use harness_base::process::{Process, Spawner};
+use harness_base::process::Process;
 use harness_base::signals;
 use harness_base::threads::lock;
 
@@ -32,30 +31,23 @@ const PAUSE: Duration = Duration::from_millis(1);
 /// A response written just before the pause has arrived by then.
 const SETTLED: Duration = Duration::from_millis(10);
 
-/// Spawns the subprocesses.
-struct Host {
-    program: PathBuf,
-    spawner: Spawner,
-    /// Set if a slot is occupied by a program that is slow to start.
-    startup_time: OnceLock<Duration>,
-}
-
 /// One position in the workload, such as producer 2.
+#[derive(Default)]
 pub struct ClientSlot {
-    host: Arc<Host>,
     state: Mutex<SlotState>,
     changed: Condvar,
     library: OnceLock<Arc<LibraryClient>>,
 }
 
+#[derive(Default)]
 struct SlotState {
     /// The occupant's process, once it has one.
     work: Option<Arc<Work>>,
-    /// The occupant's adapter, which hosts all its clients.
-    adapter: Option<Arc<Connection>>,
+    /// The pipes to that process, which hosts all the occupant's clients.
+    connection: Option<Arc<Connection>>,
     /// Set when the occupant is replaced.
     retired: Arc<AtomicBool>,
-    vacant: bool,
+    is_occupied: bool,
     /// There will be no further occupant.
     closed: bool,
     successes: u64,
@@ -83,7 +75,7 @@ impl Drop for SlotOccupant {
         let mut state = self.slot.state();
         if !self.retired.load(Ordering::Acquire) {
             state.closed = true;
-            state.adapter = None;
+            state.connection = None;
         }
         drop(state);
         self.slot.changed.notify_all();
@@ -97,38 +89,21 @@ impl fmt::Debug for ClientSlot {
 }
 
 impl ClientSlot {
-    fn new(host: Arc<Host>) -> Self {
-        let state = SlotState {
-            work: None,
-            adapter: None,
-            retired: Arc::default(),
-            vacant: true,
-            closed: false,
-            successes: 0,
-        };
-        Self {
-            host,
-            state: Mutex::new(state),
-            changed: Condvar::new(),
-            library: OnceLock::new(),
-        }
-    }
-
     fn state(&self) -> MutexGuard<'_, SlotState> {
         lock(&self.state)
     }
 
     /// Waits until the slot is vacant, and occupies it; `None` if the slot is closed.
     pub(crate) fn next_occupant(self: &Arc<Self>) -> Option<SlotOccupant> {
-        let waiting = |state: &mut SlotState| !state.vacant && !state.closed;
+        let waiting = |state: &mut SlotState| state.is_occupied && !state.closed;
         let mut state = self
             .changed
             .wait_while(self.state(), waiting)
             .unwrap_or_else(PoisonError::into_inner);
-        if !state.vacant {
+        if state.is_occupied {
             return None;
         }
-        state.vacant = false;
+        state.is_occupied = true;
         state.retired = Arc::default();
         Some(SlotOccupant {
             slot: self.clone(),
@@ -141,17 +116,15 @@ impl ClientSlot {
         let mut state = self.state();
         state.retired.store(true, Ordering::Release);
         state.work = None;
-        state.adapter = None;
-        state.vacant = true;
+        state.connection = None;
+        state.is_occupied = false;
         drop(state);
         self.changed.notify_all();
     }
 
     /// Gives the slot to a client of the library under test.
     pub(crate) fn reserve_for(&self, client: Arc<LibraryClient>) {
-        let start = client.limits.start();
         self.library.get_or_init(|| client);
-        self.host.startup_time.get_or_init(|| start.time());
     }
 
     pub(super) fn library(&self) -> Option<&LibraryClient> {
@@ -159,32 +132,22 @@ impl ClientSlot {
     }
 
     /// A process for a new client of the occupant. The error says what the process did instead.
-    pub(super) fn connect(&self, limits: &Limits) -> Result<Arc<Connection>, String> {
-        let running = self.state().adapter.clone();
-        if let Some(adapter) = running.filter(|adapter| !adapter.is_gone()) {
-            return Ok(adapter);
+    pub(super) fn connect(&self, settings: &ClientSettings) -> Result<Arc<Connection>, String> {
+        let running = self.state().connection.clone();
+        if let Some(connection) = running.filter(|connection| !connection.is_gone()) {
+            return Ok(connection);
         }
         let connection = Arc::new(match self.library() {
             Some(client) => start_adapter(client).inspect_err(|why| client.report_mistake(why))?,
-            None => self.start_librdkafka(limits).inspect_err(|why| {
+            None => start_librdkafka(settings).inspect_err(|why| {
                 if !interrupt::is_interrupted() {
-                    note_own_failure(limits, why);
+                    note_own_failure(&settings.options.limits, why);
                 }
             })?,
         });
         let mut state = self.state();
         state.work = Some(connection.work.clone());
-        state.adapter = self.library().map(|_| connection.clone());
-        Ok(connection)
-    }
-
-    fn start_librdkafka(&self, limits: &Limits) -> Result<Connection, String> {
-        let mut command = Command::new(&self.host.program);
-        command.arg("client");
-        let (process, input, output) = self.host.spawner.spawn_piped(command).map_err(unstarted)?;
-        let connection =
-            Connection::to_own_client(process, input, output, limits).map_err(unstarted)?;
-        connection.await_announcement(&limits.start().wait(&interrupt::is_interrupted))?;
+        state.connection = Some(connection.clone());
         Ok(connection)
     }
 
@@ -223,6 +186,13 @@ fn unstarted(error: io::Error) -> String {
     format!("cannot be started: {error}")
 }
 
+fn start_librdkafka(settings: &ClientSettings) -> Result<Connection, String> {
+    let connection = Connection::to_librdkafka(settings).map_err(unstarted)?;
+    let limit = settings.options.limits.start();
+    connection.await_announcement(&limit.wait(&interrupt::is_interrupted))?;
+    Ok(connection)
+}
+
 fn start_adapter(client: &LibraryClient) -> Result<Connection, String> {
     if client.must_end() {
         return Err("is not started again".to_owned());
@@ -247,37 +217,22 @@ struct Hit {
     successes: u64,
 }
 
-/// All client slots of a run.
+/// The client slots that faults can reach.
+#[derive(Default)]
 pub struct ClientSlots {
-    host: Arc<Host>,
     slots: Mutex<BTreeMap<Client, Arc<ClientSlot>>>,
     hits: Mutex<BTreeMap<String, Hit>>,
     application: OnceLock<Arc<dyn ApplicationControl>>,
 }
 
 impl ClientSlots {
-    /// Subprocesses will run `program`, the harness's executable.
-    pub fn new(program: impl Into<PathBuf>) -> Self {
-        let host = Host {
-            program: program.into(),
-            spawner: Spawner::start(),
-            startup_time: OnceLock::new(),
-        };
-        Self {
-            host: Arc::new(host),
-            slots: Mutex::default(),
-            hits: Mutex::default(),
-            application: OnceLock::new(),
-        }
-    }
-
     /// Lets the nemesis reach the user's application too.
     pub fn add_application(&self, application: Arc<dyn ApplicationControl>) {
         self.application.get_or_init(|| application);
     }
 
     pub fn open(&self, client: Client) -> Arc<ClientSlot> {
-        let slot = Arc::new(ClientSlot::new(self.host.clone()));
+        let slot = Arc::new(ClientSlot::default());
         let mut slots = lock(&self.slots);
         slots.insert(client, slot.clone());
         slot
@@ -327,7 +282,9 @@ async fn pause_in_flight(slot: &ClientSlot, after_ms: u32) -> io::Result<Option<
 #[async_trait]
 impl ClientControl for ClientSlots {
     fn startup_time(&self) -> Duration {
-        self.host.startup_time.get().copied().unwrap_or_default()
+        let slots = lock(&self.slots);
+        let library = slots.values().find_map(|slot| slot.library());
+        library.map_or(Duration::ZERO, |it| it.limits.start().time())
     }
 
     fn application(&self) -> Option<&dyn ApplicationControl> {

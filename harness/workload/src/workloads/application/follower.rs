@@ -16,7 +16,8 @@ use serde_json::{Value as Json, json};
 
 use super::codec::Codec;
 use super::progress::Progress;
-use crate::clients::{LogReader, expect_ready};
+use crate::clients::expect_ready;
+use crate::clients::subprocess::SubprocessClient;
 use crate::traffic::Clients;
 use crate::traffic::consumers::POLL;
 use crate::workloads::ApplicationFile;
@@ -119,22 +120,29 @@ impl Follower {
     fn read(&mut self, is_done: impl Fn(usize) -> bool) -> Result<usize, String> {
         let from = Vec::from_iter(self.positions.clone());
         let topic = self.clients.topic.clone();
-        let Ok(reader) = LogReader::start(&self.clients.settings, &topic, NUMBERED, &from) else {
+        let mut settings = self.clients.settings.clone();
+        settings.options.forwards_records = true;
+        let Ok(mut reader) = SubprocessClient::reader(&settings, &topic, NUMBERED, &from) else {
             return Ok(0);
         };
         let mut ended = BTreeSet::new();
         while !is_done(ended.len()) && !self.is_flooded() {
             let mut places = Vec::new();
             let mut records = Vec::new();
-            let received = reader.poll_records(POLL, |partition, offset, record| {
-                let key = record.key.filter(|key| !key.is_empty()).map(key_text);
+            let (received, polled, _) = reader.poll_records(POLL);
+            for ((partition, offset), record) in polled {
+                let key = record
+                    .key
+                    .as_deref()
+                    .filter(|key| !key.is_empty())
+                    .map(key_text);
                 places.push(Place {
                     partition,
                     offset,
                     key,
                 });
-                records.push(owned(record));
-            });
+                records.push(record);
+            }
             if let Some(decoder) = &mut self.decoder {
                 decoder.convert(&topic, &mut records)?;
             }
@@ -216,16 +224,4 @@ fn starts_of(clients: &Clients) -> BTreeMap<i32, i64> {
     (0..clients.partitions)
         .map(|partition| (partition, clients.start_of(partition)))
         .collect()
-}
-
-fn owned(record: &Record<&[u8]>) -> Record {
-    let headers = record.headers.iter();
-    Record {
-        key: record.key.map(Vec::from),
-        value: record.value.map(Vec::from),
-        headers: headers
-            .map(|(name, value)| (name.to_vec(), value.map(Vec::from)))
-            .collect(),
-        timestamp: record.timestamp,
-    }
 }

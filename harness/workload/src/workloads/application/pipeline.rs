@@ -11,7 +11,6 @@ use std::time::Duration;
 use checker_history::application::{
     APPLICATION_FAILED, APPLICATION_UNCHECKED, END_OF_OUTPUT, SENT,
 };
-use checker_history::observation::TESTBED_FAILURE;
 use harness_base::history::Stall;
 use harness_base::limits::{Limit, Unmet, Wait};
 use harness_base::note::{self, Note};
@@ -468,7 +467,7 @@ impl Pipeline {
         self.stop_input().await;
         self.readers.stop();
         for follower in std::mem::take(&mut self.followers) {
-            let read = match self.join_reader(follower).await {
+            let read = match follower.await.ok() {
                 Some(Ok(follower)) if is_complete => self.read_to_the_end(follower, context).await,
                 Some(Err(why)) if had_its_time => Err(why),
                 // After a panic the history lacks the end of the output, so the run is not valid.
@@ -480,7 +479,8 @@ impl Pipeline {
             }
         }
         if let Some(consumer) = self.consumer.take() {
-            self.join_reader(consumer).await;
+            // The final read of the input does not depend on it.
+            let _ = consumer.await;
         }
         let recorder = &self.readers.recorder;
         let is_interrupted = || context.is_interrupted();
@@ -507,7 +507,7 @@ impl Pipeline {
         }
     }
 
-    /// [`Follower::read_to_the_end`] on a thread. A consumer that is stuck has not reached the end.
+    /// [`Follower::read_to_the_end`] on a thread.
     async fn read_to_the_end(
         &self,
         mut follower: Follower,
@@ -516,25 +516,7 @@ impl Pipeline {
         let limit = context.limits().recovery();
         let is_interrupted = context.interrupted.clone();
         let read = move || follower.read_to_the_end(&limit.wait(&*is_interrupted));
-        let mut task = tokio::spawn(on_thread("pipeline", read));
-        let result = match tokio::time::timeout(limit.time(), &mut task).await {
-            Ok(ended) => ended.ok(),
-            Err(_) => self.join_reader(task).await,
-        };
-        result.unwrap_or(Ok(false))
-    }
-
-    /// The result of a stopped consumer, unless it has panicked or is stuck.
-    async fn join_reader<T>(&self, task: JoinHandle<T>) -> Option<T> {
-        match self.readers.await_end(task).await {
-            Ok(ended) => ended.ok(),
-            Err(stuck) => {
-                self.readers
-                    .recorder
-                    .observe(TESTBED_FAILURE, stuck.to_string());
-                None
-            }
-        }
+        on_thread("pipeline", read).await
     }
 
     /// A final read of the input topic.
