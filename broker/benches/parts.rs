@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use broker_base::types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, TopicId, TopicPartition};
 use broker_log::{LogConfig, LogStore, PartitionLog, ProducedBatch};
-use broker_replication::producers::{ProducerStates, SequencedBatch};
-use broker_storage::memory::MemoryStorage;
+use broker_rules::replication::producers::{ProducerStates, SequencedBatch};
+use broker_runtime::storage::memory::MemoryStorage;
 use bytes::Bytes;
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
 

@@ -11,11 +11,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use broker_base::types::{BrokerId, TopicId};
-use broker_config::{BrokerConfig, Voter};
-use broker_controller::command::Command;
-use broker_controller::image::Endpoint;
 use broker_meta::handle::MetadataHandle;
 use broker_meta::{MetaNode, MetaOptions, start_with};
+use broker_rules::config::{BrokerConfig, Voter};
+use broker_rules::controller::command::Command;
+use broker_rules::controller::image::Endpoint;
 use tokio::time::Instant;
 
 const PATIENCE: Duration = Duration::from_secs(60);

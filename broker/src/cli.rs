@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-use broker_config::security::InterBrokerTlsConfig;
+use broker_rules::config::security::InterBrokerTlsConfig;
 use clap::{Arg, ArgMatches, Command};
 use serde::Deserialize as _;
 use serde::de::IntoDeserializer as _;
@@ -13,10 +13,10 @@ use toml::de::DeTable;
 
 use crate::admin::elect::{self, Order};
 use crate::build;
-use broker_config::settings;
-use broker_config::settings::{SETTINGS, Setting};
-use broker_config::{BrokerConfig, Voter, check};
-use broker_controller::image::Endpoint;
+use broker_rules::config::settings;
+use broker_rules::config::settings::{SETTINGS, Setting};
+use broker_rules::config::{BrokerConfig, Voter, check};
+use broker_rules::controller::image::Endpoint;
 
 /// Wrong usage of the command line (`sysexits.h`).
 pub(crate) const EXIT_USAGE: i32 = 64;

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use broker_storage::disk::make_private;
+use broker_runtime::storage::disk::make_private;
 
 /// What the directory may hold if it is the broker's alone. The last is at the top of a volume.
 const OWN_ENTRIES: [&str; 3] = ["log", "meta", "lost+found"];
@@ -21,8 +21,8 @@ pub fn protect(dir: &Path) {
 mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 
-    use broker_storage::Storage as _;
-    use broker_storage::disk::Disk;
+    use broker_runtime::storage::Storage as _;
+    use broker_runtime::storage::disk::Disk;
 
     use super::*;
 

@@ -4,24 +4,27 @@ use tracing_subscriber::EnvFilter;
 
 /// Maps the paths that the manual shows for `--log` to the crates' log targets.
 const TARGETS: &[(&str, &str)] = &[
-    ("broker::api", "broker_api"),
-    ("broker::group", "broker_coordinator"),
-    ("broker::group", "broker_group"),
+    ("broker::api", "broker_server::api"),
+    ("broker::group", "broker_server::coordinator"),
+    ("broker::group", "broker_rules::group"),
     ("broker::locks", "broker_runtime::locks"),
     ("broker::log", "broker_log"),
     ("broker::log::keeper", "broker_log::cleaner"),
     ("broker::log::replayed", "broker_log::recovered"),
     ("broker::meta", "broker_meta"),
-    ("broker::net", "broker_net"),
+    ("broker::net", "broker_runtime::net"),
     ("broker::net::contain", "broker_runtime::contain"),
-    ("broker::producer::ids", "broker_api::producer_ids"),
-    ("broker::replica", "broker_replica"),
+    ("broker::producer::ids", "broker_server::api::producer_ids"),
+    ("broker::replica", "broker_server::replica"),
     (
         "broker::replica::actor::mending",
-        "broker_replica::actor::repair",
+        "broker_server::replica::actor::repair",
     ),
-    ("broker::replica::manager", "broker_replica::incarnation"),
-    ("broker::storage", "broker_storage"),
+    (
+        "broker::replica::manager",
+        "broker_server::replica::incarnation",
+    ),
+    ("broker::storage", "broker_runtime::storage"),
 ];
 
 pub(crate) fn start(filter: &str) -> Result<(), String> {
@@ -59,8 +62,8 @@ mod tests {
         let filter = with_crates("warn,broker=info,broker::replica::actor=debug");
         let lines = tracing_subscriber::fmt().with_env_filter(filter).finish();
         tracing::subscriber::with_default(lines, || {
-            assert!(enabled!(target: "broker_replica::actor", Level::DEBUG));
-            assert!(!enabled!(target: "broker_replica::fetcher", Level::DEBUG));
+            assert!(enabled!(target: "broker_server::replica::actor", Level::DEBUG));
+            assert!(!enabled!(target: "broker_server::replica::fetcher", Level::DEBUG));
             assert!(enabled!(target: "broker_log::wal", Level::INFO));
         });
     }

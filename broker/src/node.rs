@@ -12,12 +12,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_coordinator::transactions::TransactionRouter;
-use broker_net::gate::Gate;
-use broker_net::transport::Transport;
-use broker_security::inter_broker::InterBrokerTls;
-use broker_security::tls::Tls;
-use broker_security::users_file::{self, Passwords};
+use broker_runtime::net::gate::Gate;
+use broker_runtime::net::transport::Transport;
+use broker_server::coordinator::transactions::TransactionRouter;
+use broker_server::security::inter_broker::InterBrokerTls;
+use broker_server::security::tls::Tls;
+use broker_server::security::users_file::{self, Passwords};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -26,22 +26,21 @@ use uuid::Uuid;
 use crate::admin;
 use crate::admin::exposition::{ListenerSources, Sources};
 use crate::cli::{EXIT_CONFIG, EXIT_INTERNAL, EXIT_IO};
-use broker_api::dispatch::Dispatcher;
-use broker_api::metrics::RequestMetrics;
-use broker_api::{Context, first_users, login};
-use broker_config::BrokerConfig;
-use broker_coordinator::router::Router;
 use broker_log::{LogConfig, LogMetrics, LogStore, OpenError};
 use broker_meta::handle::MetadataHandle;
 use broker_meta::node as meta_node;
 use broker_meta::node::{MetaError, MetaNode, MetaOptions};
-use broker_net;
-use broker_net::connection::{Budget, Limits};
-use broker_net::listener::{Listener, ListenerCounts};
-use broker_net::{ListenerKind, TcpListener};
-use broker_replica::manager::ReplicaManager;
+use broker_rules::config::BrokerConfig;
 use broker_runtime::exec;
-use broker_storage::Storage;
+use broker_runtime::net::connection::{Budget, Limits};
+use broker_runtime::net::listener::{Listener, ListenerCounts};
+use broker_runtime::net::{ListenerKind, TcpListener};
+use broker_runtime::storage::Storage;
+use broker_server::api::dispatch::Dispatcher;
+use broker_server::api::metrics::RequestMetrics;
+use broker_server::api::{Context, first_users, login};
+use broker_server::coordinator::router::Router;
+use broker_server::replica::manager::ReplicaManager;
 
 /// Timeout for a connection's first request.
 const FIRST_REQUEST: Duration = Duration::from_secs(60);
@@ -305,7 +304,7 @@ impl Node {
                 let mut stop_early = stop.clone();
                 tokio::select! {
                     biased;
-                    () = broker_net::stopped(&mut stop_early) => return,
+                    () = broker_runtime::net::stopped(&mut stop_early) => return,
                     () = known => {}
                 }
                 listener.run_behind(gate, socket, stop).await;
@@ -448,7 +447,7 @@ async fn bind(config: &mut BrokerConfig) -> Result<Sockets, NodeError> {
         address: &mut SocketAddr,
     ) -> Result<TcpListener, NodeError> {
         let listen = |error| NodeError::Listen { setting, error };
-        let socket = broker_net::bind(*address).await.map_err(listen)?;
+        let socket = broker_runtime::net::bind(*address).await.map_err(listen)?;
         *address = socket.local_addr().map_err(listen)?;
         Ok(socket)
     }

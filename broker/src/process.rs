@@ -8,9 +8,9 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use broker_config::security::InterBrokerTlsConfig;
-use broker_net::transport::Transport;
-use broker_security::inter_broker::InterBrokerTls;
+use broker_rules::config::security::InterBrokerTlsConfig;
+use broker_runtime::net::transport::Transport;
+use broker_server::security::inter_broker::InterBrokerTls;
 use futures_util::FutureExt;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -18,10 +18,10 @@ use crate::admin::elect::{self, Order};
 use crate::cli;
 use crate::cli::{EXIT_INTERNAL, EXIT_IO, Invocation, Serve};
 use crate::node::{self, Node, NodeError};
-use broker_config::BrokerConfig;
-use broker_controller::image::Endpoint;
 use broker_log::dump;
 use broker_log::dump::{DumpError, DumpOptions};
+use broker_rules::config::BrokerConfig;
+use broker_rules::controller::image::Endpoint;
 use broker_runtime::contain;
 
 /// The exit code that a shell reports for SIGTERM.
@@ -115,7 +115,7 @@ fn serve(mut settings: Serve) -> ExitCode {
     contain::abort_on_other_panics(EXIT_INTERNAL);
     let open_files = raise_open_files_limit();
     let fitted = open_files.and_then(|limit| node::fit_connections(&mut settings.config, limit));
-    let open = broker_config::check::exposure(&settings.config);
+    let open = broker_rules::config::check::exposure(&settings.config);
     for warning in settings.warnings.iter().chain(&fitted).chain(&open) {
         tracing::warn!("{warning}");
     }

@@ -11,8 +11,8 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 
 use checker_draw::{Theme, png, svg};
-use checker_explain::explain;
 use checker_history::read::read_path;
+use checker_report::explain::explain;
 
 fn main() -> Result<(), Box<dyn Error>> {
     let folder = std::env::args()

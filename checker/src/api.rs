@@ -34,9 +34,11 @@
 
 pub use checker_analysis::Kind;
 pub use checker_base::{CheckError, Model, Options, SubVia};
-pub use checker_explain::{Explanation, Name, Trace, explain, explain_path, trace, trace_path};
 pub use checker_history::History;
 pub use checker_history::read::{read_from, read_path};
+pub use checker_report::explain::{
+    Explanation, Name, Trace, explain, explain_path, trace, trace_path,
+};
 pub use checker_report::{RenderError, render};
 pub use checker_simulate::{Injection, Plan, generate};
 pub use checker_verdict::online::{Alarm, Session};

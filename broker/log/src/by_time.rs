@@ -1,11 +1,11 @@
 //! Offset lookup by timestamp. The index locates the extent and the batch headers locate the batch,
 //! so only that batch is decompressed.
 
+use broker_base::records::batch::BatchHeader;
+use broker_base::records::parse;
+use broker_base::records::parse::UNPACKED_MAX;
 use broker_base::seeded_bug::SeededBug;
 use broker_base::types::Offset;
-use broker_records::batch::BatchHeader;
-use broker_records::records;
-use broker_records::records::UNPACKED_MAX;
 
 use crate::error::ReadError;
 use crate::extent::Extent;
@@ -104,8 +104,8 @@ impl LogSnapshot {
         };
         let mut room = UNPACKED_MAX;
         let decoded = batch.len() == header.size
-            && records::unpack(header, &batch, &mut room).is_ok_and(|plain| {
-                records::walk(header, &plain, |record| {
+            && parse::unpack(header, &batch, &mut room).is_ok_and(|plain| {
+                parse::walk(header, &plain, |record| {
                     show(record.timestamp, record.offset)
                 })
                 .is_ok()

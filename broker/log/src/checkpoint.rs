@@ -26,7 +26,7 @@ use std::io;
 use std::path::Path;
 
 use broker_base::types::{LeaderEpoch, Lsn, Offset, PartitionEpoch, TopicId, TopicPartition};
-use broker_storage::{Storage, read_small};
+use broker_runtime::storage::{Storage, read_small};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use broker_base::types::{Durability, Lsn};
 use broker_runtime::locks::{Condvar, Lock, Mutex, MutexGuard};
-use broker_storage::room::FULL_POLL;
+use broker_runtime::storage::room::FULL_POLL;
 use tokio::sync::Notify;
 
 use crate::cleaner::WalCleaner;

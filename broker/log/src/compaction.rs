@@ -3,8 +3,8 @@
 
 use std::ops::Range;
 
+use broker_base::records::batch;
 use broker_base::types::{Compaction, Offset, Retention};
-use broker_records::batch;
 
 use crate::cleaner_checkpoint::CleanerCheckpoint;
 use crate::error::AppendError;

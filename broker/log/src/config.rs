@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use broker_base::seeded_bug::BugSet;
 use broker_base::types::Durability;
-use broker_config::BrokerConfig;
+use broker_rules::config::BrokerConfig;
 use uuid::Uuid;
 
 use crate::identity::LogIdentity;

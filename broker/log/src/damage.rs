@@ -14,9 +14,9 @@
 
 use std::sync::atomic::Ordering;
 
+use broker_base::records::batch;
+use broker_base::records::compaction::Gap;
 use broker_base::types::{LeaderEpoch, Offset};
-use broker_records::batch;
-use broker_records::compaction::Gap;
 use bytes::Bytes;
 
 use crate::error::AppendError;

@@ -24,13 +24,13 @@ use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use broker_base::records::batch::{BatchHeader, headers};
+use broker_base::records::parse;
+use broker_base::records::parse::Record;
 use broker_base::seeded_bug::BugSet;
 use broker_base::types::{LeaderEpoch, Offset, TopicPartition};
-use broker_records::batch::{BatchHeader, headers};
-use broker_records::records;
-use broker_records::records::Record;
-use broker_storage::Storage;
-use broker_storage::disk::Disk;
+use broker_runtime::storage::Storage;
+use broker_runtime::storage::disk::Disk;
 use serde_json::{Map, Value, json};
 use thiserror::Error;
 
@@ -252,8 +252,8 @@ fn walk(
             for header in headers(chunk).map_while(Result::ok) {
                 let batch = &chunk[at..at + header.size];
                 at += header.size;
-                let mut room = records::UNPACKED_MAX;
-                let unpacked = records::unpack(&header, batch, &mut room);
+                let mut room = parse::UNPACKED_MAX;
+                let unpacked = parse::unpack(&header, batch, &mut room);
                 let decoded = match &unpacked {
                     Ok(plain) => decode(&header, plain),
                     Err(_) => Err("its records cannot be decompressed"),
@@ -368,7 +368,7 @@ fn insert_bytes(fields: &mut Fields, name: &str, bytes: Option<&[u8]>) {
 /// Decodes all decompressed records of a batch, or fails.
 fn decode<'a>(header: &BatchHeader, records: &'a [u8]) -> Result<Vec<Record<'a>>, &'static str> {
     let mut decoded = Vec::new();
-    records::walk(header, records, |record| decoded.push(record))?;
+    parse::walk(header, records, |record| decoded.push(record))?;
     Ok(decoded)
 }
 

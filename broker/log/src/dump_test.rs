@@ -1,7 +1,7 @@
 //! Tests of the dump.
 
 use broker_base::types::{BrokerEpoch, LeaderEpoch};
-use broker_storage::memory::MemoryStorage;
+use broker_runtime::storage::memory::MemoryStorage;
 use proptest::prelude::*;
 
 use super::*;

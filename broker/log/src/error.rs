@@ -2,8 +2,8 @@
 
 use std::io;
 
+use broker_base::records::batch::BatchError;
 use broker_base::types::{BrokerId, LeaderEpoch, Offset, TopicPartition};
-use broker_records::batch::BatchError;
 use thiserror::Error;
 
 /// Why a log directory could not be opened. The directory is unchanged.

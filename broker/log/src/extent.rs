@@ -16,8 +16,8 @@ use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwapOption;
+use broker_base::records::batch::{self, BatchHeader};
 use broker_base::types::{LeaderEpoch, Lsn, Offset};
-use broker_records::batch::{self, BatchHeader};
 use bytes::Bytes;
 
 /// Batches are grouped into extents of about this many bytes.

@@ -9,7 +9,7 @@ use std::io;
 use std::path::Path;
 
 use broker_base::types::BrokerId;
-use broker_storage::{Storage, read_small};
+use broker_runtime::storage::{Storage, read_small};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 

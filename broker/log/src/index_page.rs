@@ -8,9 +8,9 @@
 
 use std::sync::Arc;
 
+use broker_base::records::batch::{self, HEADER_LEN};
+use broker_base::records::compaction::envelope;
 use broker_base::types::{LeaderEpoch, Lsn, Offset};
-use broker_records::batch::{self, HEADER_LEN};
-use broker_records::compaction::envelope;
 use bytes::{Buf, BufMut, Bytes};
 
 use crate::extent::{Cached, Extent, Subtree};

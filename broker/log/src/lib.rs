@@ -52,8 +52,8 @@ mod wal_files;
 mod wal_jobs;
 mod wal_state;
 
+pub use broker_base::records::batch::{BatchError, BatchHeader, ProducedBatch};
 pub use broker_base::types::{EpochEnd, Retention};
-pub use broker_records::batch::{BatchError, BatchHeader, ProducedBatch};
 
 pub use crate::cleaner_checkpoint::CleanerCheckpoint;
 pub use crate::config::{LOG_DIR, LogConfig};

@@ -12,10 +12,10 @@ use std::sync::atomic::Ordering;
 
 use broker_base::invariants::{Invariant, uphold};
 use broker_base::log_facts::LogFacts;
+use broker_base::records::batch;
+use broker_base::records::batch::{BatchError, ProducedBatch};
 use broker_base::seeded_bug::SeededBug;
 use broker_base::types::{EpochEnd, LeaderEpoch, Lsn, Offset, PartitionEpoch, TopicPartition};
-use broker_records::batch;
-use broker_records::batch::{BatchError, ProducedBatch};
 use bytes::{Bytes, BytesMut};
 
 use crate::error::AppendError;

@@ -6,8 +6,8 @@
 
 use std::sync::Arc;
 
+use broker_base::records::batch;
 use broker_base::types::{LeaderEpoch, Lsn, Offset, PartitionEpoch};
-use broker_records::batch;
 use bytes::Bytes;
 
 use crate::cleaner_checkpoint::CleanerCheckpoint;

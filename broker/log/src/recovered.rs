@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use broker_base::seeded_bug::BugSet;
 use broker_base::types::{BrokerEpoch, Lsn};
-use broker_storage::Storage;
+use broker_runtime::storage::Storage;
 
 use crate::checkpoint;
 use crate::checkpoint::CheckpointPointer;

@@ -24,10 +24,10 @@ use std::sync::Arc;
 use std::{fmt, io};
 
 use broker_base::invariants::{Invariant, uphold};
+use broker_base::records::batch;
 use broker_base::seeded_bug::{BugSet, SeededBug};
 use broker_base::types::{Lsn, TopicPartition};
-use broker_records::batch;
-use broker_storage::{File, Storage};
+use broker_runtime::storage::{File, Storage};
 
 use crate::error::OpenError;
 use crate::frame::{

@@ -8,7 +8,7 @@ use std::sync::atomic::AtomicBool;
 use broker_base::seeded_bug::BugSet;
 use broker_base::types::{Lsn, Offset, TopicId, TopicPartition};
 use broker_runtime::locks::{Mutex, MutexGuard};
-use broker_storage::Storage;
+use broker_runtime::storage::Storage;
 
 use crate::committer::{Committer, EnqueueError};
 use crate::erasure::Erasure;

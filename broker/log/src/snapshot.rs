@@ -7,11 +7,11 @@
 
 use std::sync::Arc;
 
+use broker_base::records::batch;
+use broker_base::records::batch::BatchHeader;
+use broker_base::records::compaction::Gap;
 use broker_base::seeded_bug::{BugSet, SeededBug};
 use broker_base::types::{EpochEnd, LeaderEpoch, Lsn, Offset, TopicPartition};
-use broker_records::batch;
-use broker_records::batch::BatchHeader;
-use broker_records::compaction::Gap;
 use bytes::{Bytes, BytesMut};
 
 use self::cursor::Found;

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use broker_base::seeded_bug::{BugSet, SeededBug};
-use broker_storage::Storage;
+use broker_runtime::storage::Storage;
 
 use crate::config::LogConfig;
 

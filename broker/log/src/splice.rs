@@ -9,8 +9,8 @@ use std::borrow::Cow;
 use std::ops::Range;
 use std::sync::Arc;
 
+use broker_base::records::batch;
 use broker_base::types::{Lsn, Offset, TopicPartition};
-use broker_records::batch;
 
 use crate::error::ReadError;
 use crate::extent::{Extent, Index, Subtree};

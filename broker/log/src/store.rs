@@ -12,8 +12,8 @@ use std::time::Duration;
 use broker_base::types::{BrokerEpoch, Lsn, Offset, TopicId, TopicPartition};
 use broker_runtime::exec;
 use broker_runtime::locks::{Lock, Mutex};
-use broker_storage::disk::Disk;
-use broker_storage::{Storage, read_small, rewrite};
+use broker_runtime::storage::disk::Disk;
+use broker_runtime::storage::{Storage, read_small, rewrite};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 

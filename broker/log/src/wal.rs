@@ -25,7 +25,7 @@ use std::sync::Arc;
 use broker_base::invariants::{Invariant, uphold};
 use broker_base::seeded_bug::{BugSet, SeededBug};
 use broker_base::types::{Durability, Lsn};
-use broker_storage::{File, Storage, is_no_handle, is_no_space};
+use broker_runtime::storage::{File, Storage, is_no_handle, is_no_space};
 use thiserror::Error;
 use tokio::time::Instant;
 

@@ -18,7 +18,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use broker_base::types::Lsn;
 use broker_runtime::locks::{Lock, Mutex};
-use broker_storage::{File, Storage, is_no_handle};
+use broker_runtime::storage::{File, Storage, is_no_handle};
 
 use crate::error::ReadError;
 use crate::extent::SET_ASIDE;
@@ -339,7 +339,7 @@ pub(super) const fn unmarked(lsn: Lsn) -> Lsn {
 
 #[cfg(test)]
 mod tests {
-    use broker_storage::memory::MemoryStorage;
+    use broker_runtime::storage::memory::MemoryStorage;
 
     use super::*;
 

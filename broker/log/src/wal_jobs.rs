@@ -16,7 +16,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 
 use broker_base::types::Lsn;
 use broker_runtime::exec;
-use broker_storage::{File, Storage};
+use broker_runtime::storage::{File, Storage};
 use tokio::time::Instant;
 
 use crate::checkpoint::CheckpointPointer;

@@ -9,11 +9,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use broker_base::types::{BrokerEpoch, BrokerId};
-use broker_config::BrokerConfig;
-use broker_controller::command::LogClaim;
-use broker_controller::image::MetadataImage;
-use broker_net::transport::Transport;
-use broker_storage::room::FULL_POLL;
+use broker_rules::config::BrokerConfig;
+use broker_rules::controller::command::LogClaim;
+use broker_rules::controller::image::MetadataImage;
+use broker_runtime::net::transport::Transport;
+use broker_runtime::storage::room::FULL_POLL;
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -166,12 +166,13 @@ impl Actor {
     ) -> Result<(Self, ActorHandles), MetaError> {
         let config = options.config.clone();
         let address = config.controller_listen;
-        let listener = broker_net::bind(address)
-            .await
-            .map_err(|error| MetaError::Listen {
-                address: address.to_string(),
-                reason: error.to_string(),
-            })?;
+        let listener =
+            broker_runtime::net::bind(address)
+                .await
+                .map_err(|error| MetaError::Listen {
+                    address: address.to_string(),
+                    reason: error.to_string(),
+                })?;
         if store.startup_state().is_new {
             store
                 .set_recovery_state(RecoveryState::recovering(options.incarnation))
@@ -298,7 +299,7 @@ fn peers_of(config: &BrokerConfig, transport: &Transport) -> Peers {
     voters.sort_unstable();
     let others = config.voters.iter().filter(|voter| voter.id != config.id);
     let silence = config.raft_heartbeat_interval * 3;
-    let peer = |voter: &broker_config::Voter| {
+    let peer = |voter: &broker_rules::config::Voter| {
         let endpoint = voter.controller.clone();
         Peer::new(
             config.id,

@@ -7,8 +7,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use broker_controller::command::{Command, MAX_ELECTIONS};
-use broker_controller::controller;
+use broker_rules::controller::command::{Command, MAX_ELECTIONS};
+use broker_rules::controller::election;
 
 use crate::raft::Core;
 
@@ -23,7 +23,7 @@ pub async fn run(core: Arc<Core>) {
         let image = core.image();
         let partitions = image.topics.values().flat_map(|topic| topic.numbered());
         let now: BTreeSet<_> = partitions
-            .filter(|(_, partition)| controller::can_prefer(partition))
+            .filter(|(_, partition)| election::can_prefer(partition))
             .map(|(at, partition)| (at, partition.leader_epoch, partition.partition_epoch))
             .collect();
         if core.controller_term().is_some() && image.all_upgraded() {

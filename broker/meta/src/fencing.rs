@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use broker_base::types::{BrokerEpoch, BrokerId};
-use broker_controller::command::Command;
+use broker_rules::controller::command::Command;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::mpsc;

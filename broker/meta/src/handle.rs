@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use broker_base::types::{BrokerEpoch, BrokerId};
-use broker_controller::command::{Applied, Command, LogClaim, Rejected};
-use broker_controller::image::MetadataImage;
-use broker_net::transport::Transport;
+use broker_rules::controller::command::{Applied, Command, LogClaim, Rejected};
+use broker_rules::controller::image::MetadataImage;
+use broker_runtime::net::transport::Transport;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot, watch};
 

@@ -18,10 +18,10 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use broker_base::seeded_bug::SeededBug;
 use broker_base::types::{BrokerEpoch, Durability};
-use broker_config::BrokerConfig;
-use broker_controller::command::{Applied, Command, LogClaim};
-use broker_controller::image::Profile;
 use broker_log::{LOG_DIR, LogFound};
+use broker_rules::config::BrokerConfig;
+use broker_rules::controller::command::{Applied, Command, LogClaim};
+use broker_rules::controller::image::Profile;
 use uuid::Uuid;
 
 use crate::error::MetaError;
@@ -197,7 +197,7 @@ async fn send_heartbeat(core: &Core, epoch: BrokerEpoch) -> Option<HeartbeatResp
         epoch,
         applied: core.image().index,
         reads_users: true,
-        metadata_version: broker_controller::image::METADATA_VERSION,
+        metadata_version: broker_rules::controller::image::METADATA_VERSION,
         profile: Some(Profile {
             rack: core.config.rack.clone(),
             min_insync_replicas: usize::try_from(core.config.min_insync_replicas).unwrap_or(1),
@@ -227,7 +227,7 @@ async fn send_heartbeat(core: &Core, epoch: BrokerEpoch) -> Option<HeartbeatResp
 mod tests {
     use std::path::Path;
 
-    use broker_storage::memory::MemoryStorage;
+    use broker_runtime::storage::memory::MemoryStorage;
 
     use super::*;
     use crate::store_writer::WriterMode;

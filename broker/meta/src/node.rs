@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_base::types::BrokerId;
-use broker_config::BrokerConfig;
-use broker_controller::command::Command;
-use broker_net::transport::Transport;
+use broker_rules::config::BrokerConfig;
+use broker_rules::controller::command::Command;
 use broker_runtime::exec;
+use broker_runtime::net::transport::Transport;
 use tokio::sync::{oneshot, watch};
 
 use crate::actor;

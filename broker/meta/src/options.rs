@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use broker_config::BrokerConfig;
 use broker_log::LogFound;
-use broker_storage::Storage;
-use broker_storage::disk::Disk;
+use broker_rules::config::BrokerConfig;
+use broker_runtime::storage::Storage;
+use broker_runtime::storage::disk::Disk;
 use uuid::Uuid;
 
 /// Startup options of the metadata actor.

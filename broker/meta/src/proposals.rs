@@ -8,8 +8,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_controller::command::{Applied, Command, Rejected};
-use broker_controller::image::{MIN_INSYNC_REPLICAS, MetadataImage};
+use broker_rules::controller::command::{Applied, Command, Rejected};
+use broker_rules::controller::image::{MIN_INSYNC_REPLICAS, MetadataImage};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::mpsc;

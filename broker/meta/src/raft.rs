@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_base::types::{BrokerEpoch, BrokerId};
-use broker_config::BrokerConfig;
-use broker_controller::command::Command;
-use broker_controller::image::MetadataImage;
+use broker_rules::config::BrokerConfig;
+use broker_rules::controller::command::Command;
+use broker_rules::controller::image::MetadataImage;
 use broker_runtime::locks::{Lock, Mutex, MutexGuard};
 use openraft::error::{ClientWriteError, InitializeError, RaftError};
 use openraft::raft::{AppendEntriesResponse, VoteRequest, VoteResponse};
@@ -195,7 +195,7 @@ impl Core {
             return false;
         };
         let timeout = self.config.broker_session_timeout;
-        let connected = broker_net::connect(&voter.controller, timeout).await;
+        let connected = broker_runtime::net::connect(&voter.controller, timeout).await;
         connected.is_err_and(|error| error.kind() == std::io::ErrorKind::ConnectionRefused)
     }
 

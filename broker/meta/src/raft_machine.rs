@@ -8,9 +8,9 @@ use std::io::Cursor;
 use std::sync::Arc;
 
 use broker_base::seeded_bug::BugSet;
-use broker_controller::codec::CodecError;
-use broker_controller::image::MetadataImage;
-use broker_controller::state::MetadataState;
+use broker_rules::controller::codec::CodecError;
+use broker_rules::controller::image::MetadataImage;
+use broker_rules::controller::state::MetadataState;
 use broker_runtime::moments;
 use broker_runtime::moments::Moment;
 use openraft::storage::RaftStateMachine;

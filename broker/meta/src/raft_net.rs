@@ -11,10 +11,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use broker_base::types::{BrokerId, Endpoint};
-use broker_net::frame;
-use broker_net::transport::{self, ReadHalf, Transport, WriteHalf};
 use broker_runtime::exec;
 use broker_runtime::locks::{AsyncMutex, Lock, Mutex, MutexGuard};
+use broker_runtime::net::frame;
+use broker_runtime::net::transport::{self, ReadHalf, Transport, WriteHalf};
 use bytes::Bytes;
 use openraft::error::{
     InstallSnapshotError, NetworkError, RPCError, RaftError, RemoteError, Timeout, Unreachable,

@@ -12,11 +12,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use broker_base::types::{BrokerEpoch, Durability};
-use broker_controller::codec::{CodecError, Format};
+use broker_rules::controller::codec::{CodecError, Format};
 use broker_runtime::locks::{Lock, Mutex, MutexGuard};
 use broker_runtime::moments;
 use broker_runtime::moments::Moment;
-use broker_storage::Storage;
+use broker_runtime::storage::Storage;
 use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{AnyError, LogState, OptionalSend, RaftLogId, RaftLogReader, StorageIOError};
 use uuid::Uuid;

@@ -5,10 +5,10 @@ use std::path::Path;
 
 use broker_base::seeded_bug::BugSet;
 use broker_base::types::{BrokerId, Endpoint};
-use broker_controller::command::{Command, LogClaim};
-use broker_controller::image::MetadataImage;
-use broker_storage::disk::Disk;
-use broker_storage::memory::{Crash, MemoryStorage};
+use broker_rules::controller::command::{Command, LogClaim};
+use broker_rules::controller::image::MetadataImage;
+use broker_runtime::storage::disk::Disk;
+use broker_runtime::storage::memory::{Crash, MemoryStorage};
 use openraft::storage::{RaftLogStorageExt, RaftStateMachine};
 use openraft::testing::{StoreBuilder, Suite};
 use openraft::{CommittedLeaderId, EntryPayload, RaftSnapshotBuilder};

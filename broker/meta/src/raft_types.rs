@@ -7,7 +7,7 @@ use std::io::Cursor;
 use std::time::Duration;
 
 use broker_base::types::BrokerId;
-use broker_controller::command::{Applied, Command, Rejected};
+use broker_rules::controller::command::{Applied, Command, Rejected};
 use broker_runtime::exec;
 use openraft::{AsyncRuntime, OptionalSend, TokioInstant, TokioRuntime};
 use rand_chacha::ChaCha8Rng;

@@ -6,9 +6,9 @@
 //! decoding any input yields a value or an error.
 
 use broker_base::types::{BrokerEpoch, BrokerId};
-use broker_controller::command::{Applied, Command, Rejected};
-use broker_controller::image::Profile;
-use broker_net::frame;
+use broker_rules::controller::command::{Applied, Command, Rejected};
+use broker_rules::controller::image::Profile;
+use broker_runtime::net::frame;
 use bytes::{BufMut, Bytes, BytesMut};
 use openraft::error::{InstallSnapshotError, RaftError};
 use openraft::raft::{

@@ -11,9 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_base::types::BrokerId;
-use broker_net::transport::{self, ReadHalf, Transport, WriteHalf};
-use broker_net::{TcpListener, TcpStream, frame};
 use broker_runtime::locks::{Lock, Mutex};
+use broker_runtime::net::transport::{self, ReadHalf, Transport, WriteHalf};
+use broker_runtime::net::{TcpListener, TcpStream, frame};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -103,7 +103,7 @@ struct Connection {
 
 impl Connection {
     async fn run(self, stream: TcpStream, transport: &Transport) {
-        if broker_net::tune(&stream).is_err() {
+        if broker_runtime::net::tune(&stream).is_err() {
             return;
         }
         let (reader, mut writer) = match transport.accept(stream).await {

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use broker_base::seeded_bug::{BugSet, SeededBug};
 use broker_base::types::{BrokerEpoch, BrokerId};
-use broker_controller::command::Command;
-use broker_controller::image::{MetadataImage, Profile};
+use broker_rules::controller::command::Command;
+use broker_rules::controller::image::{MetadataImage, Profile};
 
 use crate::rpc::{Heartbeat, HeartbeatResponse};
 
@@ -257,7 +257,7 @@ mod tests {
     use std::sync::Arc;
 
     use broker_base::types::Endpoint;
-    use broker_controller::image::BrokerImage;
+    use broker_rules::controller::image::BrokerImage;
 
     use super::*;
 

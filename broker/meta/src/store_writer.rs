@@ -15,9 +15,9 @@ use std::{fmt, io};
 
 use broker_runtime::exec;
 use broker_runtime::locks::{Lock, Mutex};
-use broker_storage::redb_backend::RedbFile;
-use broker_storage::room::Room;
-use broker_storage::{Storage, is_no_space};
+use broker_runtime::storage::redb_backend::RedbFile;
+use broker_runtime::storage::room::Room;
+use broker_runtime::storage::{Storage, is_no_space};
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 
 /// Name of the database in the store's directory.

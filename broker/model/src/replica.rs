@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use broker_base::seeded_bug::BugSet;
 use broker_base::types::{BrokerEpoch, BrokerId, Durability, LeaderEpoch, Offset, PartitionEpoch};
-use broker_replication::assignment::must_discard;
-use broker_replication::core::{ReplicaCore, Settings};
-use broker_replication::log_facts::{EpochEnd, LogFacts, end_offset_in};
+use broker_rules::replication::assignment::must_discard;
+use broker_rules::replication::core::{ReplicaCore, Settings};
+use broker_rules::replication::log_facts::{EpochEnd, LogFacts, end_offset_in};
 
 /// A record: its leader epoch and value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]

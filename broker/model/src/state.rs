@@ -1,9 +1,9 @@
 //! A state of the whole cluster, the actions that change it, and their bounds.
 
 use broker_base::types::{BrokerEpoch, BrokerId, Durability, LeaderEpoch, Offset};
-use broker_replication::follower::FetchAnswer;
-use broker_replication::isr::{AlterReply, Proposal};
-use broker_replication::leader::FollowerFetch;
+use broker_rules::replication::follower::FetchAnswer;
+use broker_rules::replication::isr::{AlterReply, Proposal};
+use broker_rules::replication::leader::FollowerFetch;
 
 use crate::controller::{Controller, Image};
 use crate::ghost::Ghost;

@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 
 use broker_base::seeded_bug::BugSet;
 use broker_base::types::{Acks, BrokerId, Durability, LeaderEpoch};
-use broker_controller::command::LogClaim;
-use broker_replication::core::Effect;
-use broker_replication::follower::{FetchAnswer, FetchPosition, FollowStep, LeaderResponse};
-use broker_replication::isr::AlterReply;
-use broker_replication::leader::{Completion, FetchOutcome, FollowerFetch};
-use broker_replication::log_facts::LogFacts;
+use broker_rules::controller::command::LogClaim;
+use broker_rules::replication::core::Effect;
+use broker_rules::replication::follower::{FetchAnswer, FetchPosition, FollowStep, LeaderResponse};
+use broker_rules::replication::isr::AlterReply;
+use broker_rules::replication::leader::{Completion, FetchOutcome, FollowerFetch};
+use broker_rules::replication::log_facts::LogFacts;
 use stateright::{Model, Property};
 
 use crate::controller::Controller;

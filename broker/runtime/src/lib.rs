@@ -1,5 +1,5 @@
-//! The broker's access to tasks, threads, locks and the wall clock. With the feature `simulation`,
-//! `sim` replaces the machine.
+//! The broker's access to tasks, threads, locks, the wall clock, the [`net`] and [`storage`]. With
+//! the feature `simulation`, `sim` replaces the machine.
 
 pub mod clock;
 pub mod contain;
@@ -7,5 +7,7 @@ pub mod exec;
 pub mod locks;
 mod moment;
 pub mod moments;
+pub mod net;
 #[cfg(feature = "simulation")]
 pub mod sim;
+pub mod storage;

@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use axum::extract::connect_info::Connected;
 use axum::serve::IncomingStream;
-use broker_net::gate::Stream;
-use broker_security::inter_broker::InterBrokerTls;
+use broker_runtime::net::gate::Stream;
+use broker_server::security::inter_broker::InterBrokerTls;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
@@ -21,7 +21,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Sleep;
 
-use broker_net::TcpListener;
+use broker_runtime::net::TcpListener;
 
 /// Maximum concurrent connections.
 const MAX_CONNECTIONS: usize = 64;

@@ -13,14 +13,14 @@ use axum::BoxError;
 use axum::body::{Body, to_bytes};
 use axum::extract::{Path, State};
 use axum::http::{Request, StatusCode, header};
-use broker_net::transport::Transport;
+use broker_runtime::net::transport::Transport;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 
 use super::Shared;
 use broker_base::types::{BrokerId, TopicPartition};
-use broker_controller::command::{Applied, Command};
-use broker_controller::image::Endpoint;
+use broker_rules::controller::command::{Applied, Command};
+use broker_rules::controller::image::Endpoint;
 
 /// A request for an unclean election.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -16,16 +16,16 @@ use prometheus_client::registry::Unit;
 use tokio::sync::watch;
 
 use super::process;
-use broker_api::Context;
-use broker_api::metrics::RequestMetrics;
 use broker_log::LogStore;
 use broker_log::metrics::{Histogram, LogMetrics};
 use broker_meta::node::MetaMetrics;
-use broker_net::ListenerKind;
-use broker_net::connection::Budget;
-use broker_net::listener::ListenerCounts;
-use broker_replica::view::PartitionView;
 use broker_runtime::locks;
+use broker_runtime::net::ListenerKind;
+use broker_runtime::net::connection::Budget;
+use broker_runtime::net::listener::ListenerCounts;
+use broker_server::api::Context;
+use broker_server::api::metrics::RequestMetrics;
+use broker_server::replica::view::PartitionView;
 
 /// One listener's metrics.
 pub struct ListenerSources {

@@ -18,7 +18,7 @@ use axum::http::{StatusCode, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
-use broker_security::inter_broker::InterBrokerTls;
+use broker_server::security::inter_broker::InterBrokerTls;
 use prometheus_client::encoding::text;
 use prometheus_client::registry::Registry;
 use serde::Serialize;
@@ -26,8 +26,7 @@ use tokio::sync::watch;
 
 use crate::admin::bounded::{BoundedListener, Caller};
 use crate::admin::exposition::{Exposition, Sources};
-use broker_net;
-use broker_net::TcpListener;
+use broker_runtime::net::TcpListener;
 
 const UNAVAILABLE: &str = "unavailable";
 const PARTITIONS_LISTED: usize = 20;
@@ -80,7 +79,7 @@ pub(crate) fn serve_with(
         .with_state(shared)
         .into_make_service_with_connect_info::<Caller>();
     let stopped = async move {
-        broker_net::stopped(&mut stop).await;
+        broker_runtime::net::stopped(&mut stop).await;
     };
     async move {
         let listener = BoundedListener::new(socket).with_tls(tls);

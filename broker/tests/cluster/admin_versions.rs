@@ -1,11 +1,11 @@
 //! Every version of the admin APIs. DescribeLogDirs needs a real file system to report its size.
 
-#[path = "../../wire/src/shape/admin_test.rs"]
+#[path = "../../base/src/wire/shape/admin_test.rs"]
 #[allow(dead_code, reason = "other tests use the rest")]
 mod samples;
 
-use broker_net::ListenerKind;
-use broker_wire::versions;
+use broker_base::wire::versions;
+use broker_runtime::net::ListenerKind;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::Request;
 

@@ -2,8 +2,8 @@
 
 use broker_base::invariants::{Invariant, tripped};
 use broker_base::seeded_bug::{BugSet, SeededBug};
-use broker_coordinator::router::{OFFSETS_TOPIC, partition_of};
-use broker_group::turn::text;
+use broker_rules::group::turn::text;
+use broker_server::coordinator::router::{OFFSETS_TOPIC, partition_of};
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };

@@ -3,7 +3,7 @@
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 
-use broker_config::security::TlsMode::{self, Allow, Prefer, Require};
+use broker_rules::config::security::TlsMode::{self, Allow, Prefer, Require};
 
 use crate::support::authority::Authority;
 use crate::support::nodes::Nodes;

@@ -2,7 +2,7 @@
 
 use std::io::{Read, Write};
 
-use broker_net::client::{decode_response, encode_request};
+use broker_runtime::net::client::{decode_response, encode_request};
 use bytes::Bytes;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::Request;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use broker_base::seeded_bug::{BugSet, SeededBug};
-use broker_controller::image::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 use broker_log::dump::{Found, scan_log_on};
+use broker_rules::controller::image::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 use kafka_protocol::ResponseError::*;
 use kafka_protocol::messages::*;
 

@@ -120,7 +120,7 @@ fn an_invalid_timestamp_is_rejected_or_replaced_and_a_retry_gets_the_same_respon
         .fetch(1, "t", 0, 0)
         .and_then(|data| data.records)
         .expect("records");
-    let header = broker_records::batch::check(&stored).expect("a sound batch");
+    let header = broker_base::records::batch::check(&stored).expect("a sound batch");
     assert!(header.is_log_append_time() && header.max_timestamp == first.log_append_time_ms);
     assert_eq!(client.offset("t", 0, first.log_append_time_ms + 1), -1);
     assert_eq!(client.offer(9, "t", micros.clone()), first);

@@ -1,13 +1,13 @@
 //! Topic assignment, growth and deletion, preferred leaders, and the APIs that describe them.
 
-#[path = "../../wire/src/shape/admin_test.rs"]
+#[path = "../../base/src/wire/shape/admin_test.rs"]
 #[allow(dead_code, reason = "other tests use the rest")]
 mod samples;
 
 use std::time::Duration;
 
 use broker_base::seeded_bug::{BugSet, SeededBug};
-use broker_controller::image::OFFSETS_TOPIC;
+use broker_rules::controller::image::OFFSETS_TOPIC;
 use kafka_protocol::messages::*;
 
 use crate::support::admin::{SET, TOPIC};

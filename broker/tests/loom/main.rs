@@ -3,7 +3,7 @@
 //! It checks the shipped file, `replica/src/publication.rs`, compiled a second time against the
 //! primitives of [`sync`].
 
-#[path = "../../replica/src/publication.rs"]
+#[path = "../../server/src/replica/publication.rs"]
 mod publication;
 mod sync;
 

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_base::types::BrokerId;
-use broker_config::{BrokerConfig, Voter};
-use broker_controller::image::MetadataImage;
 use broker_meta::MetaNode;
 use broker_meta::handle::MetadataHandle;
+use broker_rules::config::{BrokerConfig, Voter};
+use broker_rules::controller::image::MetadataImage;
 
 use crate::platform::{Disk, HOST, QuorumMember, free_port};
 use crate::support::nodes::endpoint;

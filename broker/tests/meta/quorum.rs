@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_base::types::{BrokerEpoch, BrokerId, Durability};
-use broker_controller::command::{Command, LogClaim, Rejected};
-use broker_controller::image::{Endpoint, MIN_INSYNC_REPLICAS, MetadataImage};
 use broker_meta::handle::ProposeError;
 use broker_meta::{MetaError, MetaOptions, start_here};
-use broker_storage::memory::MemoryStorage;
+use broker_rules::controller::command::{Command, LogClaim, Rejected};
+use broker_rules::controller::image::{Endpoint, MIN_INSYNC_REPLICAS, MetadataImage};
+use broker_runtime::storage::memory::MemoryStorage;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::cluster::Cluster;
@@ -350,7 +350,9 @@ fn invalid_traffic_on_the_controller_port_is_harmless() {
         ];
         for attack in attacks {
             let endpoint = &cluster.configs[&1].voters[0].controller;
-            let mut stream = broker_net::connect(endpoint, TIMEOUT).await.expect("open");
+            let mut stream = broker_runtime::net::connect(endpoint, TIMEOUT)
+                .await
+                .expect("open");
             stream.write_all(&attack).await.expect("sent");
             stream.shutdown().await.expect("closed");
             let mut response = Vec::new();

@@ -1,7 +1,7 @@
 //! The metadata log and its snapshots keep what was acknowledged while brokers are killed.
 
-use broker_controller::command::Applied;
 use broker_meta::handle::{MetadataHandle, ProposeError};
+use broker_rules::controller::command::Applied;
 
 use super::cluster::Cluster;
 use super::topics::{create, creation};

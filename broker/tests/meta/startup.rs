@@ -14,7 +14,7 @@ use crate::support::wait::TIMEOUT;
 async fn contradictory_settings_and_a_taken_port_are_refused_with_the_reason() {
     let mut cluster = Cluster::new(1);
     let config = cluster.configs[&1].clone();
-    let attempt = async |config: broker_config::BrokerConfig| {
+    let attempt = async |config: broker_rules::config::BrokerConfig| {
         let started = broker_meta::start(Arc::new(config), true).await;
         started.err().expect("refused").to_string()
     };

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker_base::types::TopicId;
-use broker_controller::command::{Applied, Command, Rejected};
 use broker_meta::handle::{MetadataHandle, ProposeError};
+use broker_rules::controller::command::{Applied, Command, Rejected};
 
 use crate::platform::new_uuid;
 use crate::support::wait::wait_for;

@@ -9,10 +9,10 @@ use std::sync::Arc;
 pub use std::thread::sleep as pause;
 
 use broker::node::Node;
-use broker_config::BrokerConfig;
 use broker_log::{LogConfig, LogStore, OpenError};
 use broker_meta::{MetaNode, MetaOptions, start_with};
-use broker_storage::Storage;
+use broker_rules::config::BrokerConfig;
+use broker_runtime::storage::Storage;
 use tokio::runtime::Builder;
 pub use tokio::runtime::Runtime;
 use uuid::Uuid;
@@ -87,7 +87,7 @@ impl Disk {
     }
 
     pub fn storage(&self) -> Arc<dyn Storage> {
-        Arc::new(broker_storage::disk::Disk)
+        Arc::new(broker_runtime::storage::disk::Disk)
     }
 
     /// Opens the log once the broker's previous incarnation has released it.

@@ -13,14 +13,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::node::{Environment, Node};
-use broker_config::BrokerConfig;
 use broker_log::{LogConfig, LogStore, OpenError};
 use broker_meta::{MetaNode, MetaOptions, start_here};
+use broker_rules::config::BrokerConfig;
 use broker_runtime::sim::net::{self, SimStream};
 use broker_runtime::sim::world::{Entered, OUTSIDE};
 use broker_runtime::sim::{Links, Process, ProcessStatus, World};
-use broker_storage::Storage;
-use broker_storage::memory::MemoryStorage;
+use broker_runtime::storage::Storage;
+use broker_runtime::storage::memory::MemoryStorage;
 use rand_chacha::rand_core::RngCore;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::runtime::{Builder, EnterGuard};

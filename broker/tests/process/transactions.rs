@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::time::Instant;
 
-use broker_net::client::{decode_response, encode_request};
+use broker_runtime::net::client::{decode_response, encode_request};
 use kafka_protocol::ResponseError::*;
 use kafka_protocol::messages::AddPartitionsToTxnRequest;
 use kafka_protocol::protocol::Request;

@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
-use broker_config::BrokerConfig;
+use broker_rules::config::BrokerConfig;
 use flate2::read::GzDecoder;
 
 use crate::platform::{Disk, server_runtime};

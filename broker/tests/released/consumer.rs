@@ -1,7 +1,7 @@
 //! Reads whole records, with their keys and headers, from batches in any codec.
 
-use broker_records::codec::Codec;
-use broker_records::records::UNPACKED_MAX;
+use broker_base::records::codec::Codec;
+use broker_base::records::parse::UNPACKED_MAX;
 use bytes::Bytes;
 use kafka_protocol::records::{Compression, Record, RecordBatchDecoder};
 

@@ -7,8 +7,8 @@ mod scram;
 use std::collections::BTreeMap;
 
 use broker_base::types::Durability;
-use broker_config::security::Mechanism;
-use broker_controller::users::ScramHash;
+use broker_rules::config::security::Mechanism;
+use broker_rules::controller::users::ScramHash;
 use broker_runtime::clock::unix_millis;
 use kafka_protocol::ResponseError::MessageTooLarge;
 use kafka_protocol::messages::InitProducerIdRequest;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use broker_api::{Context, Pending, Reply, fetch, list_offsets, produce};
+use broker_server::api::{Context, Pending, Reply, fetch, list_offsets, produce};
 use bytes::Bytes;
 use kafka_protocol::messages::fetch_response::{FetchResponse, PartitionData};
 use kafka_protocol::messages::produce_response::{PartitionProduceResponse, ProduceResponse};

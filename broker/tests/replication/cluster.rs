@@ -6,14 +6,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use broker_api::{Context, Reply, replica_fetch};
 use broker_base::types::{BrokerId, Durability, Offset};
-use broker_config::BrokerConfig;
-use broker_controller::command::Command;
 use broker_meta::handle::MetadataHandle;
-use broker_net::{TcpListener, TcpStream};
-use broker_replica::manager::{Found, ReplicaManager};
-use broker_replica::view::PartitionView;
+use broker_rules::config::BrokerConfig;
+use broker_rules::controller::command::Command;
+use broker_runtime::net::{TcpListener, TcpStream};
+use broker_server::api::{Context, Reply, replica_fetch};
+use broker_server::replica::manager::{Found, ReplicaManager};
+use broker_server::replica::view::PartitionView;
 use bytes::{BufMut, BytesMut};
 use kafka_protocol::messages::{FetchRequest, RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable};
@@ -82,7 +82,10 @@ impl Cluster {
         for id in 1..=3 {
             cluster.restart(id).await;
         }
-        let (version, voters) = (broker_controller::image::METADATA_VERSION, Vec::new());
+        let (version, voters) = (
+            broker_rules::controller::image::METADATA_VERSION,
+            Vec::new(),
+        );
         let finalize = Command::FinalizeVersion { version, voters };
         cluster.controller.apply(finalize).expect("finalized");
         let id = uuid::Uuid::from_u128(7);
@@ -96,7 +99,8 @@ impl Cluster {
     /// Starts broker `id` on its disk, registers and unfences it.
     pub async fn restart(&mut self, id: i32) {
         let port = self.ports[&id];
-        let listener = until_released(|| broker_net::bind(SocketAddr::from((HOST, port)))).await;
+        let listener =
+            until_released(|| broker_runtime::net::bind(SocketAddr::from((HOST, port)))).await;
         let meta = self.controller.register(id, endpoint(port), endpoint(port));
         let ctx = self.context(id, meta).await;
         let gate = Arc::clone(&self.gates[&id]);

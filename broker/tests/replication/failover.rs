@@ -1,7 +1,7 @@
 //! With faults: elections, divergence, the ISR, and what must not be acknowledged.
 
-use broker_api::produce as produce_api;
 use broker_base::types::Offset;
+use broker_server::api::produce as produce_api;
 
 use super::client::{list_offsets, produce, produce_request, produced, read_all};
 use super::cluster::Cluster;

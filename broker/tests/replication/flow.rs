@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker_api::produce as produce_api;
+use broker_server::api::produce as produce_api;
 use tokio::time::Instant;
 
 use super::client::{Read, list_offsets, produce, produce_request, produced, read, read_all};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use broker_api::{Context, Reply, fetch, offset_for_leader_epoch, produce, replica_fetch};
+use broker_server::api::{Context, Reply, fetch, offset_for_leader_epoch, produce, replica_fetch};
 use bytes::Bytes;
 use kafka_protocol::messages::BrokerId;
 use kafka_protocol::messages::fetch_request::{

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use broker_api::produce as produce_api;
 use broker_base::types::Durability;
+use broker_server::api::produce as produce_api;
 
 use super::client::{produce, produce_request, produced, read_all};
 use super::cluster::Cluster;

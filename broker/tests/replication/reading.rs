@@ -2,8 +2,8 @@
 
 use std::future::Future;
 
-use broker_api::{metadata, offset_for_leader_epoch};
 use broker_runtime::locks;
+use broker_server::api::{metadata, offset_for_leader_epoch};
 use kafka_protocol::messages::{MetadataRequest, OffsetForLeaderEpochRequest};
 
 use super::client::{Read, list_offsets, produce, read};

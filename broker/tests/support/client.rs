@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use broker_controller::image::Endpoint;
-use broker_net::client::Connection;
+use broker_rules::controller::image::Endpoint;
+use broker_runtime::net::client::Connection;
 use bytes::Bytes;
 use kafka_protocol::messages::create_topics_request::{
     CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,

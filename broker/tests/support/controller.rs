@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use broker_base::types::{BrokerEpoch, BrokerId, TopicId};
-use broker_controller::command::{Applied, Command, LogClaim, Rejected};
-use broker_controller::image::{Endpoint, MIN_INSYNC_REPLICAS, MetadataImage};
-use broker_controller::state::MetadataState;
 use broker_meta::handle::{MetadataHandle, Proposal, ProposeError};
 use broker_meta::latest;
 use broker_meta::latest::Publisher;
+use broker_rules::controller::command::{Applied, Command, LogClaim, Rejected};
+use broker_rules::controller::image::{Endpoint, MIN_INSYNC_REPLICAS, MetadataImage};
+use broker_rules::controller::state::MetadataState;
 use tokio::sync::mpsc;
 
 use crate::platform::new_uuid;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use broker_base::seeded_bug::BugSet;
 use broker_base::types::BrokerId;
-use broker_config::{BrokerConfig, Voter};
-use broker_controller::image::Endpoint;
+use broker_rules::config::{BrokerConfig, Voter};
+use broker_rules::controller::image::Endpoint;
 
 use super::client::Client;
 use crate::platform::{Broker, Disk, HOST, client_runtime, free_port};
@@ -87,7 +87,8 @@ impl Nodes {
     /// Forces an election through the new leader, as `broker elect-unclean` does.
     pub fn elect_unclean(&self, partition: broker_base::types::TopicPartition, id: i32) {
         let leader = BrokerId(id);
-        let command = broker_controller::command::Command::ElectUnclean { partition, leader };
+        let command =
+            broker_rules::controller::command::Command::ElectUnclean { partition, leader };
         let elected = client_runtime().block_on(self.metadata(id).propose(command));
         elected.expect("it has no leader");
     }

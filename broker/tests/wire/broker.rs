@@ -4,17 +4,17 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_api::Context;
-use broker_api::dispatch::Dispatcher;
-use broker_api::metrics::RequestMetrics;
 use broker_base::types::BrokerId;
-use broker_config::BrokerConfig;
-use broker_controller::command::Command;
-use broker_controller::image::{Endpoint, Profile};
-use broker_net::ListenerKind;
-use broker_net::connection::{Budget, Limits};
-use broker_net::listener::{Listener, ListenerCounts};
-use broker_replica::manager::ReplicaManager;
+use broker_rules::config::BrokerConfig;
+use broker_rules::controller::command::Command;
+use broker_rules::controller::image::{Endpoint, Profile};
+use broker_runtime::net::ListenerKind;
+use broker_runtime::net::connection::{Budget, Limits};
+use broker_runtime::net::listener::{Listener, ListenerCounts};
+use broker_server::api::Context;
+use broker_server::api::dispatch::Dispatcher;
+use broker_server::api::metrics::RequestMetrics;
+use broker_server::replica::manager::ReplicaManager;
 use tokio::sync::watch;
 
 use crate::platform::{Disk, HOST, Runtime, server_runtime};
@@ -41,7 +41,7 @@ impl Single {
     pub fn start() -> Self {
         let runtime = server_runtime();
         let disk = Disk::empty();
-        let listening = broker_net::bind(SocketAddr::from((HOST, 0)));
+        let listening = broker_runtime::net::bind(SocketAddr::from((HOST, 0)));
         let socket = runtime.block_on(listening).expect("a port");
         let address = socket.local_addr().expect("bound");
         let controller = Arc::<Controller>::default();

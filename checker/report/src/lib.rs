@@ -4,7 +4,7 @@
 //! Reading order: [`folder`] reads, [`facts`] computes (with [`data`]), [`chart`] draws into
 //! [`Scene`]s, which become SVG in the page and PNG beside it, and [`view`] fills the page. A
 //! [`digest`] summarises a run, [`ci`] formats digests for CI servers, and [`diff`] compares two
-//! runs.
+//! runs. [`explain`] tells one finding or message step by step.
 //!
 //! Invariants:
 //! * Rendering is a function of the folder: no clock, randomness, network or environment. The same
@@ -26,6 +26,7 @@ pub mod diff;
 pub mod digest;
 mod digest_cache;
 pub mod escaper;
+pub mod explain;
 pub mod facts;
 mod files;
 pub mod folder;

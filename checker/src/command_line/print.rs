@@ -7,7 +7,7 @@ use checker_analysis::Kind;
 use checker_analysis::consume_counts::ConsumeCounts;
 use checker_analysis::profile::Profile;
 use checker_base::text::{plural, visible};
-use checker_explain::{Explanation, Operation, Trace};
+use checker_report::explain::{Explanation, Operation, Trace};
 use checker_verdict::{Evidence, Incident, Missing, Verdict};
 use serde_json::{Value as Json, json};
 

@@ -14,8 +14,8 @@ use std::path::Path;
 use checker_verdict::{Fingerprint, Incident, Verdict};
 use harness_base::flag::Settings;
 use harness_base::source;
-use harness_results::stored::Suspicion;
 use harness_run::AcceptedCases;
+use harness_run::results::stored::Suspicion;
 use toml::Spanned;
 
 use crate::Ran;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use checker_verdict::{Fingerprint, Verdict};
 use harness_base::flag::{Setting, Speed};
 use harness_base::folder::Folder;
-use harness_results::stored::Suspicion;
+use harness_run::results::stored::Suspicion;
 
 use crate::draw::{Capabilities, Exclusion};
 

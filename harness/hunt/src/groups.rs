@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use checker_report::digest::Digest;
 use checker_report::glossary;
 use checker_verdict::{Conclusion, Fingerprint};
-use harness_results::stored::Run;
+use harness_run::results::stored::Run;
 use nemesis_core::FaultKind;
 
 use crate::investigation::ShrinkFile;

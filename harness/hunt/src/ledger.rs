@@ -6,7 +6,7 @@ use std::io;
 use std::path::Path;
 
 use harness_base::source;
-use harness_results::ci::Shard;
+use harness_run::results::ci::Shard;
 use nemesis_core::agent::disk::Operation;
 use nemesis_core::executor::ExecutedFault;
 use nemesis_core::{Action, FaultKind};

@@ -1,4 +1,4 @@
-//! The search for failures. It reports [`Event`]s, and prints nothing.
+//! The search for failures. It reports [`Event`]s, and only its [`index`] prints.
 //!
 //! * [`hunt`]: the loop that draws plans, runs them and keeps what fails. **Start here**
 //! * [`draw`]: a [`Plan`] as a function of a seed and of what the cluster offers
@@ -9,9 +9,13 @@
 //! * [`shrink`]: a smaller plan with the same failure
 //! * [`cause`]: which parts of a plan matter, and when its failure became certain
 //! * [`situations`]: the states of a partition that a run's faults reached
+//! * [`index`]: the index of a folder of runs, and a command's exit code
 //!
 //! Nothing here knows a seeded bug or a release of a broker. The caller may give a list of known
 //! bugs, which only labels findings.
+
+#[macro_use]
+extern crate harness_base;
 
 mod accepted;
 pub mod cause;
@@ -24,6 +28,7 @@ mod experiment;
 mod fixtures;
 pub mod groups;
 pub mod hunt;
+pub mod index;
 pub mod investigation;
 pub mod ledger;
 pub mod runner;

@@ -4,7 +4,7 @@
 use std::io;
 use std::net::SocketAddrV4;
 
-use broker_net::TcpListener;
+use broker_runtime::net::TcpListener;
 use nemesis_core::agent::RuleStatus;
 use nemesis_core::agent::disk::PointReport;
 use nemesis_core::agent::disk::objects::HttpPoints;

@@ -5,7 +5,8 @@
 //! * [`wire`]: a proxy that injects faults into single requests and responses
 //! * [`kafka::requests`]: a log of the requests that the client and that proxy have seen
 //! * [`http`]: the same for HTTP; [`in_agent`]: both proxies inside a node
-//! * [`secure`]: TLS, SASL, secrets, and cleaning up on external clusters
+//! * [`security`]: TLS, SASL, and the settings of clients
+//! * [`secure`]: access to secured clusters, secrets, and cleaning up on external clusters
 
 #[macro_use]
 extern crate harness_base;
@@ -16,5 +17,6 @@ pub mod kafka;
 pub mod metrics;
 pub mod schema;
 pub mod secure;
+pub mod security;
 pub mod sockets;
 pub mod wire;

@@ -16,7 +16,7 @@ use harness_base::secrets;
 use harness_base::threads::lock;
 use harness_cluster::runtime::namespaces;
 use harness_cluster::target::Setting;
-use harness_security::harmless::is_harmless;
+use harness_kafka::security::harmless::is_harmless;
 use nemesis_core::Platform;
 use user_file::lossy_text_of;
 

@@ -1,5 +1,5 @@
 //! One run as a function: a [`Config`] and a schedule of faults go in, [`Event`]s and an
-//! [`Outcome`] come out. This crate parses no command line and prints nothing.
+//! [`Outcome`] come out. A run parses no command line and prints nothing.
 //!
 //! * `phases`: the run loop, for real and simulated clusters alike. **Start here**
 //! * `backend`: what differs between the two; `real` and `simulated` implement it
@@ -9,6 +9,7 @@
 //! * `recovery`, `audit`: whether the cluster has recovered, and what its disks hold
 //! * `replicas`: what each replica holds, where disks cannot be read
 //! * `settings`, `setup`: the history's `config` event, and which runs are comparable
+//! * [`results`]: `run.json`, the records of series, confidence bounds and shards
 
 #[macro_use]
 extern crate harness_base;
@@ -39,6 +40,7 @@ mod real;
 mod recorded;
 mod recovery;
 mod replicas;
+pub mod results;
 mod reuse;
 pub mod roles;
 pub mod safety;

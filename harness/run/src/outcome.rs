@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::results::stored::Suspicion;
 use anyhow::Context as _;
 use checker_base::Options;
 use checker_history::History;
@@ -12,7 +13,6 @@ use checker_history::requests::Requests;
 use checker_verdict::Verdict;
 use harness_base::folder::Folder;
 use harness_base::history;
-use harness_results::stored::Suspicion;
 use harness_workload::clients::ProtocolViolation;
 use nemesis_core::FaultKind;
 use nemesis_core::executor::ExecutedFault;

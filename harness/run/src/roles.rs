@@ -9,7 +9,7 @@ use nemesis_core::{Admin, Leadership, NodeId, PartitionState, ReplicaSet, Roles}
 
 use harness_cluster::runtime::driver::Driven;
 use harness_kafka::kafka::{Brokers, CoordinatorKey, PartitionView, most_common, newest};
-use harness_security::Connector;
+use harness_kafka::security::Connector;
 use harness_workload::traffic::{Clients, members, transactions};
 
 use crate::config::Config;

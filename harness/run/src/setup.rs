@@ -4,9 +4,9 @@
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
+use crate::results::stored::is_drawn;
 use harness_base::secrets;
 use harness_cluster::artifacts::Executable;
-use harness_results::stored::is_drawn;
 use nemesis_core::Schedule;
 use serde_json::{Value as Json, json};
 

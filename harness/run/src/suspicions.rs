@@ -7,10 +7,10 @@ use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 
+use crate::results::stored::Suspicion;
 use checker_base::text::{clip, visible};
 use checker_verdict::ExceptionReader;
 use harness_cluster::runtime::driver::Driven;
-use harness_results::stored::Suspicion;
 use memchr::memmem::Finder;
 use nemesis_core::agent::pattern::{matches, without_numbers};
 use nemesis_core::executor::ExecutedFault;

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use harness_base::secrets::{HIDDEN, may_be_stray_secret};
 use harness_cluster::target::Setting;
-use harness_security::harmless::{is_harmless, is_number_or_switch};
+use harness_kafka::security::harmless::{is_harmless, is_number_or_switch};
 use serde_json::Value as Json;
 
 use harness_options::{BrokerConfigFile, conceal_unless_harmless};

@@ -19,11 +19,11 @@ use crate::pods::{CollectArgs, ImageArgs, InsideCommand, PodArgs};
 use crate::runs::replay::MovedFiles;
 use crate::runs::{ReplayArgs, Sparing};
 use harness_base::exit;
-use harness_index::IndexArgs;
+use harness_hunt::index::IndexArgs;
 use harness_options::RunOptions;
 use harness_options::availability::ClusterFlags;
 use harness_options::settings::Listed;
-use harness_results::confidence::ConfidenceArgs;
+use harness_run::results::confidence::ConfidenceArgs;
 
 /// Tests a Kafka-compatible cluster under faults, and checks everything that its clients saw.
 #[derive(Debug, Parser)]

@@ -7,10 +7,10 @@ use checker_base::suggest::nearest;
 use clap::CommandFactory as _;
 use harness_base::exit::Exit;
 use harness_base::flag::Settings;
-use harness_index::Publisher;
+use harness_hunt::index::Publisher;
 use harness_options::flags;
 use harness_options::settings::{self, RUN, Surroundings};
-use harness_results::ci::FailOn;
+use harness_run::results::ci::FailOn;
 
 use super::Cli;
 

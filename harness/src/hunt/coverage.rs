@@ -8,7 +8,7 @@ use checker_base::text::plural;
 use harness_base::output;
 use harness_base::program::quoted;
 use harness_hunt::hunt::{Clients, Summary};
-use harness_results::stored::coverage::{Coverage, SCHEMA};
+use harness_run::results::stored::coverage::{Coverage, SCHEMA};
 
 /// Stores the lists under `name`, which no other hunt in the folder `out` has.
 pub(super) fn store(summary: &Summary, findings: Vec<String>, out: &Path, name: &str) {

@@ -23,8 +23,8 @@ use std::sync::Arc;
 use harness_base::exit::Exit;
 use harness_base::flag::Settings;
 use harness_hunt::hunt::{self, OnRecord, Outcome, Setup, Summary};
+use harness_hunt::index::{Publisher, Results};
 use harness_hunt::{Event, Observer, Refusal};
-use harness_index::{Publisher, Results};
 use harness_options::flags;
 use harness_options::settings::Origins;
 
@@ -75,7 +75,7 @@ pub fn quiet_hunt(args: &HuntArgs, settings: Settings) -> Result<Summary, Refusa
     let out = setup.out.clone();
     let summary = hunt::run(setup, progress::quiet(), Box::new(|_, _| {}))?.summary;
     store_coverage(&summary, &out, &unique_name(summary.seed));
-    harness_index::refresh(&out);
+    harness_hunt::index::refresh(&out);
     Ok(summary)
 }
 

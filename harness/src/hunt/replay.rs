@@ -7,10 +7,10 @@ use harness_base::invocation::program_name;
 use harness_base::program::quoted;
 use harness_cluster::runtime::namespaces;
 use harness_hunt::Refusal;
+use harness_hunt::index::Results;
 use harness_hunt::investigation::{Replay, Reproduction, SHRUNK, SmallestRun, follow_execution};
-use harness_index::Results;
 use harness_options::{RunOptions, RuntimeName, flags};
-use harness_results::stored::RunFile;
+use harness_run::results::stored::RunFile;
 
 use super::args::Repetition;
 use super::progress;

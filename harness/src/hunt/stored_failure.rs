@@ -11,7 +11,7 @@ use harness_hunt::investigation::{
 };
 use harness_hunt::{Observer, Plan, Refusal};
 use harness_options::Form;
-use harness_results::stored::RunFile;
+use harness_run::results::stored::RunFile;
 use nemesis_core::{Action, Fault};
 
 use super::args::OnRunArgs;
@@ -36,7 +36,7 @@ pub(crate) fn shrink(args: &OnRunArgs) -> Result<Exit, Refusal> {
             crate::runs::print_verdict(
                 &verdict,
                 "",
-                &args.dir.join(harness_results::stored::SHRUNK),
+                &args.dir.join(harness_run::results::stored::SHRUNK),
             );
         }
         for line in file.lines() {
@@ -102,9 +102,9 @@ fn shrink_stored_run(args: &OnRunArgs, observer: &Observer) -> Result<ShrinkFile
 fn refresh_index_above(run: &Path) {
     let absolute = run.canonicalize().unwrap_or_default();
     if let Some(out) = absolute.parent()
-        && harness_index::is_in(out)
+        && harness_hunt::index::is_in(out)
     {
-        harness_index::refresh(out);
+        harness_hunt::index::refresh(out);
     }
 }
 

@@ -13,11 +13,11 @@ use harness_base::threads::block_on;
 use harness_cluster::kubernetes::{Kubectl, Namespace, Right};
 use harness_cluster::runtime::driver::pods as driver;
 use harness_hunt::Refusal;
-use harness_index::{Publisher, Results};
+use harness_hunt::index::{Publisher, Results};
 use harness_options::settings::Origins;
 use harness_options::{RunOptions, flags};
-use harness_results::stored::series::Ending;
-use harness_results::stored::{RunFile, SHRUNK};
+use harness_run::results::stored::series::Ending;
+use harness_run::results::stored::{RunFile, SHRUNK};
 use nemesis_core::journal::unix_ms;
 use serde_json::{Value as Json, json};
 
@@ -278,8 +278,8 @@ pub fn follow(job: &Job, manner: Manner) -> Result<Exit, Refusal> {
     };
     let mut endings = job.follow(&mut relay, manner != Manner::Watching)?;
     job.finish(&endings);
-    if relay.has_stored && harness_index::is_in(&job.out) {
-        harness_index::refresh(&job.out);
+    if relay.has_stored && harness_hunt::index::is_in(&job.out) {
+        harness_hunt::index::refresh(&job.out);
     }
     let failed = |why: &str| Err((Exit::Infrastructure, why.to_owned()));
     let Some(ending) = endings.by_index.remove(&0) else {

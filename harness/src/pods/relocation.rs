@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use harness_base::program::quoted;
-use harness_results::stored::{RunFile, SHRUNK};
+use harness_run::results::stored::{RunFile, SHRUNK};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 

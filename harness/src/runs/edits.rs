@@ -8,7 +8,7 @@ use clap::{Args as _, Command};
 use harness_base::flag::Scope;
 use harness_options::settings::{self, Origin, Setting};
 use harness_options::{RunOptions, defaults_of_programs, flags, repeat};
-use harness_results::stored::RunFile;
+use harness_run::results::stored::RunFile;
 use serde_json::Value as Json;
 
 /// The table has these even if the run was not given them.

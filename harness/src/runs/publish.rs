@@ -10,12 +10,12 @@ use harness_base::flag::Settings;
 use harness_base::folder::Folder;
 use harness_base::output;
 use harness_hunt::Refusal;
-use harness_index::{Publisher, Results};
+use harness_hunt::index::{Publisher, Results};
 use harness_kafka::secure::concealed;
 use harness_options::{flags, settings};
-use harness_results::stored::series::Ending;
-use harness_results::stored::{Run, RunFile, Setup, Setups};
 use harness_run::Outcome;
+use harness_run::results::stored::series::Ending;
+use harness_run::results::stored::{Run, RunFile, Setup, Setups};
 use serde_json::json;
 
 /// Does the `work` of a command with these flags, and returns its exit code.

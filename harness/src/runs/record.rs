@@ -3,11 +3,11 @@
 use anyhow::Context as _;
 use checker_verdict::Conclusion;
 use harness_base::output;
-use harness_index::Publisher;
+use harness_hunt::index::Publisher;
 use harness_options::{RunOptions, flags, repeat};
-use harness_results::ci::Shard;
-use harness_results::stored::Run;
-use harness_results::stored::series::{self, Ending, Plan, Writer};
+use harness_run::results::ci::Shard;
+use harness_run::results::stored::Run;
+use harness_run::results::stored::series::{self, Ending, Plan, Writer};
 
 pub struct Record<'a> {
     args: &'a RunOptions,

@@ -7,7 +7,7 @@ use checker_history::note::ASKED;
 use checker_report::stored;
 use clap::ValueEnum as _;
 use harness_cluster::runtime::namespaces;
-use harness_results::stored::RunFile;
+use harness_run::results::stored::RunFile;
 use nemesis_core::executor::ExecutedFault;
 use nemesis_core::{Chain, Fault, Target, Trigger};
 use serde::Deserialize as _;

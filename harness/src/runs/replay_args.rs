@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, ValueEnum};
 
 use harness_options::{Form, RuntimeName};
-use harness_results::ci::FailOn;
+use harness_run::results::ci::FailOn;
 
 /// Whom the faults of a replay hit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

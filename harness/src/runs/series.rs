@@ -13,13 +13,13 @@ use checker_verdict::Conclusion;
 use harness_base::exit::{Exit, exit_of};
 use harness_base::folder::Folder;
 use harness_cluster::artifacts::{Artifacts, Executable};
+use harness_hunt::index::{Publisher, Results};
 use harness_hunt::investigation::Reproduction;
-use harness_index::{Publisher, Results};
 use harness_kafka::secure::concealed;
-use harness_results::ci::Shard;
-use harness_results::confidence::bound;
-use harness_results::stored::series::Ending;
-use harness_results::stored::{Run, Setups};
+use harness_run::results::ci::Shard;
+use harness_run::results::confidence::bound;
+use harness_run::results::stored::series::Ending;
+use harness_run::results::stored::{Run, Setups};
 use harness_run::{IS_DETERMINISTIC, Outcome};
 use serde_json::{Value as Json, json};
 

@@ -31,36 +31,13 @@ const fn pure(dir: &'static str, depends_on: &'static [&'static str]) -> Crate {
 
 pub const CRATES: &[Crate] = &[
     pure("broker/base", &[]),
-    pure("broker/records", &["broker/base"]),
-    pure("broker/wire", &["broker/base"]),
-    pure("broker/controller", &["broker/base"]),
-    pure(
-        "broker/replication",
-        &["broker/controller", "broker/records"],
-    ),
-    pure("broker/config", &["broker/controller", "broker/records"]),
-    pure("broker/group", &["broker/config"]),
-    pure("broker/txn", &["broker/config"]),
+    pure("broker/rules", &["broker/base"]),
     layer("broker/runtime", &["broker/base"]),
-    layer("broker/storage", &["broker/runtime"]),
-    layer("broker/net", &["broker/runtime", "broker/wire"]),
-    layer("broker/log", &["broker/config", "broker/storage"]),
-    layer("broker/meta", &["broker/log", "broker/net"]),
-    layer(
-        "broker/replica",
-        &["broker/meta", "broker/replication", "broker/txn"],
-    ),
-    layer("broker/coordinator", &["broker/group", "broker/replica"]),
-    layer(
-        "broker/security",
-        &["broker/config", "broker/net", "broker/storage"],
-    ),
-    layer("broker/api", &["broker/coordinator", "broker/security"]),
-    layer(
-        "broker/model",
-        &["broker/group", "broker/replication", "broker/txn"],
-    ),
-    layer("broker", &["broker/api", "broker/model"]),
+    layer("broker/log", &["broker/rules", "broker/runtime"]),
+    layer("broker/meta", &["broker/log"]),
+    layer("broker/server", &["broker/meta"]),
+    layer("broker/model", &["broker/rules"]),
+    layer("broker", &["broker/model", "broker/server"]),
     layer("checker/base", &[]),
     pure("checker/simulate", &["checker/base"]),
     layer("checker/draw", &["checker/base"]),
@@ -68,36 +45,32 @@ pub const CRATES: &[Crate] = &[
     layer("checker/history", &["checker/simulate"]),
     pure("checker/analysis", &["checker/history"]),
     layer("checker/verdict", &["checker/analysis"]),
-    layer("checker/explain", &["checker/draw", "checker/verdict"]),
     layer("checker/report", &["checker/draw", "checker/verdict"]),
-    layer("checker", &["checker/explain", "checker/report"]),
+    layer("checker", &["checker/report"]),
     layer("nemesis/agent", &[]),
     layer("nemesis/core", &["nemesis/agent"]),
     layer("nemesis", &["nemesis/core"]),
     // It takes the verdict only for its tests, and so does `conform` the broker.
     layer("harness/base", &["checker/verdict", "nemesis"]),
-    layer("harness/security", &["harness/base"]),
     layer(
         "harness/kafka",
-        &["broker/config", "broker/net", "harness/security"],
+        &["broker/rules", "broker/runtime", "harness/base"],
     ),
     layer("harness/cluster", &["broker", "harness/kafka"]),
     layer("harness/conform", &["broker", "harness/kafka"]),
     layer("harness/workload", &["harness/kafka"]),
-    layer("harness/results", &["checker", "harness/base"]),
     layer(
         "harness/run",
         &[
             "harness/cluster",
             "harness/conform",
-            "harness/results",
+            "checker",
             "harness/workload",
         ],
     ),
     layer("harness/options", &["harness/run"]),
     layer("harness/hunt", &["harness/options"]),
-    layer("harness/index", &["harness/hunt"]),
-    layer("harness", &["harness/index"]),
+    layer("harness", &["harness/hunt"]),
 ];
 
 /// The crate whose `src` holds that file.
@@ -212,10 +185,10 @@ fn a_planted_forbidden_dependency_is_found_in_each_crate() {
 }
 
 #[test]
-fn the_run_crate_has_no_command_line() {
+fn the_run_crate_has_no_terminal() {
     let manifest = std::fs::read_to_string(source::root().join("harness/run/Cargo.toml"));
     let named = dependencies(&manifest.expect("it exists").parse().expect("TOML"));
-    for library in ["clap", "indicatif", "crossterm"] {
+    for library in ["indicatif", "crossterm"] {
         assert!(!named.iter().any(|name| name == library), "{library}");
     }
 }

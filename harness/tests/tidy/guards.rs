@@ -28,9 +28,7 @@ const IMPURE: &[&str] = &[
     "ToSocketAddrs",
     "rand::rng",
     "redb::",
-    "broker_storage",
     "broker_runtime",
-    "broker_net",
     "std::thread",
 ];
 
@@ -70,21 +68,25 @@ const SEAMS: &[(&str, &[&str], &str)] = &[
         &[],
         "blocking work has threads of its own (`exec`)",
     ),
-    ("tokio::net::", &["broker/net/src/"], "sockets are in `net`"),
+    (
+        "tokio::net::",
+        &["broker/runtime/src/net/"],
+        "sockets are in `net`",
+    ),
     (
         "std::net::Tcp",
-        &["broker/net/src/"],
+        &["broker/runtime/src/net/"],
         "sockets are in `net`",
     ),
     (
         "std::fs::",
-        &["broker/storage/src/"],
+        &["broker/runtime/src/storage/"],
         "files are in `storage`",
     ),
     ("tokio::fs", &[], "files are in `storage`"),
     (
         ".datasync(",
-        &["broker/log/src/wal", "broker/storage/src/"],
+        &["broker/log/src/wal", "broker/runtime/src/storage/"],
         "only the WAL syncs",
     ),
     (
@@ -118,7 +120,7 @@ pub fn locks(source: &Source) -> Vec<String> {
     const EXCUSED: &[&str] = &[
         "broker/runtime/src/locks",
         "broker/runtime/src/sim/",
-        "broker/storage/src/memory.rs",
+        "broker/runtime/src/storage/memory.rs",
     ];
     let excused = EXCUSED.iter().any(|path| source.path.starts_with(path));
     if !is_broker(source) || excused {
@@ -152,8 +154,13 @@ const SILENT: &[&str] = &[
     "harness/run",
     "harness/hunt",
 ];
+/// Their modules that are the commands `index` and `confidence`.
+const COMMANDS: [&str; 2] = ["harness/hunt/src/index/", "harness/run/src/results/"];
 
 pub fn printing(source: &Source) -> Vec<String> {
+    if COMMANDS.iter().any(|path| source.path.starts_with(path)) {
+        return Vec::new();
+    }
     let is_silent = crates::of(&source.path).is_some_and(|known| SILENT.contains(&known.dir));
     let macros = ["print!", "println!", "to_stdout", "to_stderr"];
     let prints = |line: &str| is_silent && macros.iter().any(|name| line.contains(name));
@@ -203,7 +210,7 @@ const READERS_OF_FOREIGN_TEXT: &[&str] = &[
     "checker/analysis/src/anomalies/fatal_error/received.rs",
     // Key files, and the logs of brokers.
     "checker/verdict/src/incident/fingerprint/exception.rs",
-    "harness/security/src/",
+    "harness/kafka/src/security/",
     "harness/src/bundle/excerpts.rs",
     "harness/cluster/src/runtime/data.rs",
     // The errors of kubectl, Docker, serde and clap.
@@ -213,7 +220,6 @@ const READERS_OF_FOREIGN_TEXT: &[&str] = &[
     "harness/options/src/schedules/fault.rs",
     "harness/options/src/settings/mod.rs",
     // The log of librdkafka.
-    "harness/workload/src/clients/crash.rs",
     "harness/workload/src/clients/reports.rs",
     "harness/workload/src/clients/transaction_log.rs",
 ];

@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     fn rust(text: &str) -> Source {
-        Source::new("broker/replication/src/leader.rs", text)
+        Source::new("broker/rules/src/replication/leader.rs", text)
     }
 
     #[test]

@@ -27,7 +27,7 @@ use harness_cluster::runtime::sim::Ambush;
 use harness_hunt::runner::{Job, Runner};
 use harness_kafka::wire::odd::Oddity;
 use harness_options::{RunOptions, RuntimeName, flags, schedule_of};
-use harness_results::stored::RunFile;
+use harness_run::results::stored::RunFile;
 use plan::Experiment;
 use table::{Matrix, Row};
 use trial::{Tally, Trial};

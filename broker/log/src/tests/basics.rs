@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use broker_base::types::{BrokerEpoch, Durability, LeaderEpoch, Offset};
 use broker_runtime::exec;
-use broker_storage::memory::{Crash, MemoryStorage};
+use broker_runtime::storage::memory::{Crash, MemoryStorage};
 use bytes::Bytes;
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;

@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use broker_base::types::{LeaderEpoch, Offset};
-use broker_storage::Storage;
-use broker_storage::memory::MemoryStorage;
+use broker_runtime::storage::Storage;
+use broker_runtime::storage::memory::MemoryStorage;
 use bytes::Bytes;
 
 use super::support::{ModelLog, assert_like, batch, config, open, produced, read_all, take, tp};
@@ -144,7 +144,9 @@ fn a_small_deleted_topic_is_erased_from_among_records_that_stay() {
         let disk = MemoryStorage::new();
         let on_disk = || {
             wal_files(&disk).iter().any(|path| {
-                let bytes = broker_storage::read_small(&disk, path).unwrap().unwrap();
+                let bytes = broker_runtime::storage::read_small(&disk, path)
+                    .unwrap()
+                    .unwrap();
                 bytes.windows(SECRET.len()).any(|window| window == SECRET)
             })
         };

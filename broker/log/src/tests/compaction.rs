@@ -3,11 +3,11 @@
 
 use std::path::Path;
 
+use broker_base::records::batch::headers;
+use broker_base::records::compaction::Gap;
 use broker_base::types::{LeaderEpoch, Offset};
-use broker_records::batch::headers;
-use broker_records::compaction::Gap;
-use broker_storage::Storage;
-use broker_storage::memory::MemoryStorage;
+use broker_runtime::storage::Storage;
+use broker_runtime::storage::memory::MemoryStorage;
 use bytes::Bytes;
 use proptest::prelude::*;
 use proptest::sample::Index;

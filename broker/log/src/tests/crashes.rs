@@ -8,8 +8,8 @@ use std::sync::Arc;
 use broker_base::types::{
     BrokerEpoch, Durability, LeaderEpoch, Offset, PartitionEpoch, TopicId, TopicPartition,
 };
-use broker_storage::Storage;
-use broker_storage::memory::{Crash, MemoryStorage};
+use broker_runtime::storage::Storage;
+use broker_runtime::storage::memory::{Crash, MemoryStorage};
 use bytes::Bytes;
 use proptest::prelude::*;
 use rand::SeedableRng;

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use broker_base::types::{BrokerEpoch, BrokerId, LeaderEpoch, Offset};
-use broker_storage::memory::MemoryStorage;
-use broker_storage::{Storage, read_small};
+use broker_runtime::storage::memory::MemoryStorage;
+use broker_runtime::storage::{Storage, read_small};
 use bytes::Bytes;
 use proptest::prelude::*;
 use rand::{Rng, SeedableRng};

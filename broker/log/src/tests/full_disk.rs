@@ -1,7 +1,7 @@
 //! A full disk: appends are rejected, reads continue, and everything resumes once there is space.
 
 use broker_base::types::{BrokerEpoch, LeaderEpoch, Offset};
-use broker_storage::memory::{Crash, MemoryStorage};
+use broker_runtime::storage::memory::{Crash, MemoryStorage};
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use broker_base::types::{LeaderEpoch, Offset};
 use broker_runtime::exec;
-use broker_storage::memory::MemoryStorage;
+use broker_runtime::storage::memory::MemoryStorage;
 use proptest::prelude::*;
 
 use super::support::{

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use broker_base::types::{Durability, LeaderEpoch, Lsn, Offset, PartitionEpoch};
-use broker_storage::Storage;
-use broker_storage::memory::{Crash, MemoryStorage};
+use broker_runtime::storage::Storage;
+use broker_runtime::storage::memory::{Crash, MemoryStorage};
 use bytes::Bytes;
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;

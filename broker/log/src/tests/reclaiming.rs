@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use broker_base::seeded_bug::{BugSet, SeededBug};
 use broker_base::types::{Durability, LeaderEpoch, Offset};
-use broker_storage::Storage as _;
-use broker_storage::memory::{Crash, MemoryStorage};
+use broker_runtime::storage::Storage as _;
+use broker_runtime::storage::memory::{Crash, MemoryStorage};
 use bytes::Bytes;
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;

@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
+use broker_base::records::admission::Admission;
+use broker_base::records::batch::{HEADER_LEN, ProducedBatch};
+use broker_base::records::codec::{Codec, UnpackError};
 use broker_base::types::{LeaderEpoch, Offset, Retention};
-use broker_records::admission::Admission;
-use broker_records::batch::{HEADER_LEN, ProducedBatch};
-use broker_records::codec::{Codec, UnpackError};
-use broker_storage::memory::MemoryStorage;
+use broker_runtime::storage::memory::MemoryStorage;
 use kafka_protocol::ResponseError;
 use proptest::prelude::*;
 
@@ -176,7 +176,7 @@ proptest! {
         *at.get_mut(&mut packed) = byte;
         if let Ok(plain) = codec.unpack(&packed, &mut 10_000) {
             let mut count = 0;
-            let walked = broker_records::records::walk(batch.header(), &plain, |_| count += 1);
+            let walked = broker_base::records::parse::walk(batch.header(), &plain, |_| count += 1);
             prop_assert!(walked.is_err() || count == 20);
         }
     }

@@ -3,8 +3,8 @@
 use broker_base::invariants::{Invariant, tripped};
 use broker_base::seeded_bug::{BugSet, SeededBug};
 use broker_base::types::{LeaderEpoch, Lsn, Offset};
-use broker_storage::Storage as _;
-use broker_storage::memory::{Crash, MemoryStorage};
+use broker_runtime::storage::Storage as _;
+use broker_runtime::storage::memory::{Crash, MemoryStorage};
 use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 

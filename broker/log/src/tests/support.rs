@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
+use broker_base::records::batch::{ProducedBatch, patch};
 use broker_base::types::{LeaderEpoch, Offset, TopicId, TopicPartition};
-use broker_records::batch::{ProducedBatch, patch};
-use broker_storage::memory::MemoryStorage;
+use broker_runtime::storage::memory::MemoryStorage;
 use bytes::{Bytes, BytesMut};
 
 use crate::{LogConfig, LogSnapshot, LogStore, OpenError, PartitionLog, ReadError};
 
-#[path = "../../../records/src/fixtures_test.rs"]
+#[path = "../../../base/src/records/fixtures_test.rs"]
 mod fixtures;
 pub use fixtures::*;
 

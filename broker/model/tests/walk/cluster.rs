@@ -8,13 +8,13 @@ use broker_base::seeded_bug::BugSet;
 use broker_base::types::{
     Acks, BrokerEpoch, BrokerId, Durability, LeaderEpoch, Offset, PartitionEpoch,
 };
-use broker_controller::command::LogClaim;
-use broker_replication::assignment::must_discard;
-use broker_replication::core::{Effect, ReplicaCore, Settings};
-use broker_replication::follower::{FetchAnswer, FetchPosition, FollowStep, LeaderResponse};
-use broker_replication::isr::{AlterReply, Proposal};
-use broker_replication::leader::{Completion, FetchOutcome, FollowerFetch};
-use broker_replication::log_facts::LogFacts;
+use broker_rules::controller::command::LogClaim;
+use broker_rules::replication::assignment::must_discard;
+use broker_rules::replication::core::{Effect, ReplicaCore, Settings};
+use broker_rules::replication::follower::{FetchAnswer, FetchPosition, FollowStep, LeaderResponse};
+use broker_rules::replication::isr::{AlterReply, Proposal};
+use broker_rules::replication::leader::{Completion, FetchOutcome, FollowerFetch};
+use broker_rules::replication::log_facts::LogFacts;
 use rand::Rng;
 use rand_chacha::ChaCha8Rng;
 

@@ -5,11 +5,13 @@ use std::sync::Arc;
 
 use broker_base::seeded_bug::BugSet;
 use broker_base::types::{BrokerEpoch, BrokerId, Endpoint, TopicId, TopicPartition};
-use broker_controller::command::{AlterPartition, Applied, Command, LogClaim, Rejected};
-use broker_controller::image::{METADATA_VERSION, MIN_INSYNC_REPLICAS, PartitionImage, Resource};
-use broker_controller::state::MetadataState;
-use broker_replication::cluster::PartitionMeta;
-use broker_replication::isr::{AlterReply, Proposal};
+use broker_rules::controller::command::{AlterPartition, Applied, Command, LogClaim, Rejected};
+use broker_rules::controller::image::{
+    METADATA_VERSION, MIN_INSYNC_REPLICAS, PartitionImage, Resource,
+};
+use broker_rules::controller::state::MetadataState;
+use broker_rules::replication::cluster::PartitionMeta;
+use broker_rules::replication::isr::{AlterReply, Proposal};
 
 pub const TP: TopicPartition = TopicPartition {
     topic: TopicId(uuid::Uuid::from_u128(7)),

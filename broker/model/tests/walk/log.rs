@@ -1,7 +1,7 @@
 //! A log whose tail may be lost.
 
 use broker_base::types::{Durability, LeaderEpoch, Offset};
-use broker_replication::log_facts::{EpochEnd, LogFacts, end_offset_in};
+use broker_rules::replication::log_facts::{EpochEnd, LogFacts, end_offset_in};
 
 /// A record: its leader epoch and value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,6 +1,6 @@
 //! Committed, aborted and open transactions, with their offsets, while brokers and disks fail.
 
-use broker_controller::image::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
+use broker_rules::controller::image::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
 use kafka_protocol::ResponseError::UnstableOffsetCommit;
 use kafka_protocol::messages::ElectLeadersRequest;
 

@@ -9,7 +9,7 @@ mod seeded;
 
 use std::time::Duration;
 
-use broker_config::BrokerConfig;
+use broker_rules::config::BrokerConfig;
 
 use crate::support::client::Client;
 use crate::support::nodes::Nodes;

@@ -1,8 +1,8 @@
 //! The seeded bugs of transactions that only whole brokers show.
 
 use broker_base::seeded_bug::{BugSet, SeededBug};
-use broker_controller::image::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
-use broker_coordinator::router::partition_of;
+use broker_rules::controller::image::{OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC};
+use broker_server::coordinator::router::partition_of;
 use kafka_protocol::ResponseError::UnstableOffsetCommit;
 
 use super::start;

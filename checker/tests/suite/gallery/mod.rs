@@ -15,9 +15,9 @@ use checker_analysis::Kind;
 use checker_analysis::models;
 use checker_analysis::profile::Profile;
 use checker_draw::{Scene, Shape, TextStyle, Theme, png, svg};
-use checker_explain::{Explanation, explain};
 use checker_history::OpId;
 use checker_history::read::{read_from, read_path};
+use checker_report::explain::{Explanation, explain};
 use checker_simulate::{Injection, Plan, generate};
 
 use table::{Case, cases};

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use checker::api::{History, Options};
 use checker_draw::{Ink, Shape};
-use checker_explain::explain;
 use checker_history::script::script;
 use checker_report::data::order::{Cell, KeyOffset, orders};
+use checker_report::explain::explain;
 
 /// The messages at offset 0 of `x` that the report's table marks in a consumer's row.
 fn marked_in_the_report(history: &History) -> BTreeSet<String> {

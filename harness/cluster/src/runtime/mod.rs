@@ -41,7 +41,7 @@ use clap::ValueEnum;
 use futures_util::future::join_all;
 use harness_base::limits::Limits;
 use harness_base::threads::lock;
-use harness_security::Connector;
+use harness_kafka::security::Connector;
 use nemesis_core::{Cluster, ClusterError, FaultKind, NodeId, Platform, journal};
 use serde::{Deserialize, Serialize};
 

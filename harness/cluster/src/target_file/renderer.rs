@@ -5,7 +5,7 @@ use std::cell::Cell;
 use harness_base::secrets;
 use harness_base::source::SourceError;
 use harness_base::template::{NEXT_ARGUMENT, OUTPUT_MIB_MAX, Template, Value};
-use harness_security::harmless::is_number_or_switch;
+use harness_kafka::security::harmless::is_number_or_switch;
 use serde_json::Value as Json;
 
 use super::model::TargetFile;

@@ -9,8 +9,8 @@ use checker_base::Options;
 use harness_base::flag::Settings;
 use harness_base::folder::Folder;
 use harness_options::{RuntimeName, flags};
-use harness_results::stored::Suspicion;
 use harness_run::Outcome;
+use harness_run::results::stored::Suspicion;
 use ruzstd::decoding::StreamingDecoder;
 use tempfile::TempDir;
 

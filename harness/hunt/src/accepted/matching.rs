@@ -5,7 +5,7 @@ use checker_report::broker_log;
 use checker_verdict::{Exception, Fingerprint, Incident};
 use harness_base::flag::Settings;
 use harness_options::flags;
-use harness_results::stored::Suspicion;
+use harness_run::results::stored::Suspicion;
 use toml::Spanned;
 
 use super::file::{Entry, name_and_value};

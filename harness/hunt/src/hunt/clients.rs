@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker_config::topic::TOPIC_SETTINGS;
+use broker_rules::config::topic::TOPIC_SETTINGS;
 use checker_history::random_reads::{FETCH_AT, OFFSET_FOR_EPOCH, OFFSET_FOR_TIME};
 use checker_history::{Function, History, Op, Outcome};
 use harness_base::flag::Definition;

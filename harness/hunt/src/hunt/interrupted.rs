@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use harness_base::folder::Folder;
-use harness_results::stored::INTERRUPTED;
-use harness_results::stored::Suspicion;
+use harness_run::results::stored::INTERRUPTED;
+use harness_run::results::stored::Suspicion;
 use serde::Serialize;
 
 use super::{Hunt, suspicions};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use harness_results::stored::Suspicion;
+use harness_run::results::stored::Suspicion;
 
 /// What is no news about a run.
 #[derive(Default)]

@@ -26,8 +26,8 @@ use std::time::{Duration, Instant};
 
 use checker_report::digest::Excused;
 use harness_options::flags;
-use harness_results::ci::Shard;
-use harness_results::stored::Run;
+use harness_run::results::ci::Shard;
+use harness_run::results::stored::Run;
 
 use crate::draw::{Capabilities, Exclusion, draw_trial};
 use crate::executor::Executor;

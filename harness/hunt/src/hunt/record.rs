@@ -8,9 +8,9 @@ use anyhow::Context as _;
 use checker_report::digest::Digest;
 use checker_verdict::Conclusion;
 use harness_options::store::Stored;
-use harness_results::ci::Shard;
-use harness_results::stored::series::{self, Writer};
-use harness_results::stored::{ACCEPTED, Run, Setup};
+use harness_run::results::ci::Shard;
+use harness_run::results::stored::series::{self, Writer};
+use harness_run::results::stored::{ACCEPTED, Run, Setup};
 use serde_json::{Value as Json, json};
 
 use super::Summary;

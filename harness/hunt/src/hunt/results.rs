@@ -10,8 +10,8 @@ use checker_verdict::{Conclusion, Verdict, needs_whole_run};
 use harness_base::folder::Folder;
 use harness_options::flags;
 use harness_options::store::Stored;
-use harness_results::stored::{ACCEPTED_RUNS, Suspicion};
 use harness_run::Summary;
+use harness_run::results::stored::{ACCEPTED_RUNS, Suspicion};
 use nemesis_core::FaultKind;
 
 use super::known::Known;

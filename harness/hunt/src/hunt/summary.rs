@@ -11,7 +11,7 @@ use harness_base::flag::Speed;
 use harness_base::folder::Folder;
 use harness_options::flags;
 use harness_options::store::Stored;
-use harness_results::stored::series::Ending;
+use harness_run::results::stored::series::Ending;
 use nemesis_core::FaultKind;
 use serde::Serialize;
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use harness_options::store::Stored;
-use harness_results::stored::Suspicion;
+use harness_run::results::stored::Suspicion;
 use serde::Serialize;
 
 /// One suspicion, as its first run had it.

@@ -12,7 +12,7 @@ use harness_cluster::runtime::doctor;
 use harness_options::{
     Ambush, RunOptions, RuntimeName, Workload, chains_of, flags, repeat, schedule_of,
 };
-use harness_results::stored::RunFile;
+use harness_run::results::stored::RunFile;
 use nemesis_core::FaultKind;
 
 use super::execution::Execution;

@@ -11,7 +11,7 @@ use harness_base::folder::Folder;
 use nemesis_core::FaultKind;
 use serde::{Deserialize, Serialize};
 
-pub use harness_results::stored::SHRUNK;
+pub use harness_run::results::stored::SHRUNK;
 
 pub const CAUSE_FILE: &str = "cause.json";
 pub const SHRINK_FILE: &str = "shrink.json";

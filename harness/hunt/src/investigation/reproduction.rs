@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use checker_base::text::plural;
 use checker_verdict::{Conclusion, Criterion, Fingerprint, Verdict};
-use harness_results::confidence::bound;
+use harness_run::results::confidence::bound;
 use serde_json::{Value as Json, json};
 
 use super::finding::{Finding, Recurrence, anomalies};

@@ -15,7 +15,10 @@ use tracing::field::{Field, Visit};
 use tracing_subscriber::layer::{Context, SubscriberExt as _};
 use tracing_subscriber::{Layer, filter};
 
-const TARGETS: [&str; 2] = ["broker_replica::publish", "broker_coordinator::groups"];
+const TARGETS: [&str; 2] = [
+    "broker_server::replica::publish",
+    "broker_server::coordinator::groups",
+];
 
 /// Nanoseconds on the history's clock.
 pub type Time = i64;

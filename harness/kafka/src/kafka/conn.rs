@@ -4,13 +4,12 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use broker_controller::image::Endpoint;
-use broker_net;
+use crate::security::{Connector, Failure, Session, Stream};
+use broker_rules::controller::image::Endpoint;
 use bytes::{Buf, Bytes, BytesMut};
 use harness_base::limits::{Limits, RequestTimer};
 use harness_base::secrets;
 use harness_base::seed::mix;
-use harness_security::{Connector, Failure, Session, Stream};
 use kafka_protocol::messages::{
     ApiKey, ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader,
 };
@@ -115,7 +114,7 @@ impl Conn {
         let endpoint = endpoint(address)
             .ok_or_else(|| unreachable("the address is not HOST:PORT".to_owned()))?;
         // The lookup of a name and TCP's handshake can be slow while all responses are quick.
-        let connecting = broker_net::connect(&endpoint, Duration::MAX);
+        let connecting = broker_runtime::net::connect(&endpoint, Duration::MAX);
         let short = limits.probe_timeout(within);
         let connected = timer.await_response(CONNECT, address, short, connecting);
         let connected = connected.await.map_err(|waited| {

@@ -3,7 +3,7 @@
 //! `kafka-protocol` holds headers in a map, which cannot repeat a name, and the reference broker's
 //! parser must not check itself. Only the codecs are the broker's.
 
-pub use broker_records::codec::Codec;
+pub use broker_base::records::codec::Codec;
 use bytes::{Buf as _, BufMut as _, Bytes};
 use harness_base::record::Record;
 

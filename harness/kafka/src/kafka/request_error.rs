@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use harness_security::Failure;
+use crate::security::Failure;
 
 /// Who is to blame for a failed request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use crate::security::{Connector, Properties, SettingError};
 use harness_base::secrets;
-use harness_security::{Connector, Properties, SettingError};
 use serde::{Deserialize, Serialize};
 
 use super::tuning::{self, Use};

@@ -4,8 +4,8 @@
 use std::net::SocketAddrV4;
 use std::time::Duration;
 
+use crate::security::Connector;
 use futures_util::future::try_join_all;
-use harness_security::Connector;
 use kafka_protocol::messages::SaslHandshakeRequest;
 use nemesis_core::agent::ProbeResult;
 use tokio::time::Instant;

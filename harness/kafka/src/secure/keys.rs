@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::io;
 
+use crate::security::{Authority, Connector, Issued, Properties};
 use harness_base::secrets;
-use harness_security::{Authority, Connector, Issued, Properties};
 
 use super::private::PrivateDir;
 

@@ -1,8 +1,8 @@
 //! The user settings that may reach librdkafka: sizes, timeouts and codecs. A client's guarantees
 //! (acks, retries, isolation, commits) are stated in the history, and the verdict relies on them.
 
+use crate::security::{Property, SettingError};
 use checker_base::suggest::nearest;
-use harness_security::{Property, SettingError};
 use rdkafka::ClientConfig;
 
 /// The name passed to librdkafka, then its synonyms in librdkafka or Java.

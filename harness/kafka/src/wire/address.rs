@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 
+use crate::security::Connector;
 use async_trait::async_trait;
 use bytes::Bytes;
-use harness_security::Connector;
 use kafka_protocol::messages::{
     ApiKey, ApiVersionsResponse, BrokerId, DescribeClusterResponse, FetchResponse,
     FindCoordinatorResponse, MetadataResponse, ProduceResponse,

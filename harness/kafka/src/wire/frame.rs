@@ -130,7 +130,7 @@ impl RequestHead {
         let rest = frame.get(at..)?;
         match self.api()?.request_header_version(self.version) {
             2 => {
-                let tags = broker_wire::shape::check_header_tags(rest).ok()?;
+                let tags = broker_base::wire::shape::check_header_tags(rest).ok()?;
                 Some(at + tags)
             }
             _ => Some(at),

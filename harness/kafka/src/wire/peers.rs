@@ -6,9 +6,8 @@ use std::net::{SocketAddr, SocketAddrV4};
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_controller::image::Endpoint;
-use broker_net;
-use broker_net::{TcpListener, TcpStream};
+use broker_rules::controller::image::Endpoint;
+use broker_runtime::net::{TcpListener, TcpStream};
 use broker_runtime::sim::process::{machine, on_machine};
 use nemesis_core::agent::RuleStatus;
 use nemesis_core::agent::fetches::FollowerFetches;
@@ -149,7 +148,7 @@ fn endpoint(address: SocketAddr) -> Endpoint {
 /// Checks that a listener speaks Kafka's protocol in plaintext, before any traffic is diverted.
 pub async fn check_protocol(listener: SocketAddr) -> Result<(), String> {
     let port = listener.port();
-    let stream = broker_net::connect(&endpoint(listener), CHECK_WITHIN).await;
+    let stream = broker_runtime::net::connect(&endpoint(listener), CHECK_WITHIN).await;
     let stream = stream.map_err(|_| format!("port {port} accepts no connection"))?;
     let (mut from, mut to) = stream.into_split();
     let mut start = [0; 8];

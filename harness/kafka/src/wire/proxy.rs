@@ -6,14 +6,13 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use broker_controller::image::Endpoint;
-use broker_net;
-use broker_net::{TcpListener, TcpStream};
+use crate::security::Connector;
+use broker_rules::controller::image::Endpoint;
+use broker_runtime::net::{TcpListener, TcpStream};
 use broker_runtime::sim::net::SimListener;
 use broker_runtime::sim::process::{machine, on_machine};
 use broker_runtime::sim::world;
 use harness_base::threads::lock;
-use harness_security::Connector;
 use nemesis_core::wire::{WireCommand, WireStatus};
 use nemesis_core::{ClusterError, NodeId};
 use tokio::task::{AbortHandle, JoinSet};
@@ -143,7 +142,7 @@ impl ProxyContext {
         behind: Endpoint,
     ) {
         // An error means that the client is already gone, which the next read shows.
-        let _ = broker_net::tune(&client);
+        let _ = broker_runtime::net::tune(&client);
         let (from_client, to_client) = client.into_split();
         let mut requests = Frames::of(from_client);
         let connector = self.connector.as_deref();

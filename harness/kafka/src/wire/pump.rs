@@ -4,11 +4,11 @@ use std::future::pending;
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use crate::security::Session;
 use async_trait::async_trait;
-use broker_net::{OwnedReadHalf, OwnedWriteHalf};
+use broker_runtime::net::{OwnedReadHalf, OwnedWriteHalf};
 use bytes::{Buf as _, Bytes};
 use checker_history::requests::Interference;
-use harness_security::Session;
 use kafka_protocol::messages::{ApiKey, ProduceResponse};
 use nemesis_core::Client;
 use tokio::io::AsyncWriteExt as _;

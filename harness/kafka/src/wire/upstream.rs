@@ -7,9 +7,8 @@
 use std::io;
 use std::time::Duration;
 
-use broker_controller::image::Endpoint;
-use broker_net;
-use harness_security::{Connector, Session};
+use crate::security::{Connector, Session};
+use broker_rules::controller::image::Endpoint;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 
 use super::frame::Frames;
@@ -39,7 +38,9 @@ pub struct Upstream {
 impl Upstream {
     /// `None` if connecting fails; the connector records a rejection.
     pub async fn open(broker: &Endpoint, connector: Option<&Connector>) -> Option<Self> {
-        let stream = broker_net::connect(broker, CONNECT_WITHIN).await.ok()?;
+        let stream = broker_runtime::net::connect(broker, CONNECT_WITHIN)
+            .await
+            .ok()?;
         let Some(connector) = connector else {
             return Some(Self::of(stream.into_split(), None));
         };

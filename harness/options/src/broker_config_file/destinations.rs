@@ -6,7 +6,7 @@ use std::net::IpAddr;
 
 use harness_base::secrets::is_secret;
 use harness_cluster::target::Setting;
-use harness_security::harmless::{is_harmless, is_number_or_switch};
+use harness_kafka::security::harmless::{is_harmless, is_number_or_switch};
 
 /// What a setting names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

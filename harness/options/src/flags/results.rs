@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use checker_base::suggest::nearest;
 use harness_base::flag::{Flag, InHunts, Optional, Shrink};
-use harness_results::ci::{FailOn, ShardFlag};
+use harness_run::results::ci::{FailOn, ShardFlag};
 
 harness_base::flags! {
     Results;

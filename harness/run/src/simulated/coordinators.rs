@@ -5,7 +5,7 @@ use std::future::poll_fn;
 use std::pin::pin;
 
 use broker_base::types::BrokerId;
-use broker_controller::image::PartitionImage;
+use broker_rules::controller::image::PartitionImage;
 use checker_history::observation::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use harness_base::history::Recorder;
 use harness_cluster::runtime::sim::SimCluster;

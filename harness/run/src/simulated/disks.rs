@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use broker_base::types::{Offset, TopicPartition};
 use broker_log::dump::{Found, scan_log_on};
-use broker_storage::Storage;
+use broker_runtime::storage::Storage;
 use harness_cluster::runtime::sim::{LOG_DIR, SimCluster};
 use nemesis_core::NodeId;
 

@@ -19,7 +19,7 @@ use anyhow::Context as _;
 use async_trait::async_trait;
 use broker_log::dump::scan_log_on;
 use broker_runtime::sim::{Links, World};
-use broker_storage::Storage;
+use broker_runtime::storage::Storage;
 use harness_base::history::{self, FINAL_PHASE, Recorder};
 use harness_base::seed::{self, Use};
 use harness_cluster::runtime::sim::{Ambush, Crash, Ended, LOG_DIR, SimCluster, address_of};

@@ -11,9 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_base::types::{BrokerId, TopicPartition};
-use broker_controller::command::Command;
-use broker_controller::image::{MetadataImage, PartitionImage, TopicImage};
 use broker_meta::handle::MetadataHandle;
+use broker_rules::controller::command::Command;
+use broker_rules::controller::image::{MetadataImage, PartitionImage, TopicImage};
 use harness_base::history::{Event, Kind, Process, Recorder, Value};
 use harness_cluster::runtime::sim::SimCluster;
 use nemesis_core::NodeId;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use broker_base::seeded_bug::BugSet;
 use broker_base::types::Durability;
-use broker_config::{BrokerConfig, topic};
+use broker_rules::config::{BrokerConfig, topic};
 use serde_json::{Value as Json, json};
 
 use crate::config::Config;
@@ -46,8 +46,8 @@ pub fn of_brokers(run: &Config) -> Result<BrokerConfig, String> {
     };
     for (name, value) in &run.cluster.broker_config {
         let wrong = |why: String| format!("--broker-config {name}: {why}");
-        let setting = broker_config::settings::find(name).ok_or_else(|| {
-            let near = broker_config::settings::nearest(name);
+        let setting = broker_rules::config::settings::find(name).ok_or_else(|| {
+            let near = broker_rules::config::settings::nearest(name);
             wrong(format!(
                 "simulated brokers have no such setting; did you mean `{near}`?"
             ))
@@ -61,7 +61,7 @@ pub fn of_brokers(run: &Config) -> Result<BrokerConfig, String> {
     }
     if !run.cluster.broker_config.is_empty() {
         let is_given = |name: &str| run.cluster.broker_config.iter().any(|(it, _)| it == name);
-        if let Some(problem) = broker_config::check::problems(&brokers, &is_given).first() {
+        if let Some(problem) = broker_rules::config::check::problems(&brokers, &is_given).first() {
             return Err(format!("--broker-config: {problem}"));
         }
     }

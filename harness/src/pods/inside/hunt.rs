@@ -8,7 +8,7 @@ use harness_hunt::Refusal;
 use harness_hunt::hunt::Setup;
 use harness_hunt::hunt::divided::{Launcher, Report, Worker};
 use harness_hunt::investigation::Failure;
-use harness_results::ci::Shard;
+use harness_run::results::ci::Shard;
 
 use super::state;
 use crate::hunt::{OnRunArgs, smallest_failure};

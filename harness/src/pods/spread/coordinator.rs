@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use harness_base::exit::Exit;
 use harness_hunt::Refusal;
 use harness_hunt::hunt::divided::{Merger, Report};
-use harness_index::Publisher;
+use harness_hunt::index::Publisher;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 

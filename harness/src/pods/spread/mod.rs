@@ -20,13 +20,13 @@ use harness_cluster::kubernetes::Kubectl;
 use harness_hunt::Refusal;
 use harness_hunt::hunt::Outcome;
 use harness_hunt::hunt::divided::Merger;
+use harness_hunt::index::{Publisher, Results};
 use harness_hunt::ledger::Ledger;
-use harness_index::{Publisher, Results};
 use harness_options::flags;
 use harness_options::settings::Origins;
-use harness_results::ci::Shard;
-use harness_results::stored::Run;
-use harness_results::stored::series::{self, Writer};
+use harness_run::results::ci::Shard;
+use harness_run::results::stored::Run;
+use harness_run::results::stored::series::{self, Writer};
 
 use super::job::{self, Blueprint, Endings, Job};
 use super::protocol::{DividedHunt, OVERTIME};

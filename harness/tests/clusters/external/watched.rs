@@ -8,7 +8,7 @@ use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
 use harness_base::secrets;
-use harness_security::Authority;
+use harness_kafka::security::Authority;
 
 /// A run that is over in seconds.
 pub const SHORT: &str = "--messages 400 --batch 50 --time 2 --size 100..3000 --producers 1 --trickles 1 --consumers 1 --partitions 2";

@@ -138,7 +138,7 @@ fn a_hunt_keeps_its_interrupted_run_out_of_the_index() {
     let kept = std::fs::read_dir(out.join("interrupted-runs")).expect("a folder");
     let kept = Vec::from_iter(kept.flatten().map(|entry| entry.path()));
     assert!(kept.iter().any(|run| run.join("history.jsonl").is_file()));
-    assert!(harness_results::stored::find(&out, 4).runs.is_empty());
+    assert!(harness_run::results::stored::find(&out, 4).runs.is_empty());
 }
 
 #[test]

@@ -85,14 +85,19 @@ fn run_checker(words: &[String], dir: &Path) -> Result<i32> {
             ensure!(!verdict.missing.is_empty(), "no message is missing");
         }
         Checker::Explain(it) => {
-            checker_explain::explain_path(
+            checker_report::explain::explain_path(
                 &place(&it.path),
                 &it.by.options(),
                 &it.finding.parse()?,
             )?;
         }
         Checker::Trace(it) => {
-            checker_explain::trace_path(&place(&it.path), &it.by.options(), &it.key, &it.value)?;
+            checker_report::explain::trace_path(
+                &place(&it.path),
+                &it.by.options(),
+                &it.key,
+                &it.value,
+            )?;
         }
         other => bail!("this test cannot run {other:?}"),
     }

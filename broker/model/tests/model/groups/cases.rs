@@ -2,10 +2,10 @@
 
 use broker_base::seeded_bug::BugSet;
 use broker_base::types::{ProducerId, TransactionNumber};
-use broker_config::group::GroupConfig;
-use broker_group::Identity;
-use broker_group::offsets::Position;
-use broker_group::turn::{DelayedResponse, Ticket, text};
+use broker_rules::config::group::GroupConfig;
+use broker_rules::group::Identity;
+use broker_rules::group::offsets::Position;
+use broker_rules::group::turn::{DelayedResponse, Ticket, text};
 use kafka_protocol::ResponseError::*;
 
 use super::consumer::Consumer;

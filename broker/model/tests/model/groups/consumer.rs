@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker_group::turn::{DelayedResponse, Ticket, text};
-use broker_group::{Client, Identity, Joiner};
+use broker_rules::group::turn::{DelayedResponse, Ticket, text};
+use broker_rules::group::{Client, Identity, Joiner};
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::*;

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use broker_base::seeded_bug::BugSet;
 use broker_base::types::TopicId;
-use broker_config::group::GroupConfig;
-use broker_controller::image::{MetadataImage, PartitionImage, TopicImage};
-use broker_group::Identity;
-use broker_group::groups::{Groups, Outcome};
-use broker_group::offsets::Position;
-use broker_group::record::Key;
-use broker_group::turn::{DelayedResponse, Effects, Ticket, Turn};
+use broker_rules::config::group::GroupConfig;
+use broker_rules::controller::image::{MetadataImage, PartitionImage, TopicImage};
+use broker_rules::group::Identity;
+use broker_rules::group::groups::{Groups, Outcome};
+use broker_rules::group::offsets::Position;
+use broker_rules::group::record::Key;
+use broker_rules::group::turn::{DelayedResponse, Effects, Ticket, Turn};
 use bytes::Bytes;
 
 pub const GROUP: &str = "g";

@@ -7,7 +7,7 @@ mod world;
 
 use broker_base::invariants::{Invariant, tripped};
 use broker_base::seeded_bug::{BugSet, SeededBug};
-use broker_txn::transaction::TransactionVersion::{self, V1, V2};
+use broker_rules::txn::transaction::TransactionVersion::{self, V1, V2};
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use stateright::{Checker, Model, Property};

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use broker_base::records::marker::Marker;
 use broker_base::seeded_bug::BugSet;
 use broker_base::types::{Offset, ProducerId, ProducerIdAndEpoch, TransactionNumber};
-use broker_records::marker::Marker;
-use broker_txn::Outcome;
-use broker_txn::aborted::AbortedIndex;
-use broker_txn::partition::PartitionTransactions;
+use broker_rules::txn::Outcome;
+use broker_rules::txn::aborted::AbortedIndex;
+use broker_rules::txn::partition::PartitionTransactions;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Partition {

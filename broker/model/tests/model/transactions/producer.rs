@@ -1,8 +1,8 @@
 //! A producer of either transaction version. Each transaction writes to every target, and commits.
 
 use broker_base::types::ProducerIdAndEpoch;
-use broker_txn::Outcome;
-use broker_txn::transaction::TransactionVersion::{self, V1};
+use broker_rules::txn::Outcome;
+use broker_rules::txn::transaction::TransactionVersion::{self, V1};
 use kafka_protocol::ResponseError::InvalidTxnState;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

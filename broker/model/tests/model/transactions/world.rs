@@ -5,18 +5,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use broker_base::records::marker::Marker;
 use broker_base::seeded_bug::BugSet;
 use broker_base::types::{
     LeaderEpoch, ProducerId, ProducerIdAndEpoch, TopicPartition, TransactionNumber,
 };
-use broker_config::transaction::TransactionConfig;
-use broker_controller::image::MetadataImage;
-use broker_group::offsets::Position;
 use broker_model::shared::Shared;
-use broker_records::marker::Marker;
-use broker_txn::Outcome;
-use broker_txn::coordinator::{Coordinator, Turn};
-use broker_txn::transaction::TransactionVersion::{self, V1, V2};
+use broker_rules::config::transaction::TransactionConfig;
+use broker_rules::controller::image::MetadataImage;
+use broker_rules::group::offsets::Position;
+use broker_rules::txn::Outcome;
+use broker_rules::txn::coordinator::{Coordinator, Turn};
+use broker_rules::txn::transaction::TransactionVersion::{self, V1, V2};
 use bytes::Bytes;
 use kafka_protocol::ResponseError::ConcurrentTransactions;
 

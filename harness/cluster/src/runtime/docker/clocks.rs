@@ -17,7 +17,7 @@ use bollard::Docker;
 use bollard::models::{ContainerCreateBody, Mount, MountType};
 use bollard::query_parameters::ContainerArchiveInfoOptionsBuilder;
 use harness_base::limits::Limits;
-use harness_security::Connector;
+use harness_kafka::security::Connector;
 use nemesis_core::{ClockReading, ClusterError, NodeId, Skew};
 use tokio::time::{Instant, sleep};
 

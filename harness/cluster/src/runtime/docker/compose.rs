@@ -29,7 +29,7 @@ use async_trait::async_trait;
 use bollard::Docker;
 use futures_util::future::join_all;
 use harness_base::limits::Limits;
-use harness_security::Connector;
+use harness_kafka::security::Connector;
 use nemesis_core::agent::counters::ProcessCounters;
 use nemesis_core::agent::disk::PointRequest;
 use nemesis_core::agent::{AgentCommand, AgentReply};

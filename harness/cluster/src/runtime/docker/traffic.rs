@@ -11,7 +11,7 @@ use bollard::Docker;
 use bollard::query_parameters::StatsOptionsBuilder;
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
-use harness_security::Connector;
+use harness_kafka::security::Connector;
 
 use harness_kafka::kafka::{Conn, RequestError, describe_cluster};
 

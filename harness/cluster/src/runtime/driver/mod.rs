@@ -30,7 +30,7 @@ use std::time::Duration;
 use futures_util::future::{join_all, try_join_all};
 use harness_base::interrupt;
 use harness_base::secrets;
-use harness_security::Connector;
+use harness_kafka::security::Connector;
 use nemesis_core::agent::ProbeResult;
 use nemesis_core::cluster::ProcessCommand;
 use nemesis_core::journal::Lease;

@@ -3,8 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::time::Duration;
 
-use broker_controller::image::Endpoint;
-use broker_net;
+use broker_rules::controller::image::Endpoint;
 use broker_runtime::sim::{Cut, Delay, World, process};
 use futures_util::future::join_all;
 use nemesis_core::agent::{AgentCommand, AgentReply, Probe, ProbeResult, RuleStatus};
@@ -72,7 +71,7 @@ async fn probes(here: Ipv4Addr, probe: &Probe) -> Vec<ProbeResult> {
 
 async fn one(to: SocketAddrV4, within: Duration, say: Option<&str>) -> ProbeResult {
     let connect = async {
-        let stream = broker_net::connect(&endpoint(*to.ip(), to.port()), within).await;
+        let stream = broker_runtime::net::connect(&endpoint(*to.ip(), to.port()), within).await;
         stream.map_err(|error| ProbeResult::error_name(&error))
     };
     probing::measure(to, connect, say, within).await

@@ -16,11 +16,10 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use broker_config::BrokerConfig;
 use broker_meta::handle::MetadataHandle;
-use broker_net;
+use broker_rules::config::BrokerConfig;
 use broker_runtime::sim::{World, process};
-use broker_storage::Storage as _;
+use broker_runtime::storage::Storage as _;
 use futures_util::future::BoxFuture;
 use harness_kafka::wire::KafkaProxies;
 use harness_kafka::wire::peers::PeerProxy;
@@ -193,7 +192,7 @@ impl SimCluster {
     pub fn disk_of(
         &self,
         node: NodeId,
-    ) -> Result<broker_storage::memory::MemoryStorage, ClusterError> {
+    ) -> Result<broker_runtime::storage::memory::MemoryStorage, ClusterError> {
         Ok(self.machine(node)?.disk())
     }
 }
@@ -255,7 +254,7 @@ impl Cluster for SimCluster {
         let endpoint = agent::endpoint(self.address(node)?, Ports::REFERENCE.of(listener));
         let reached = process::on_machine(
             broker_runtime::sim::world::OUTSIDE,
-            broker_net::connect(&endpoint, limit),
+            broker_runtime::net::connect(&endpoint, limit),
         );
         let reached = reached.await.is_ok();
         Ok(reached.then(|| began.elapsed()))

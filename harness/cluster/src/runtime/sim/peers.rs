@@ -4,7 +4,6 @@
 use std::io;
 use std::net::SocketAddr;
 
-use broker_net;
 use broker_runtime::sim::process::on_machine;
 use harness_kafka::wire::peers::PeerProxy;
 use nemesis_core::agent::{AgentCommand, AgentReply};
@@ -22,7 +21,7 @@ impl SimCluster {
         for (node, machine) in &self.machines {
             let at = |port| SocketAddr::from((address_of(*node), port));
             let open = async {
-                let listener = broker_net::bind(at(Ports::REFERENCE.replication)).await?;
+                let listener = broker_runtime::net::bind(at(Ports::REFERENCE.replication)).await?;
                 PeerProxy::on(listener, Some(at(BEHIND)))
             };
             let proxy = on_machine(address_of(*node), open).await?;

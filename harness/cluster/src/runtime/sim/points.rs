@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use broker_runtime::sim::{Process, ProcessStatus, process};
-use broker_storage::memory::MemoryStorage;
-use broker_storage::{File, Storage};
+use broker_runtime::storage::memory::MemoryStorage;
+use broker_runtime::storage::{File, Storage};
 use nemesis_core::NodeId;
 use nemesis_core::agent::disk::simulated::SimulatedPoints;
 use nemesis_core::agent::disk::{Operation, PointReport, PointRequest};

@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use broker::node::{Environment, Node};
 use broker_base::types::BrokerId;
-use broker_config::{BrokerConfig, Voter};
-use broker_controller::image::Endpoint;
+use broker_rules::config::{BrokerConfig, Voter};
+use broker_rules::controller::image::Endpoint;
 use broker_runtime::sim::{Links, Process, World};
-use broker_storage::memory::MemoryStorage;
+use broker_runtime::storage::memory::MemoryStorage;
 use checker_history::conformance::{Harm, Status};
 use futures_util::{StreamExt as _, stream};
 use harness_kafka::kafka::{Brokers, ClusterView};

@@ -10,8 +10,8 @@ use std::time::Duration;
 use checker_verdict::{Conclusion, Incident};
 use harness_base::folder::Folder;
 use harness_options::store::Stored;
-use harness_results::stored::series::Writer;
-use harness_results::stored::{Run, Setup};
+use harness_run::results::stored::series::Writer;
+use harness_run::results::stored::{Run, Setup};
 use serde_json::Value as Json;
 
 use super::findings::{self, Candidate, Finding};

@@ -4,8 +4,8 @@ use std::fs::{self, File};
 
 use checker_report::digest::Digest;
 use checker_verdict::{Conclusion, Verdict};
-use harness_results::ci::{FailOn, Shard};
-use harness_results::stored::series::{self, Writer};
+use harness_run::results::ci::{FailOn, Shard};
+use harness_run::results::stored::series::{self, Writer};
 use serde_json::json;
 use tempfile::TempDir;
 

@@ -1,7 +1,7 @@
 //! What a worker tells its launcher. Both are of one release.
 
 use checker_report::digest::Digest;
-use harness_results::stored::Suspicion;
+use harness_run::results::stored::Suspicion;
 use nemesis_core::FaultKind;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;

@@ -24,9 +24,9 @@ mod stored;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use broker_controller::image::Endpoint;
+use crate::security::Connector;
+use broker_rules::controller::image::Endpoint;
 use bytes::Bytes;
-use harness_security::Connector;
 use kafka_protocol::messages::ApiKey;
 use rand::Rng as _;
 use rand_chacha::ChaCha8Rng;

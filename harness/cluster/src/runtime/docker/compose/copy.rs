@@ -17,7 +17,7 @@ use harness_base::interrupt::{self, ChildKind};
 use harness_base::limits::Limits;
 use harness_base::secrets;
 use harness_base::source;
-use harness_security::Connector;
+use harness_kafka::security::Connector;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use serde_json::Value as Json;

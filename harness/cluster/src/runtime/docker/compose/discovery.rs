@@ -12,7 +12,7 @@ use bollard::Docker;
 use harness_base::interrupt;
 use harness_base::limits::Limits;
 use harness_kafka::kafka::{BrokerView, Conn, describe_cluster};
-use harness_security::Connector;
+use harness_kafka::security::Connector;
 use serde::{Deserialize, Serialize};
 
 use super::containers::Container;

@@ -7,7 +7,7 @@ use std::net::Ipv4Addr;
 use futures_util::future::{join_all, try_join_all};
 use harness_base::limits::Limits;
 use harness_kafka::kafka::{Conn, describe_cluster};
-use harness_security::Connector;
+use harness_kafka::security::Connector;
 use nemesis_core::{Capability, FaultKind, NodeId, Ports, Service};
 
 use super::containers::{self, Container};

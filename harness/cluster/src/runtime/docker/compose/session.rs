@@ -8,7 +8,7 @@ use bollard::Docker;
 use harness_base::interrupt::{self, Deferral, Leftover};
 use harness_base::limits::Limits;
 use harness_base::starvation::{self, Subject, Watched};
-use harness_security::Connector;
+use harness_kafka::security::Connector;
 use nemesis_core::journal::Owner;
 use nemesis_core::{Journal, NodeId};
 

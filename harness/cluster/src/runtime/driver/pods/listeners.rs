@@ -12,7 +12,7 @@ use futures_util::future::join_all;
 use futures_util::{StreamExt as _, stream};
 use harness_base::interrupt;
 use harness_kafka::kafka::{BrokerView, Conn, RequestError, describe_cluster};
-use harness_security::Connector;
+use harness_kafka::security::Connector;
 use nemesis_core::agent::pod::ProcessRequest;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::time::{Instant, sleep, timeout};

@@ -20,7 +20,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use harness_security::Connector;
+use harness_kafka::security::Connector;
 use nemesis_core::agent::counters::ProcessCounters;
 use nemesis_core::agent::{AgentCommand, AgentReply};
 use nemesis_core::cluster::ProcessCommand;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
 use harness_kafka::kafka::{BrokerView, Conn};
-use harness_security::Connector;
+use harness_kafka::security::Connector;
 use nemesis_core::agent::pod::{Process, ProcessKey, ProcessRequest, User};
 use nemesis_core::{NodeId, Ports, Service};
 use serde::{Deserialize, Serialize};

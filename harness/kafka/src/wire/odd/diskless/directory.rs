@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use broker_controller::image::Endpoint;
+use broker_rules::controller::image::Endpoint;
 use kafka_protocol::messages::MetadataResponse;
 use uuid::Uuid;
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::security::Connector;
 use bytes::Bytes;
-use harness_security::Connector;
 use kafka_protocol::messages::{
     DeleteRecordsRequest, FetchRequest, ListOffsetsRequest, MetadataRequest, MetadataResponse,
     OffsetForLeaderEpochRequest, ProduceRequest, TopicName,

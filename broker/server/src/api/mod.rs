@@ -1,0 +1,341 @@
+//! The Kafka request handlers: one file per API, named as in the protocol guide, with version notes
+//! at the top.
+//!
+//! A handler has two phases. The first runs synchronously on the connection's task. It returns the
+//! second: a future that waits (for the high watermark, for more bytes) and yields a [`Reply`].
+//!
+//! A connection's next request starts only after both, so a handler may do its work in either. The
+//! exceptions are consecutive Produce requests and consecutive OffsetCommit requests, which overlap
+//! and must enqueue their work in the first phase.
+
+mod acls;
+pub mod alter_configs;
+pub mod alter_partition_reassignments;
+pub mod alter_replica_log_dirs;
+pub mod alter_user_scram_credentials;
+pub mod api_versions;
+pub mod body;
+pub mod create_partitions;
+pub mod create_topics;
+pub mod delete_records;
+pub mod delete_topics;
+pub mod describe_client_quotas;
+pub mod describe_cluster;
+pub mod describe_configs;
+pub mod describe_log_dirs;
+pub mod describe_quorum;
+pub mod describe_topic_partitions;
+pub mod describe_user_scram_credentials;
+pub mod dispatch;
+pub mod elect_leaders;
+pub mod fetch;
+mod fetch_sessions;
+mod fetch_wait;
+pub mod find_coordinator;
+pub mod first_users;
+pub mod group;
+pub mod init_producer_id;
+mod internal_topics;
+pub mod list_config_resources;
+pub mod list_offsets;
+pub mod list_partition_reassignments;
+pub mod login;
+pub mod metadata;
+pub mod metrics;
+pub mod offset_for_leader_epoch;
+pub mod operations;
+pub mod produce;
+pub mod producer_ids;
+mod proposal;
+mod recently_live;
+pub mod replica_fetch;
+mod resource;
+mod sasl;
+mod transaction;
+
+use std::future::Future;
+use std::pin::Pin;
+use std::sync::Arc;
+
+use crate::coordinator::router::Router;
+use crate::coordinator::transactions::TransactionRouter;
+use crate::replica::manager::ReplicaManager;
+use broker_base::types::ListenerKind;
+use broker_base::wire::header::{RequestError, RequestHead};
+use broker_base::wire::shape::Api;
+use broker_meta::handle::MetadataHandle;
+use broker_rules::config::BrokerConfig;
+use broker_rules::controller::image::MetadataImage;
+use broker_rules::group::Client;
+use broker_runtime::locks::{Lock, Mutex};
+use broker_runtime::net::budget::ResponseBudget;
+use bytes::Bytes;
+use kafka_protocol::messages::ApiKey;
+use kafka_protocol::protocol::{Decodable, Encodable};
+use rand_chacha::ChaCha8Rng;
+use rand_chacha::rand_core::{RngCore, SeedableRng};
+use uuid::Uuid;
+
+use crate::api::body::Body;
+use crate::api::fetch_sessions::FetchSessions;
+use crate::api::group::{admin, members, offsets};
+use crate::api::producer_ids::ProducerIds;
+pub use crate::api::recently_live::RecentlyLive;
+use crate::api::transaction::{between_brokers, producer};
+
+/// Memory for records in unsent responses: this much for all consumers, and again for all
+/// followers.
+const RESPONSE_BYTES: usize = 256 << 20;
+
+/// Decodes a request and starts its handler. The match has no wildcard arm, so that an API without
+/// a handler does not compile.
+fn route(
+    ctx: &Arc<Context>,
+    listener: ListenerKind,
+    head: &RequestHead,
+    body: Bytes,
+    client: impl FnOnce() -> Client,
+) -> Result<Pending, RequestError> {
+    let RequestHead { key, version, .. } = *head;
+    let api = Api::from_key(key).ok_or(RequestError::UnknownApi {
+        key: key as i16,
+        listener,
+    })?;
+    Ok(match api {
+        Api::Produce => produce::handle(ctx, version, decode(key, version, body)?),
+        Api::Fetch => {
+            let request = decode(key, version, body)?;
+            match listener {
+                ListenerKind::Client => fetch::handle(ctx, version, request),
+                ListenerKind::Replication => replica_fetch::handle(ctx, version, request),
+            }
+        }
+        Api::ListOffsets => list_offsets::handle(ctx, version, decode(key, version, body)?),
+        Api::OffsetForLeaderEpoch => {
+            offset_for_leader_epoch::handle(ctx, version, decode(key, version, body)?)
+        }
+        Api::Metadata => metadata::handle(ctx, version, decode(key, version, body)?),
+        Api::ApiVersions => {
+            let request = decode(key, version, body)?;
+            api_versions::handle(ctx, listener, version, request)
+        }
+        Api::FindCoordinator => find_coordinator::handle(ctx, version, decode(key, version, body)?),
+        Api::OffsetCommit => offsets::commit(ctx, version, decode(key, version, body)?),
+        Api::OffsetFetch => offsets::fetch(ctx, version, decode(key, version, body)?),
+        Api::JoinGroup => members::join(ctx, client(), version, decode(key, version, body)?),
+        Api::Heartbeat => members::heartbeat(ctx, version, decode(key, version, body)?),
+        Api::LeaveGroup => members::leave(ctx, version, decode(key, version, body)?),
+        Api::SyncGroup => members::sync(ctx, version, decode(key, version, body)?),
+        Api::DescribeGroups => admin::describe(ctx, version, decode(key, version, body)?),
+        Api::ListGroups => admin::list(ctx, version, decode(key, version, body)?),
+        Api::DeleteGroups => admin::delete(ctx, version, decode(key, version, body)?),
+        Api::OffsetDelete => offsets::delete(ctx, version, decode(key, version, body)?),
+        Api::ConsumerGroupHeartbeat => {
+            members::consumer_heartbeat(ctx, client(), version, decode(key, version, body)?)
+        }
+        Api::ConsumerGroupDescribe => {
+            admin::describe_consumer(ctx, version, decode(key, version, body)?)
+        }
+        Api::CreateTopics => create_topics::handle(ctx, version, decode(key, version, body)?),
+        Api::DeleteRecords => delete_records::handle(ctx, version, decode(key, version, body)?),
+        Api::InitProducerId => init_producer_id::handle(ctx, version, decode(key, version, body)?),
+        Api::DescribeConfigs => describe_configs::handle(ctx, version, decode(key, version, body)?),
+        Api::DescribeCluster => describe_cluster::handle(ctx, version, decode(key, version, body)?),
+        Api::DeleteTopics => delete_topics::handle(ctx, version, decode(key, version, body)?),
+        Api::AlterConfigs => alter_configs::handle(ctx, version, decode(key, version, body)?),
+        Api::AlterReplicaLogDirs => {
+            alter_replica_log_dirs::handle(ctx, version, decode(key, version, body)?)
+        }
+        Api::DescribeLogDirs => {
+            describe_log_dirs::handle(ctx, version, decode(key, version, body)?)
+        }
+        Api::CreatePartitions => {
+            create_partitions::handle(ctx, version, decode(key, version, body)?)
+        }
+        Api::ElectLeaders => elect_leaders::handle(ctx, version, decode(key, version, body)?),
+        Api::IncrementalAlterConfigs => {
+            alter_configs::handle_incremental(ctx, version, decode(key, version, body)?)
+        }
+        Api::AlterPartitionReassignments => {
+            alter_partition_reassignments::handle(ctx, version, decode(key, version, body)?)
+        }
+        Api::ListPartitionReassignments => {
+            list_partition_reassignments::handle(ctx, version, decode(key, version, body)?)
+        }
+        Api::DescribeQuorum => describe_quorum::handle(ctx, version, decode(key, version, body)?),
+        Api::ListConfigResources => {
+            list_config_resources::handle(ctx, version, decode(key, version, body)?)
+        }
+        Api::DescribeTopicPartitions => {
+            describe_topic_partitions::handle(ctx, version, decode(key, version, body)?)
+        }
+        Api::SaslHandshake => sasl::unexpected_handshake(version),
+        Api::SaslAuthenticate => sasl::unexpected_authenticate(version),
+        Api::DescribeUserScramCredentials => {
+            describe_user_scram_credentials::handle(ctx, version, decode(key, version, body)?)
+        }
+        Api::AlterUserScramCredentials => {
+            alter_user_scram_credentials::handle(ctx, version, decode(key, version, body)?)
+        }
+        Api::DescribeAcls => acls::describe(version),
+        Api::CreateAcls => acls::create(version, &decode(key, version, body)?),
+        Api::DeleteAcls => acls::delete(version, &decode(key, version, body)?),
+        Api::DescribeClientQuotas => describe_client_quotas::handle(version),
+        Api::AddPartitionsToTxn => {
+            let request = decode(key, version, body)?;
+            match listener {
+                ListenerKind::Client => producer::add_partitions(ctx, version, request),
+                ListenerKind::Replication => between_brokers::verify(ctx, version, request),
+            }
+        }
+        Api::AddOffsetsToTxn => producer::add_offsets(ctx, version, decode(key, version, body)?),
+        Api::EndTxn => producer::end(ctx, version, decode(key, version, body)?),
+        Api::WriteTxnMarkers => {
+            let request = decode(key, version, body)?;
+            match listener {
+                ListenerKind::Client => transaction::admin::abort(ctx, version, request),
+                ListenerKind::Replication => between_brokers::write_markers(ctx, version, request),
+            }
+        }
+        Api::TxnOffsetCommit => {
+            transaction::offsets::commit(ctx, version, decode(key, version, body)?)
+        }
+        Api::DescribeProducers => {
+            transaction::admin::describe_producers(ctx, version, decode(key, version, body)?)
+        }
+        Api::DescribeTransactions => {
+            transaction::admin::describe(ctx, version, decode(key, version, body)?)
+        }
+        Api::ListTransactions => {
+            transaction::admin::list(ctx, version, decode(key, version, body)?)
+        }
+    })
+}
+
+fn decode<R: Decodable>(key: ApiKey, version: i16, mut body: Bytes) -> Result<R, RequestError> {
+    R::decode(&mut body, version).map_err(|error| RequestError::Body {
+        key,
+        version,
+        what: error.to_string(),
+    })
+}
+
+/// The broker state that all handlers share.
+pub struct Context {
+    /// The broker's configuration.
+    pub config: Arc<BrokerConfig>,
+    /// Cluster metadata.
+    pub meta: MetadataHandle,
+    /// The partitions that this broker holds.
+    pub replicas: Arc<ReplicaManager>,
+    /// The group coordinators.
+    pub groups: Arc<Router>,
+    /// The transaction coordinators.
+    pub transactions: Arc<TransactionRouter>,
+    /// The brokers that Metadata responses list.
+    pub named: Arc<RecentlyLive>,
+    /// Ids for idempotent producers.
+    pub producer_ids: ProducerIds,
+    /// Memory budget for records in responses to consumers.
+    pub answers: ResponseBudget,
+    /// Memory budget for records in responses to followers. It is separate, so that stalled
+    /// consumers cannot block replication.
+    pub replica_answers: ResponseBudget,
+    fetch_sessions: FetchSessions,
+    /// Generates topic ids and member ids. The lock is held for one draw.
+    random: Mutex<Option<ChaCha8Rng>>,
+}
+
+impl Context {
+    /// Creates the context, with its coordinators.
+    pub fn new(
+        config: Arc<BrokerConfig>,
+        meta: MetadataHandle,
+        replicas: Arc<ReplicaManager>,
+    ) -> Self {
+        let producer_ids = ProducerIds::new(config.id, meta.clone());
+        let groups = Router::new(config.clone(), meta.clone(), replicas.clone());
+        Self {
+            transactions: TransactionRouter::new(
+                config.clone(),
+                meta.clone(),
+                replicas.clone(),
+                groups.clone(),
+            ),
+            groups,
+            fetch_sessions: FetchSessions::new(config.voters.iter().map(|voter| voter.id)),
+            config,
+            meta,
+            replicas,
+            named: Arc::default(),
+            producer_ids,
+            answers: ResponseBudget::new(RESPONSE_BYTES),
+            replica_answers: ResponseBudget::new(RESPONSE_BYTES),
+            random: Mutex::new(Lock::TopicIds, None),
+        }
+    }
+
+    /// Draws a new UUID. The sequence depends on the seed and the broker epoch, so a restart with
+    /// the same seed draws different ones.
+    fn draw_uuid(&self) -> Uuid {
+        let mut random = self.random.lock();
+        let random = random.get_or_insert_with(|| {
+            let epoch = self.meta.broker_epoch().map_or(-1, |epoch| epoch.get());
+            let mut seed = [0; 32];
+            seed[..8].copy_from_slice(&self.config.seed.to_le_bytes());
+            seed[8..12].copy_from_slice(&self.config.id.get().to_le_bytes());
+            seed[12..20].copy_from_slice(&epoch.to_le_bytes());
+            ChaCha8Rng::from_seed(seed)
+        });
+        let mut bytes = [0; 16];
+        random.fill_bytes(&mut bytes);
+        uuid::Builder::from_random_bytes(bytes).into_uuid()
+    }
+}
+
+/// Returns the active controller's id if it is alive, else -1.
+fn live_controller(ctx: &Context, image: &MetadataImage) -> i32 {
+    let controller = ctx.meta.controller();
+    let alive = controller.filter(|id| image.live_broker(*id).is_some());
+    alive.map_or(-1, |id| id.get())
+}
+
+/// The result of a handler.
+#[derive(Debug)]
+pub enum Reply {
+    /// The encoded body of the response, without its header.
+    Body(Body),
+    /// No response is sent (acks=0).
+    NoAnswer,
+    /// The connection is closed, and the reason is logged.
+    Close(String),
+}
+
+/// The second, asynchronous phase of a handler.
+pub type Pending = Pin<Box<dyn Future<Output = Reply> + Send>>;
+
+/// Wraps a response that is already complete.
+pub fn ready(reply: Reply) -> Pending {
+    Box::pin(std::future::ready(reply))
+}
+
+/// Defers `work` until its response is next to be written, so that responses do not pile up for a
+/// client that does not read.
+pub fn deferred(work: impl FnOnce() -> Reply + Send + 'static) -> Pending {
+    Box::pin(async move { work() })
+}
+
+/// Encodes a response of `version`. A failure is a broker bug: it is logged and closes the
+/// connection.
+pub fn encode<R: Encodable>(response: &R, version: i16) -> Reply {
+    encode_sharing(response, version, &[])
+}
+
+/// Like [`encode`], but sends the record batches in `shared` without copying them. They must be
+/// handles on the same memory as fields of `response`.
+pub(crate) fn encode_sharing<R: Encodable>(response: &R, version: i16, shared: &[Bytes]) -> Reply {
+    match body::encode_sharing(response, version, shared) {
+        Ok(body) => Reply::Body(body),
+        Err(error) => Reply::Close(format!("response of version {version}: {error}")),
+    }
+}
