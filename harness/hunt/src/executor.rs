@@ -93,7 +93,7 @@ impl Executor {
         let mut args = subject.args.clone();
         args.set_faults(Vec::new());
         let mut config = args.resolve(0);
-        config.cluster.open_driver.clone_from(&subject.driver);
+        config.open_driver.clone_from(&subject.driver);
         cluster.features(&config, &schedule_of(&args, 0)?).map(Some)
     }
 

@@ -222,7 +222,7 @@ impl Subject {
 
     pub(crate) fn config_of(&self, args: &RunOptions, trial: &Trial) -> Config {
         let mut config = args.resolve(trial.seed);
-        config.cluster.open_driver.clone_from(&self.driver);
+        config.open_driver.clone_from(&self.driver);
         if let Some((at_ms, seed)) = trial.branch {
             let branch = Branch {
                 at_ms,

@@ -1,6 +1,6 @@
 //! The settings that `--compaction` and `--fast-aging` stand for, and what they exclude.
 
-use harness_base::flag::Setting;
+use harness_base::flag::{Repeated, Settings};
 use harness_cluster::artifacts::lacks_flag;
 use harness_run::Config;
 use harness_workload::workloads::COMPACTION;
@@ -27,6 +27,17 @@ pub(super) fn add_missing(
             settings.push((name.to_owned(), value.to_owned()));
         }
     }
+}
+
+/// Adds to a flag of `KEY=VALUE` pairs those defaults whose keys it lacks.
+pub(super) fn add_defaults(
+    settings: &mut Settings,
+    flag: &'static Repeated<(String, String)>,
+    defaults: &[(impl AsRef<str>, impl AsRef<str>)],
+) {
+    let mut pairs = settings.get(flag);
+    add_missing(&mut pairs, defaults);
+    settings.derive(flag, pairs);
 }
 
 impl RunOptions {
@@ -64,20 +75,14 @@ impl RunOptions {
     /// Adds the settings of both flags that the user has not given.
     pub(super) fn resolve_compaction(&self, config: &mut Config) {
         if self.compacts() {
-            config
-                .workload
-                .flags
-                .insert(&Setting::of(&COMPACTION, true));
-            add_missing(
-                &mut config.topic.settings,
-                &config.workload.compaction_settings(),
-            );
+            config.derive(&COMPACTION, true);
+            let of_topic = config.workload.compaction_settings();
+            add_defaults(config, &flags::TOPIC_CONFIG, &of_topic);
         }
-        let brokers = &mut config.cluster.broker_config;
         if self.get(&flags::FAST_AGING) || self.compacts() && !self.is_our_broker() {
-            add_missing(brokers, &self.aging_settings());
+            add_defaults(config, &flags::BROKER_CONFIG, &self.aging_settings());
         } else if self.compacts() && !self.lacks_cleaner() {
-            add_missing(brokers, &OF_REFERENCE_BROKER);
+            add_defaults(config, &flags::BROKER_CONFIG, &OF_REFERENCE_BROKER);
         }
     }
 

@@ -100,7 +100,7 @@ pub fn reach(args: &RunOptions) -> Result<Reach, (Exit, String)> {
     args.read_secrets().map_err(|why| (Exit::Usage, why))?;
     let config = args.resolve(0);
     selection.limits = config.limits();
-    let connector = &config.clients.access.connector;
+    let connector = &config.access.connector;
     let tried = block_on(Reach::of(&selection, connector.as_deref()));
     let tried = tried.map_err(|error| (Exit::Internal, error.to_string()))?;
     tried.map_err(|why| (Exit::Infrastructure, why))

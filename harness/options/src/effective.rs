@@ -4,14 +4,13 @@ use clap::ValueEnum as _;
 use harness_base::flag::{Flag, Settings};
 use harness_cluster::artifacts::lacks_groups;
 use harness_cluster::runtime::doctor;
-use harness_cluster::runtime::driver::pods::{Purpose, Selection};
+use harness_cluster::runtime::driver::pods::Selection;
 use harness_kafka::wire::odd::Oddity;
 use harness_run::MIN_ISR;
 use harness_workload::clients::Acks;
 use harness_workload::clients::Feature;
 use nemesis_core::{FaultKind, Platform};
 
-use super::values::Broker;
 use super::{
     Choice, DurabilityName, NemesisList, RunOptions, RuntimeName, Setting, SubVia, Target,
     Workload, flags,
@@ -61,12 +60,8 @@ impl RunOptions {
         }
     }
 
-    /// Any target file counts as [`Target::Kafka`], which is itself described by one.
     pub fn target(&self) -> Target {
-        match self.get(&flags::TARGET) {
-            Broker::Named(target) => target,
-            Broker::File(_) => Target::Kafka,
-        }
+        self.get(&flags::TARGET).target()
     }
 
     pub fn nemesis(&self) -> NemesisList {
@@ -247,16 +242,7 @@ impl RunOptions {
 
     /// The cluster of `--kubernetes` and `--selector`.
     pub(crate) fn selected_pods(&self) -> Option<Selection> {
-        let (namespace, selector) = (self.get(&flags::KUBERNETES)?, self.get(&flags::SELECTOR)?);
-        let mut selection = Selection::new(namespace, selector, self.get(&flags::HARNESS_IMAGE));
-        selection.pod_patch = self.get(&flags::POD_PATCH);
-        selection.scheduling_timeout = self.get(&flags::SCHEDULING_TIMEOUT);
-        selection.is_leaderless = self.get(&flags::LEADERLESS);
-        selection.has_shared_storage = self.has_shared_storage();
-        if self.get(&flags::CONFORM).is_some() {
-            selection.purpose = Purpose::Requests;
-        }
-        Some(selection)
+        harness_run::selected_pods(self, self.durability())
     }
 
     /// The runtime, taking `--bootstrap`, `--driver` and `--compose` into account.

@@ -1,6 +1,5 @@
 //! The flags that `--topic` excludes, because they would change that topic or need others.
 
-use harness_run::TopicConfig;
 use harness_workload::workloads::TOPIC;
 
 use super::{RunOptions, Workload, flags};
@@ -30,8 +29,14 @@ impl RunOptions {
             config
                 .explicit
                 .retain(|flag| !self.is_decided_by_topic(flag));
-            config.clients.spared_topic = config.workload.existing_topic().map(str::to_owned);
-            config.topic = TopicConfig::default();
+            let usual = RunOptions::default();
+            config.derive(&flags::PARTITIONS, Some(usual.partitions()));
+            config.derive(&flags::REPLICATION_FACTOR, Some(usual.replication_factor()));
+            config.derive(
+                &flags::MIN_INSYNC_REPLICAS,
+                Some(usual.min_insync_replicas()),
+            );
+            config.derive(&flags::TOPIC_CONFIG, Vec::new());
         }
     }
 

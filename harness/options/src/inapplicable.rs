@@ -9,7 +9,6 @@ use super::RunOptions;
 use super::RuntimeName;
 use super::Workload;
 use super::flags::{self, SettingKind};
-use super::resolve::is_recorded_by_name;
 use super::settings::Origin;
 
 const OF_MAIN_PHASE: [&str; 7] = [
@@ -223,7 +222,7 @@ impl RunOptions {
                 }
                 (None, _) => continue,
             }
-            if is_recorded_by_name(flag) {
+            if flag.is_recorded_by_name() {
                 self.retain(|it| !it.is(flag));
             } else {
                 // The schedule may still depend on it.

@@ -18,9 +18,9 @@ use harness_workload::workloads::{
 };
 use nemesis_core::{Fault, FaultKind};
 
-use super::compaction::add_missing;
 use super::settings::{Layer, Setting, defaults_layer};
 use super::{RunOptions, RuntimeName, Workload, flags};
+use crate::compaction::add_defaults;
 
 /// The harness's own clients only watch the brokers, and leave the CPU to the application.
 const LIGHT: [(&str, &str); 6] = [
@@ -180,12 +180,13 @@ impl RunOptions {
         config.workload.application = Arc::new(self.read_application().unwrap_or_default());
         // Without a producer of its own, the harness could not tell who is to blame.
         if config.workload.has_client_library() {
-            config.workload.trickles = config.workload.trickles.max(1);
+            config.derive(&flags::TRICKLES, self.get(&flags::TRICKLES).max(1));
         }
         // Applications expect topics on demand, as with Kafka's defaults.
-        if self.is_our_broker() && config.workload.flags.text(&EXEC).is_some() {
-            add_missing(
-                &mut config.cluster.broker_config,
+        if self.is_our_broker() && config.text(&EXEC).is_some() {
+            add_defaults(
+                config,
+                &flags::BROKER_CONFIG,
                 &[("auto-create-topics", "true")],
             );
         }

@@ -1,6 +1,5 @@
 //! The flags that choose the client library and its protocols, and what they exclude.
 
-use harness_base::flag::Flags;
 use harness_kafka::kafka::TransactionVersion;
 use harness_workload::workloads::{CLIENT_LIBRARY, DELETE_RECORDS, WorkloadSpec};
 
@@ -9,11 +8,10 @@ use super::{RunOptions, RuntimeName, Workload, flags};
 impl RunOptions {
     /// As much of the workload as these flags depend on.
     pub fn protocols(&self) -> WorkloadSpec {
+        let mut flags = self.settings.clone();
+        flags.derive(&flags::MEMBERS, Some(self.members()));
         WorkloadSpec {
-            transactions: self.get(&flags::TRANSACTIONS),
-            members: self.members(),
-            sub_via: self.get(&flags::SUB_VIA),
-            flags: Flags::new(self.settings.clone(), std::iter::empty()),
+            flags,
             ..WorkloadSpec::default()
         }
     }

@@ -9,16 +9,13 @@ use harness_cluster::runtime::{RuntimeKind, in_image, missing_programs};
 use harness_cluster::target_file::TargetFile;
 use nemesis_core::{FaultKind, Platform};
 
-use super::values::Broker;
 use super::{RunOptions, RuntimeName, Target, flags};
+use crate::flags::Broker;
 
 impl RunOptions {
     /// The path in `--target FILE`.
     pub(crate) fn target_path(&self) -> Option<PathBuf> {
-        match self.get(&flags::TARGET) {
-            Broker::File(path) => Some(path),
-            Broker::Named(_) => None,
-        }
+        self.get(&flags::TARGET).file()
     }
 
     /// Reads the file that describes the broker, if one does.

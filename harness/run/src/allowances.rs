@@ -7,12 +7,14 @@ harness_base::flags! {
 
     /// Kill and restart brokers and services, and write to existing topics, even if that may
     /// destroy the data in them. Only the command line can give it, and a replay needs it again.
-    ALLOW_DATA_LOSS: Flag<bool> = Flag::switch("allow-data-loss").of_cluster();
+    ALLOW_DATA_LOSS: Flag<bool> = Flag::switch("allow-data-loss").recorded_apart().of_cluster();
 
     /// Let the brokers of --broker-config-file, the copy of a Compose project, and an application's
     /// containers use outside buckets and databases, where they may destroy data. Only the command
     /// line can give it, and a replay needs it again.
-    ALLOW_OUTSIDE_ACCESS: Flag<bool> = Flag::switch("allow-outside-access").of_cluster();
+    ALLOW_OUTSIDE_ACCESS: Flag<bool> = Flag::switch("allow-outside-access")
+        .recorded_apart()
+        .of_cluster();
 }
 
 /// Whether a flag allows damage. It holds for one command, because a file may outlast the cluster

@@ -1,31 +1,32 @@
-//! The configuration of a run, with every default resolved. Its settings are stored in
-//! `workload.flags`. Unless a comment says otherwise, a field is a view of the flag of that name.
+//! The configuration of a run: its settings, and what has been read from the files and the cluster
+//! that they name.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{Deref, DerefMut};
 use std::path::PathBuf;
 
-use broker_base::seeded_bug::SeededBug;
 use checker_history::conformance;
 use harness_base::exit::Exit;
-use harness_base::flag::{Flag, InHunts, Optional, Shrink};
+use harness_base::flag::{Flag, InHunts, Optional, Settings, Shrink};
 use harness_base::source::SourceError;
 use harness_cluster::runtime::RuntimeName;
 use harness_cluster::runtime::docker::CopyOptions;
-use harness_cluster::runtime::driver::pods::Selection;
-use harness_cluster::runtime::sim::Ambush;
+use harness_cluster::runtime::driver::pods::{Purpose, Selection};
 use harness_cluster::target::{DurabilityName, Setting, Target};
 use harness_cluster::target_file::{TargetCluster, TargetFile};
 use harness_kafka::kafka::TransactionVersion;
 use harness_kafka::kafka::VersionLimits;
-use harness_kafka::secure::{Access, concealed};
+use harness_kafka::secure::Access;
 use harness_kafka::wire::odd::{Latency, Oddity};
-use harness_workload::clients::{Acks, ClientIdentity, ClientOptions, ClientSettings, Library};
+use harness_workload::clients::{Acks, ClientIdentity, ClientSettings, Library};
 use harness_workload::workloads::WorkloadSpec;
 use nemesis_core::{Chain, FaultKind};
 use serde::{Deserialize, Serialize, Serializer};
 
 use crate::allowances::ALLOW_OUTSIDE_ACCESS;
+use crate::declarations::LEADERLESS;
 use crate::driver::OpenDriver;
+use crate::flags::{self, Broker, Choice, NemesisList};
 
 /// Kafka's name for `--min-insync-replicas`.
 pub const MIN_ISR: &str = "min.insync.replicas";
@@ -93,50 +94,57 @@ pub struct AcceptedCases {
     pub reason: String,
 }
 
-/// Everything that decides a run, apart from its faults.
-///
-/// Its serialised form holds no secret: like a stored run, it names the file of the clients'
-/// credentials.
-#[derive(Clone, Debug, Default, Serialize)]
-#[serde(rename_all = "kebab-case")]
+/// Everything that decides a run, apart from its faults. It dereferences to its settings, so a flag
+/// has no field here.
+#[derive(Clone, Debug, Default)]
 pub struct Config {
-    pub seed: u64,
-    /// How the faults were chosen, for the history: `partition,kill`, `all` or `random`.
-    pub nemesis: String,
-    /// What must happen for the run to be valid.
-    #[serde(skip)]
-    pub asked: checker_history::note::Asked,
-    pub cluster: ClusterConfig,
-    /// The topic that the run creates. It is the default for a run on an existing topic.
-    pub topic: TopicConfig,
-    pub clients: ClientConfig,
     pub workload: WorkloadSpec,
+    pub seed: u64,
+    /// The kinds of faults, and how they were chosen.
+    pub nemesis: NemesisList,
+    /// What must happen for the run to be valid.
+    pub asked: checker_history::note::Asked,
+    /// What `--client-config-file` and `--client-config` resolve to.
+    pub access: Access,
     /// Which faults of the schedule wait for triggers.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub chains: Vec<Chain>,
-    pub ambush: Option<Ambush>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub branch: Option<Branch>,
     /// The simulation's flags as text, for the history.
     pub simulation: String,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub accepted_cases: Vec<AcceptedCases>,
     /// The conformance cases of the run of `--baseline`.
-    #[serde(skip)]
     pub baseline: Vec<conformance::CaseResult>,
-    pub fail_fast: bool,
     /// Whether the faults end once the cluster has stalled, so that the next run begins sooner. The
     /// cluster still gets its whole recovery limit afterwards.
-    #[serde(skip)]
     pub(crate) ends_faults_at_stall: bool,
     /// Which of `brokers`, `partitions`, `replication-factor`, `min-insync-replicas` and
     /// `durability` the user set. A default adapts to an external cluster, and an explicit value
     /// does not.
     pub explicit: BTreeSet<String>,
-    pub keep: bool,
-    pub out: PathBuf,
-    /// The run's folder, if the caller has created it. Otherwise it is created in `out`.
+    /// The run's folder, if the caller has created it. Otherwise it is created in `--out`.
     pub folder: Option<PathBuf>,
+    /// See [`TargetCluster::spellings`].
+    pub broker_config_spellings: BTreeMap<Setting, String>,
+    /// Makes the brokers of a simulation slow, to test the limits. It has no flag.
+    pub latency: Option<Latency>,
+    /// The faults that the driver or the Compose project offers.
+    pub driver_faults: Option<Vec<FaultKind>>,
+    /// The driver, if the caller has opened it already.
+    pub open_driver: Option<OpenDriver>,
+}
+
+impl Deref for Config {
+    type Target = Settings;
+
+    fn deref(&self) -> &Settings {
+        &self.workload.flags
+    }
+}
+
+impl DerefMut for Config {
+    fn deref_mut(&mut self) -> &mut Settings {
+        &mut self.workload.flags
+    }
 }
 
 /// The point at which a simulation stops following its seed.
@@ -151,140 +159,86 @@ pub struct Branch {
     pub heals: bool,
 }
 
-/// The cluster under test.
-#[derive(Clone, Debug, Serialize)]
-#[serde(rename_all = "kebab-case")]
-pub struct ClusterConfig {
-    pub runtime: RuntimeName,
-    pub brokers: u32,
-    pub target: Target,
-    /// The file of `--target FILE`, which [`Target::Kafka`] then stands for.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub target_file: Option<PathBuf>,
-    pub image: Option<String>,
-    pub broker_binary: Option<PathBuf>,
-    /// `--broker-config`, and the settings that compaction or an application needs.
-    #[serde(serialize_with = "without_secrets")]
-    pub broker_config: Vec<Setting>,
-    /// See [`TargetCluster::spellings`].
-    #[serde(skip)]
-    pub broker_config_spellings: BTreeMap<Setting, String>,
-    pub durability: DurabilityName,
-    #[serde(serialize_with = "by_name")]
-    pub seeded_bug: Option<SeededBug>,
-    pub odd: Vec<Oddity>,
-    /// Makes the brokers of a simulation slow, to test the limits. It has no flag.
-    #[serde(skip)]
-    pub latency: Option<Latency>,
-    pub bootstrap: Option<String>,
-    pub driver: Option<PathBuf>,
-    pub compose: Option<PathBuf>,
-    pub compose_project: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub kubernetes: Option<Selection>,
-    /// The faults that the driver or the compose project offers.
-    pub driver_faults: Option<Vec<FaultKind>>,
-    /// The driver, if the caller has opened it already.
-    #[serde(skip)]
-    pub open_driver: Option<OpenDriver>,
-}
-
-/// The run's topics.
-#[derive(Clone, Debug, Serialize)]
-#[serde(rename_all = "kebab-case")]
-pub struct TopicConfig {
-    pub partitions: i32,
-    pub replication_factor: i16,
-    pub min_insync_replicas: i32,
-    /// `--topic-config`, and the settings that compaction needs.
-    #[serde(serialize_with = "without_secrets")]
-    pub settings: Vec<Setting>,
-}
-
-/// How clients connect to the cluster.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
+/// How clients connect to the cluster, in a run or a benchmark.
+#[derive(Clone, Debug, Default)]
 pub struct ClientConfig {
     /// What `--client-config-file` and `--client-config` resolve to.
     pub access: Access,
     pub secure: bool,
     pub prefix: String,
     /// A topic that is never deleted, even if a killed run created it.
-    #[serde(default)]
     pub spared_topic: Option<String>,
-    /// The options of the simulation's client.
-    pub options: ClientOptions,
 }
 
-impl Default for ClusterConfig {
-    fn default() -> Self {
-        Self {
-            runtime: RuntimeName::Auto,
-            brokers: 3,
-            target: Target::Broker,
-            target_file: None,
-            image: None,
-            broker_binary: None,
-            broker_config: Vec::new(),
-            broker_config_spellings: BTreeMap::new(),
-            durability: DurabilityName::Fsync,
-            seeded_bug: None,
-            odd: Vec::new(),
-            latency: None,
-            bootstrap: None,
-            driver: None,
-            compose: None,
-            compose_project: None,
-            kubernetes: None,
-            driver_faults: None,
-            open_driver: None,
-        }
+/// The cluster of `--kubernetes` and `--selector`.
+pub fn selected_pods(settings: &Settings, durability: DurabilityName) -> Option<Selection> {
+    let (namespace, selector) = (
+        settings.get(&flags::KUBERNETES)?,
+        settings.get(&flags::SELECTOR)?,
+    );
+    let mut selection = Selection::new(namespace, selector, settings.get(&flags::HARNESS_IMAGE));
+    selection.pod_patch = settings.get(&flags::POD_PATCH);
+    selection.scheduling_timeout = settings.get(&flags::SCHEDULING_TIMEOUT);
+    selection.is_leaderless = settings.get(&LEADERLESS);
+    selection.has_shared_storage = durability == DurabilityName::Shared;
+    if settings.get(&CONFORM).is_some() {
+        selection.purpose = Purpose::Requests;
     }
-}
-
-impl Default for TopicConfig {
-    fn default() -> Self {
-        Self {
-            partitions: 6,
-            replication_factor: 3,
-            min_insync_replicas: 2,
-            settings: Vec::new(),
-        }
-    }
-}
-
-impl TopicConfig {
-    pub(crate) fn expires(&self) -> bool {
-        harness_workload::workloads::has_retention(&self.settings)
-    }
+    Some(selection)
 }
 
 impl Config {
+    pub(crate) fn clients(&self) -> ClientConfig {
+        ClientConfig {
+            access: self.access.clone(),
+            secure: self.get(&flags::SECURE),
+            prefix: self.get(&flags::PREFIX),
+            spared_topic: self.workload.existing_topic().map(str::to_owned),
+        }
+    }
+
+    pub fn broker(&self) -> Target {
+        self.get(&flags::TARGET).target()
+    }
+
+    pub fn oddities(&self) -> Vec<Oddity> {
+        self.get(&flags::ODD).unwrap_or_default().0
+    }
+
+    pub fn selected_pods(&self) -> Option<Selection> {
+        selected_pods(self, self.resolved(&flags::DURABILITY))
+    }
+
+    pub(crate) fn topic_expires(&self) -> bool {
+        flags::has_retention(&self.get(&flags::TOPIC_CONFIG))
+    }
+
     /// Whether the cluster and its clients run in simulated time.
     pub fn is_simulated(&self) -> bool {
-        self.cluster.runtime == RuntimeName::Sim
+        self.get(&flags::RUNTIME) == RuntimeName::Sim
     }
 
     pub(crate) fn is_external(&self) -> bool {
-        self.cluster.runtime == RuntimeName::External
+        self.get(&flags::RUNTIME) == RuntimeName::External
     }
 
     pub(crate) fn is_reference_broker(&self) -> bool {
-        self.cluster.target == Target::Broker && !self.is_external()
+        self.broker() == Target::Broker && !self.is_external()
     }
 
     pub(crate) fn is_known_to_have_leaders(&self) -> bool {
-        let mut oddities = self.cluster.odd.iter();
+        let mut oddities = self.oddities().into_iter();
         self.is_reference_broker() && !oddities.any(|oddity| oddity.is_leaderless())
     }
 
     fn has_fault(&self, kind: FaultKind) -> bool {
-        self.nemesis.split(',').any(|it| it == kind.name())
+        let NemesisList(kinds, choice) = &self.nemesis;
+        *choice == Choice::Named && kinds.contains(&kind)
     }
 
     /// Whether a fault of the run may destroy writes that a broker has not synced.
     pub(crate) fn may_lose_unsynced(&self) -> bool {
-        let leaves_kinds_open = matches!(self.nemesis.as_str(), "all" | "random");
+        let leaves_kinds_open = self.nemesis.1 != Choice::Named;
         let is_named = |kind: FaultKind| kind.loses_unsynced() && self.has_fault(kind);
         leaves_kinds_open || FaultKind::every().any(is_named)
     }
@@ -295,17 +249,17 @@ impl Config {
 
     /// Reads the target file, unless the cluster is external or of the reference broker.
     pub fn target(&self) -> Result<Option<TargetCluster>, SourceError> {
-        let file = match (self.cluster.target, &self.cluster.target_file) {
+        let file = match self.get(&flags::TARGET) {
             _ if self.is_external() => return Ok(None),
-            (Target::Broker, _) => return Ok(None),
-            (Target::Kafka, None) => TargetFile::kafka()?,
-            (Target::Kafka, Some(path)) => TargetFile::read(path)?,
+            Broker::Named(Target::Broker) => return Ok(None),
+            Broker::Named(Target::Kafka) => TargetFile::kafka()?,
+            Broker::File(path) => TargetFile::read(&path)?,
         };
         let mut target = TargetCluster::new(file);
-        target.durability = self.cluster.durability;
-        target.spellings = self.cluster.broker_config_spellings.clone();
-        target.min_insync_replicas = self.topic.min_insync_replicas.unsigned_abs();
-        target.upgrade_image = self.workload.flags.get(&UPGRADE_IMAGE);
+        target.durability = self.resolved(&flags::DURABILITY);
+        target.spellings = self.broker_config_spellings.clone();
+        target.min_insync_replicas = self.resolved(&flags::MIN_INSYNC_REPLICAS).unsigned_abs();
+        target.upgrade_image = self.workload.get(&UPGRADE_IMAGE);
         target.upgrades = self.has_fault(FaultKind::Upgrade);
         target.adds_broker = self.has_fault(FaultKind::AddBroker);
         Ok(Some(target))
@@ -314,21 +268,20 @@ impl Config {
     /// Opens the configured driver, if there is one. With `lock`, no other run can use its cluster
     /// until the last clone is dropped. An error comes with the exit code that it calls for.
     pub fn open_driver(&self, lock: bool) -> Result<Option<OpenDriver>, (Exit, String)> {
-        if let Some(selection) = self.cluster.kubernetes.clone() {
-            return OpenDriver::of_pods(selection, &self.clients.access, lock, &self.limits())
-                .map(Some);
+        if let Some(selection) = self.selected_pods() {
+            return OpenDriver::of_pods(selection, &self.access, lock, &self.limits()).map(Some);
         }
-        let (file, compose) = (&self.cluster.driver, &self.cluster.compose);
+        let (file, compose) = (self.get(&flags::DRIVER), self.get(&flags::COMPOSE));
         let copy = CopyOptions {
             for_disks: FaultKind::every().any(|kind| kind.needs_data() && self.has_fault(kind)),
-            may_reach_outside: self.workload.flags.get(&ALLOW_OUTSIDE_ACCESS),
+            may_reach_outside: self.workload.get(&ALLOW_OUTSIDE_ACCESS),
         };
         OpenDriver::open(
             file.as_deref(),
             compose
                 .as_deref()
-                .map(|it| (it, self.cluster.compose_project.as_deref())),
-            &self.clients.access,
+                .map(|it| (it, self.text(&flags::COMPOSE_PROJECT))),
+            &self.access,
             (lock, copy),
             &self.limits(),
         )
@@ -336,11 +289,7 @@ impl Config {
 
     /// Asks the cluster at `--bootstrap` how many brokers it has; `None` if it does not respond.
     pub fn count_brokers(&self) -> Option<u32> {
-        crate::driver::count_brokers(
-            self.cluster.bootstrap.as_deref()?,
-            &self.clients.access,
-            &self.limits(),
-        )
+        crate::driver::count_brokers(self.text(&flags::BOOTSTRAP)?, &self.access, &self.limits())
     }
 
     /// The settings of the workload's clients.
@@ -352,21 +301,27 @@ impl Config {
         }
         let mut settings = ClientSettings {
             bootstrap: bootstrap.to_owned(),
-            acks: self.workload.acks,
-            idempotence: self.workload.idempotence,
-            delivery_timeout: self.workload.delivery_timeout,
+            acks: self.workload.get(&flags::ACKS),
+            idempotence: self.workload.is_idempotent(),
+            delivery_timeout: self.workload.get(&flags::DELIVERY_TIMEOUT),
             tuning,
             library: self.library(),
-            options: self.clients.options.clone(),
+            options: self.workload.client_options(),
             identity: ClientIdentity::default(),
         };
         settings.options.uses_any_broker = self.is_leaderless();
         settings.options.first_turn = std::sync::Arc::default();
         if self.workload.compacts() {
-            let plans = self.workload.plan_spec(self.seed, self.topic.partitions);
+            let plans = self
+                .workload
+                .plan_spec(self.seed, self.resolved(&flags::PARTITIONS));
             settings = settings.with_record_keys(plans.writers);
         }
-        let of_topic = [&self.topic.settings[..], &self.cluster.broker_config].concat();
+        let of_topic = [
+            self.get(&flags::TOPIC_CONFIG),
+            self.get(&flags::BROKER_CONFIG),
+        ]
+        .concat();
         self.workload
             .set_formats(&mut settings, self.seed, &of_topic);
         match self.is_simulated() {
@@ -387,22 +342,22 @@ impl Config {
         let usual = match self.library() {
             Library::Librdkafka => Some(TransactionVersion::V1),
             // Oddities may hide the newest versions of requests.
-            Library::Own if !self.cluster.odd.is_empty() => Some(TransactionVersion::V1),
+            Library::Own if !self.oddities().is_empty() => Some(TransactionVersion::V1),
             Library::Own => self.is_simulated().then_some(TransactionVersion::V2),
         };
         let version = self.workload.transaction_version().or(usual);
-        version.filter(|_| self.workload.transactions)
+        version.filter(|_| self.workload.get(&flags::TRANSACTIONS))
     }
 
     /// The checker's profile: the guarantees that these settings give.
     pub(crate) fn profile(&self) -> &'static str {
         // A sole replica that syncs cannot lose a write to another leader, unless it is moved.
-        let sole_replica = self.topic.replication_factor == 1
-            && self.cluster.durability == DurabilityName::Fsync
+        let sole_replica = self.resolved(&flags::REPLICATION_FACTOR) == 1
+            && self.resolved(&flags::DURABILITY) == DurabilityName::Fsync
             && !self.is_external()
             && !self.moves_replicas();
-        match self.workload.acks {
-            _ if self.workload.transactions => "txn",
+        match self.workload.get(&flags::ACKS) {
+            _ if self.workload.get(&flags::TRANSACTIONS) => "txn",
             Acks::Zero => "at-most-once",
             Acks::One if !sole_replica => "acks1",
             Acks::One | Acks::All => "safe",
@@ -410,11 +365,18 @@ impl Config {
     }
 }
 
-fn without_secrets<S: Serializer>(settings: &[Setting], serializer: S) -> Result<S::Ok, S::Error> {
-    let concealed = (settings.iter()).map(|(name, value)| (name, concealed::value(name, value)));
-    serializer.collect_seq(concealed)
-}
-
-fn by_name<S: Serializer>(bug: &Option<SeededBug>, serializer: S) -> Result<S::Ok, S::Error> {
-    bug.map(SeededBug::name).serialize(serializer)
+#[cfg(test)]
+impl Config {
+    /// Three brokers, and a topic that is replicated on all of them.
+    pub(crate) fn usual() -> Self {
+        let mut config = Self::default();
+        config.derive(&flags::DURABILITY, Some(DurabilityName::Fsync));
+        config.derive(&flags::PARTITIONS, Some(6));
+        config.derive(&flags::REPLICATION_FACTOR, Some(3));
+        config.derive(&flags::MIN_INSYNC_REPLICAS, Some(2));
+        config.derive(&flags::MESSAGES, Some(1));
+        config.derive(&flags::RATE, Some(1.0));
+        config.derive(&flags::MEMBERS, Some(0));
+        config
+    }
 }

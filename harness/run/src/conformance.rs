@@ -8,6 +8,7 @@ use harness_kafka::secure::claim::{Claim, Names};
 
 use crate::config::Config;
 use crate::declarations::{SEARCH_TOLERANCE, VISIBILITY_DELAY};
+use crate::flags;
 use crate::testbed::Testbed;
 
 impl Testbed {
@@ -35,7 +36,7 @@ impl Testbed {
             claim.iter().try_for_each(|it| it.add(names))
         };
         let replicas = match config.explicit.contains("replication-factor") {
-            true => config.topic.replication_factor,
+            true => config.resolved(&flags::REPLICATION_FACTOR),
             false => self.active_brokers().min(3) as i16,
         };
         let cluster = Cluster::new(
@@ -46,8 +47,8 @@ impl Testbed {
         );
         let flags = &config.workload.flags;
         let cluster = cluster
-            .keeping_topics(config.keep)
-            .with_topic_settings(config.topic.settings.clone())
+            .keeping_topics(config.get(&flags::KEEP))
+            .with_topic_settings(config.get(&flags::TOPIC_CONFIG))
             .with_visibility_delay(flags.get(&VISIBILITY_DELAY))
             .with_search_tolerance(flags.get(&SEARCH_TOLERANCE));
         harness_conform::run(cluster, patterns, listener).await

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::flags;
 use checker_history::observation::{COORDINATORS, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use harness_base::history::Recorder;
 use harness_kafka::kafka::{Brokers, PartitionView, newest};
@@ -23,7 +24,7 @@ const CHANGES_MAX: usize = 50_000;
 pub(crate) fn topics_of(workload: &WorkloadSpec) -> Vec<&'static str> {
     let has_application = workload.command().is_some();
     let has_group = workload.has_group() || workload.processors() > 0 || has_application;
-    let has_transactions = workload.transactions || has_application;
+    let has_transactions = workload.get(&flags::TRANSACTIONS) || has_application;
     let offsets = has_group.then_some(OFFSETS_TOPIC);
     let transactions = has_transactions.then_some(TRANSACTIONS_TOPIC);
     offsets.into_iter().chain(transactions).collect()

@@ -8,6 +8,7 @@ use harness_base::flag::Flag;
 use harness_cluster::target::DurabilityName;
 
 use crate::config::Config;
+use crate::flags;
 
 const VISIBILITY_DELAYS: Limits = Limits::milliseconds(0, 60_000).plausible_from_milliseconds(50);
 const SEARCH_TOLERANCES: Limits =
@@ -39,10 +40,10 @@ harness_base::flags! {
 
 impl Config {
     pub(crate) fn is_leaderless(&self) -> bool {
-        self.workload.flags.get(&LEADERLESS)
+        self.workload.get(&LEADERLESS)
     }
 
     pub(crate) fn has_shared_storage(&self) -> bool {
-        self.cluster.durability == DurabilityName::Shared
+        self.resolved(&flags::DURABILITY) == DurabilityName::Shared
     }
 }

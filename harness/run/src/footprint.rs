@@ -4,11 +4,12 @@ use harness_kafka::secure::claim::Names;
 use harness_workload::workloads::{Workload, activities};
 
 use crate::config::Config;
+use crate::flags;
 
 /// The workload's topics. `name` builds the start of a topic's name from its kind.
 pub(crate) fn main_topics(config: &Config, name: impl Fn(&str) -> String) -> Vec<String> {
-    let (word, count) = match config.workload.workload {
-        Workload::LargeBatch => ("large", config.workload.repeat),
+    let (word, count) = match config.get(&flags::WORKLOAD) {
+        Workload::LargeBatch => ("large", config.get(&flags::REPEAT)),
         // Processors write to a second topic.
         _ => ("batch", 1 + u32::from(config.workload.processors() > 0)),
     };

@@ -27,6 +27,7 @@ mod declarations;
 mod driver;
 pub mod environment;
 mod event;
+pub mod flags;
 pub mod footprint;
 mod hints;
 mod leftovers;
@@ -57,8 +58,8 @@ use harness_base::notice::{self, Scope};
 use nemesis_core::Schedule;
 
 pub use config::{
-    AcceptedCases, Branch, CONFORM, ClientConfig, ClusterConfig, Config, IGNORE_ACKED_OFFSETS,
-    MAX_VERSIONS, MIN_ISR, NO_RESTART, TopicConfig, UPGRADE_IMAGE,
+    AcceptedCases, Branch, CONFORM, ClientConfig, Config, IGNORE_ACKED_OFFSETS, MAX_VERSIONS,
+    MIN_ISR, NO_RESTART, UPGRADE_IMAGE, selected_pods,
 };
 pub use declarations::{COORDINATORS_ON_DISK, LEADERLESS, SEARCH_TOLERANCE, VISIBILITY_DELAY};
 pub use driver::OpenDriver;

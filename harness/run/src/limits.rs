@@ -11,6 +11,7 @@ use nemesis_core::Schedule;
 
 use crate::config::Config;
 use crate::declarations::VISIBILITY_DELAY;
+use crate::flags;
 
 /// librdkafka accepts no longer timeout.
 const RESPONSE_LIMITS: duration::Limits = duration::Limits::seconds(1, 300);
@@ -55,7 +56,7 @@ impl Config {
     pub(crate) fn given_limits(&self) -> Given {
         let flags = &self.workload.flags;
         let mut given = Given::default();
-        given.recovery = self.workload.recovery_limit;
+        given.recovery = self.workload.get(&flags::RECOVERY_LIMIT);
         given.response = flags.get(&RESPONSE_LIMIT);
         given.start = flags.get(&START_LIMIT);
         given.visibility_delay = flags.get(&VISIBILITY_DELAY);
@@ -67,8 +68,8 @@ impl Config {
 
     /// Whether requests are meant to time out in the whole main phase, whatever the schedule is.
     pub(crate) fn provokes_timeouts(&self) -> bool {
-        let has_own_timeout = self.workload.flags.get(&REQUEST_TIMEOUT).is_some();
-        has_own_timeout || self.ambush.is_some() || !self.cluster.odd.is_empty()
+        let has_own_timeout = self.workload.get(&REQUEST_TIMEOUT).is_some();
+        has_own_timeout || self.get(&flags::AMBUSH).is_some() || !self.oddities().is_empty()
     }
 
     /// Whether nothing but its schedule disturbs the requests of the main phase. A command may
@@ -80,7 +81,7 @@ impl Config {
     /// Whether requests have short timeouts from the start to the end of the main phase. A seed's
     /// history depends on each request that times out on the simulated network.
     pub(crate) fn keeps_short_timeouts(&self) -> bool {
-        self.is_simulated() && self.workload.flags.get(&RESPONSE_LIMIT).is_none()
+        self.is_simulated() && self.workload.get(&RESPONSE_LIMIT).is_none()
     }
 
     /// Gives the run's limits to the clients of its main phase. librdkafka cannot change a timeout
@@ -95,7 +96,7 @@ impl Config {
         let options = &mut settings.options;
         options.limits = limits.clone();
         options.least_refresh_interval = limits.probe_timeout(Duration::ZERO);
-        if self.workload.flags.get(&REQUEST_TIMEOUT).is_none() {
+        if self.workload.get(&REQUEST_TIMEOUT).is_none() {
             options.answer_within = options.answer_within.max(limits.least_client_timeout());
         }
         let is_undisturbed = schedule.faults.is_empty() && self.has_only_scheduled_faults();

@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json, json};
 
 use crate::config::Config;
+use crate::flags;
 use crate::settings;
 
 /// The checker's verdict on a run, and where its history is.
@@ -131,7 +132,7 @@ impl Outcome {
     pub fn failed(config: &Config, why: &str) -> anyhow::Result<Self> {
         let folder = config.open_folder()?;
         let mut settings = settings::planned(config, None, 0);
-        settings["runtime"] = json!(config.cluster.runtime.name());
+        settings["runtime"] = json!(config.get(&flags::RUNTIME).name());
         let path = folder.file("history.jsonl");
         history::append_failure(&path, &settings, why)?;
         let summary = Summary {
@@ -155,9 +156,10 @@ impl Config {
     pub fn open_folder(&self) -> anyhow::Result<Folder> {
         let folder = match &self.folder {
             Some(path) => Folder::open(path),
-            None => Folder::create(&self.out, self.seed),
+            None => Folder::create(&self.get(&flags::OUT), self.seed),
         };
-        let out = self.out.display();
+        let out = self.get(&flags::OUT);
+        let out = out.display();
         let folder = folder.with_context(|| format!("cannot create a folder in {out}"))?;
         folder.make_latest()?;
         Ok(folder)

@@ -41,6 +41,7 @@ use crate::audit::{self, Topics};
 use crate::backend::{Backend, Stop};
 use crate::config::{Config, MAX_VERSIONS};
 use crate::event::{Event, Observer};
+use crate::flags;
 use crate::leftovers::journal_dir;
 use crate::outcome::{Outcome, Summary};
 use crate::phases::Session;
@@ -106,7 +107,6 @@ pub async fn run_on(
     let began = Instant::now();
     config
         .workload
-        .flags
         .get(&MAX_VERSIONS)
         .unwrap_or_default()
         .enforce();
@@ -201,7 +201,7 @@ pub async fn run_on(
     let earlier_lines = driven.map(suspicions::EarlierLines::of).unwrap_or_default();
     // The history has ended, so a failure to clean up is only a warning.
     if let Some(cluster) = cluster
-        && let Err(error) = cluster.leave(config.keep).await
+        && let Err(error) = cluster.leave(config.get(&flags::KEEP)).await
     {
         warning!(LeftBehind, "{error:#}");
         summary.note("warnings", json!([format!("{error:#}")]));
@@ -276,32 +276,32 @@ impl RealCluster {
         };
         // The journal comes first: its lock shows other runs that this one is alive.
         let open_journal = || {
-            let journal = Journal::open(&journal_dir(&config.out), &owner);
+            let journal = Journal::open(&journal_dir(&config.get(&flags::OUT)), &owner);
             journal.context("the fault journal cannot be written")
         };
         let needs_wire = schedule.needs_wire()
             || config.workload.asks_for_proxy()
-            || config.workload.flags.get(&MAX_VERSIONS).is_some();
+            || config.get(&MAX_VERSIONS).is_some();
         let limits = config.limits();
         let (testbed, journal) = match source {
             ClusterSource::Managed(managed) => {
-                let (journal, cluster) = (open_journal()?, &config.cluster);
+                let journal = open_journal()?;
                 let spec = ClusterSpec {
                     run_id,
-                    nodes: cluster.brokers,
+                    nodes: config.get(&flags::BROKERS),
                     dir: folder.path().to_owned(),
                     journal: journal.path().to_owned(),
-                    program: cluster.target.program(),
-                    image: cluster.image.clone(),
+                    program: config.broker().program(),
+                    image: config.get(&flags::IMAGE),
                     disks: schedule.needs_disks(),
                     clocks: schedule.needs_clocks(),
-                    wire: needs_wire || !cluster.odd.is_empty(),
-                    odd: Odd::new(&cluster.odd, config.seed),
+                    wire: needs_wire || !config.oddities().is_empty(),
+                    odd: Odd::new(&config.oddities(), config.seed),
                     broker_args: testbed::broker_args(config),
                     connector: None,
                     private: None,
                 };
-                let testbed = Testbed::start(managed, &spec, &config.clients, &limits).await;
+                let testbed = Testbed::start(managed, &spec, &config.clients(), &limits).await;
                 (testbed, Some(journal))
             }
             ClusterSource::Driver(open) => {
@@ -319,8 +319,10 @@ impl RealCluster {
                 (testbed, Some(journal))
             }
             ClusterSource::Bootstrap(at) => {
-                let (clients, proxied) = (&config.clients, needs_wire);
-                let testbed = Testbed::external(at, clients, &config.out, proxied, &limits).await;
+                let (clients, proxied) = (&config.clients(), needs_wire);
+                let testbed =
+                    Testbed::external(at, clients, &config.get(&flags::OUT), proxied, &limits)
+                        .await;
                 (testbed, None)
             }
         };
@@ -422,7 +424,7 @@ impl<'a> RealRun<'a> {
                 warning!(IllustrationMissing, "{failure}");
             }
         }
-        if self.config.keep {
+        if self.config.get(&flags::KEEP) {
             if let Err(error) = claim.give_up() {
                 warning!(LeftBehind, "{error:#}");
             }
@@ -542,7 +544,7 @@ impl Backend for RealRun<'_> {
             folder: self.folder.path(),
             bootstrap: &self.testbed.bootstrap,
             limits: self.testbed.limits(),
-            may_reach_outside: self.config.workload.flags.get(&ALLOW_OUTSIDE_ACCESS),
+            may_reach_outside: self.config.get(&ALLOW_OUTSIDE_ACCESS),
         };
         let deployed = Deployed::new(description, &owner).await;
         let deployed = Arc::new(deployed.map_err(anyhow::Error::msg)?);
@@ -592,7 +594,7 @@ impl Backend for RealRun<'_> {
     }
 
     fn can_audit(&self) -> bool {
-        let is_readable = self.config.cluster.target == Target::Broker && self.sharing.is_primary();
+        let is_readable = self.config.broker() == Target::Broker && self.sharing.is_primary();
         is_readable && self.testbed.runtime.iter().any(|it| it.copies_data())
     }
 

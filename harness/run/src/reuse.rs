@@ -29,6 +29,7 @@ use serde_json::{Value as Json, json};
 
 use crate::config::{Config, MAX_VERSIONS};
 use crate::event::Observer;
+use crate::flags;
 use crate::outcome::{ClusterUse, Outcome, Summary};
 use crate::real::{self, RealCluster};
 use crate::recorded::Recorded;
@@ -164,7 +165,7 @@ impl ReusedCluster {
         });
         features.or_else(|error: anyhow::Error| {
             // The logs say why the brokers did not come up.
-            let kept = Folder::create(&config.out, config.seed)?;
+            let kept = Folder::create(&config.get(&flags::OUT), config.seed)?;
             copy_logs(&running.folder, &BTreeMap::new(), &kept)?;
             Err(error.context(format!(
                 "the cluster of {} is not ready",
@@ -234,7 +235,7 @@ impl ReusedCluster {
             config.ends_faults_at_stall = true;
         }
         let mut logs = log_lengths(&running.folder);
-        running.cluster.testbed.renew_claim(&config.clients)?;
+        running.cluster.testbed.renew_claim(&config.clients())?;
         running
             .cluster
             .testbed
@@ -298,11 +299,11 @@ impl ReusedCluster {
     /// What a cluster is started with, and keeps for all its runs.
     fn settings_of(config: &Config) -> Json {
         // Limits on versions need proxies.
-        let limits = config.workload.flags.recorded().get(MAX_VERSIONS.name);
+        let limits = config.recorded().remove(MAX_VERSIONS.name);
         json!([
-            config.cluster.brokers,
-            config.cluster.durability,
-            config.cluster.broker_config,
+            config.get(&flags::BROKERS),
+            config.resolved(&flags::DURABILITY),
+            config.get(&flags::BROKER_CONFIG),
             limits
         ])
     }
@@ -312,7 +313,7 @@ impl ReusedCluster {
         // Several hunts may share one folder for results, and each may be PID 1.
         let now = jiff::Timestamp::now().as_nanosecond();
         let name = format!("{now}.runs");
-        let folder = clusters_dir(&config.out).join(name);
+        let folder = clusters_dir(&config.get(&flags::OUT)).join(name);
         self.run_folders.push_back(folder.clone());
         if self.run_folders.len() > RUN_FOLDERS_KEPT
             && let Some(oldest) = self.run_folders.pop_front()
@@ -329,8 +330,9 @@ impl ReusedCluster {
         schedule: &Schedule,
     ) -> anyhow::Result<(&tokio::runtime::Runtime, &ShutdownSignal, &mut Running)> {
         let mut config = config.clone();
-        let min_isr = &mut config.topic.min_insync_replicas;
-        *min_isr = *self.min_isr.get_or_insert(*min_isr);
+        let of_run = config.resolved(&flags::MIN_INSYNC_REPLICAS);
+        let of_cluster = *self.min_isr.get_or_insert(of_run);
+        config.derive(&flags::MIN_INSYNC_REPLICAS, Some(of_cluster));
         let config = &config;
         let settings = Self::settings_of(config);
         let is_unfit = |running: &Running| running.is_worn_out || running.settings != settings;
@@ -353,9 +355,10 @@ impl ReusedCluster {
             none => none.insert(real::listen(self.observer.clone())?),
         };
         if let Some(source) = source {
-            let folder = Folder::create(&clusters_dir(&config.out), config.seed);
-            let folder =
-                folder.with_context(|| format!("{} is not writable", config.out.display()))?;
+            let folder = Folder::create(&clusters_dir(&config.get(&flags::OUT)), config.seed);
+            let folder = folder.with_context(|| {
+                format!("{} is not writable", config.get(&flags::OUT).display())
+            })?;
             let needs = with_every_kind(schedule, &self.kinds);
             let started = tokio.block_on(RealCluster::start(config, &needs, &source, &folder));
             // The folder stays, with the logs and with what `harness heal` needs.

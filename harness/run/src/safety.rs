@@ -17,6 +17,7 @@ use nemesis_core::{Capability, Fault, FaultKind, NodeId, Target};
 pub use crate::allowances::{ALLOW_DATA_LOSS, ALLOW_OUTSIDE_ACCESS, is_allowance};
 use crate::config::{CONFORM, Config, NO_RESTART, without_protocols};
 use crate::driver::OpenDriver;
+use crate::flags;
 use crate::replicas::{Method, uses_existing_topic};
 
 harness_base::flags! {
@@ -41,7 +42,7 @@ pub fn durable_services(list: Option<&str>) -> impl Iterator<Item = &str> {
 fn permit(config: &Config, survival: Survival, step: &str, remedy: &str) -> Result<(), String> {
     let (modal, evidence) = match survival {
         Survival::Survives => return Ok(()),
-        _ if config.workload.flags.get(&ALLOW_DATA_LOSS) => return Ok(()),
+        _ if config.get(&ALLOW_DATA_LOSS) => return Ok(()),
         Survival::Unknown(evidence) => ("may", evidence),
         Survival::Lost(evidence) => ("would", evidence),
     };
@@ -61,7 +62,7 @@ pub struct Restarts<'a> {
 impl<'a> Restarts<'a> {
     /// Returns `None` if the run has no driver, and so ends no process of the user's.
     pub fn of(config: &'a Config) -> Option<Self> {
-        let open = config.cluster.open_driver.as_ref()?;
+        let open = config.open_driver.as_ref()?;
         Some(Self { config, open })
     }
 
@@ -104,7 +105,7 @@ impl<'a> Restarts<'a> {
     /// The nodes of the services that must not be killed. A role that is resolved during the run
     /// must not lead to them.
     pub(crate) fn spared_nodes(&self) -> Vec<NodeId> {
-        if self.config.workload.flags.get(&ALLOW_DATA_LOSS) {
+        if self.config.get(&ALLOW_DATA_LOSS) {
             return Vec::new();
         }
         let mut services = self.open.driver.services();
@@ -152,7 +153,7 @@ impl<'a> Restarts<'a> {
         if self.open.driver.uses_copy() {
             return Survival::Survives;
         }
-        let are_diskless = self.config.cluster.durability == DurabilityName::Shared;
+        let are_diskless = self.config.resolved(&flags::DURABILITY) == DurabilityName::Shared;
         self.open.driver.survival(Holder::Brokers { are_diskless })
     }
 
@@ -170,7 +171,7 @@ impl<'a> Restarts<'a> {
     }
 
     fn is_listed(&self, service: &str) -> bool {
-        let list = self.config.workload.flags.text(&DURABLE_SERVICES);
+        let list = self.config.text(&DURABLE_SERVICES);
         durable_services(list).any(|name| name == service)
     }
 }
@@ -178,7 +179,7 @@ impl<'a> Restarts<'a> {
 /// Checks the existing topics that a run would write to. The run checks each again when it
 /// opens it.
 pub fn check_topics(config: &Config, open: Option<&OpenDriver>) -> Result<(), String> {
-    let (stem, _) = crate::footprint::planned_names(config, &config.clients.prefix);
+    let (stem, _) = crate::footprint::planned_names(config, &config.get(&flags::PREFIX));
     let mut of_application = config.workload.application_topics(&stem).all();
     of_application.retain(|name| !name.starts_with(&stem));
     let named = config.workload.existing_topic();
@@ -213,9 +214,9 @@ async fn discover(config: &Config, open: Option<&OpenDriver>) -> Option<Brokers>
             let nodes = open.driver.nodes().await.ok()?;
             Vec::from_iter(nodes.into_iter().map(|node| node.address)).join(",")
         }
-        None => without_protocols(config.cluster.bootstrap.as_deref()?),
+        None => without_protocols(config.get(&flags::BOOTSTRAP).as_deref()?),
     };
-    let connector = config.clients.access.connector.clone();
+    let connector = config.access.connector.clone();
     let found = Brokers::discover_secured(&bootstrap, connector, WITHIN).await;
     found.ok()
 }

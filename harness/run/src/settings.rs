@@ -25,6 +25,7 @@ use harness_workload::workloads::{
 };
 
 use crate::config::{Config, MIN_ISR, NO_RESTART};
+use crate::flags;
 use crate::hints::{self, WRITE_CACHING};
 use crate::source::ClusterSource;
 use crate::testbed::{Testbed, Topic};
@@ -38,48 +39,48 @@ const RESPONSE_WITHIN: Duration = Duration::from_secs(5);
 
 /// The settings that are known before the cluster starts.
 pub fn planned(config: &Config, source: Option<&ClusterSource>, faults: usize) -> Json {
-    let (cluster, topic, spec) = (&config.cluster, &config.topic, &config.workload);
+    let spec = &config.workload;
     let simulated = config.is_simulated();
     let runtime = if simulated { "sim" } else { "external" };
     let can_restart = simulated || source.is_some_and(ClusterSource::can_restart);
     let mut all = json!({
         "profile": config.profile(),
         "final-phase": FINAL_PHASE,
-        "workload": spec.workload.name(),
-        "nemesis": config.nemesis,
+        "workload": spec.get(&flags::WORKLOAD).name(),
+        "nemesis": config.nemesis.to_string(),
         // The checker reports a run as vacuous if it falls short of these two.
         "faults": faults,
-        "passes": if can_restart && !spec.flags.get(&NO_RESTART) { 2 } else { 1 },
+        "passes": if can_restart && !spec.get(&NO_RESTART) { 2 } else { 1 },
         "runtime": source.map_or(runtime, ClusterSource::runtime_name),
         "seed": config.seed,
-        "acks": spec.acks.to_string(),
-        "idempotence": spec.idempotence,
+        "acks": spec.get(&flags::ACKS).to_string(),
+        "idempotence": spec.is_idempotent(),
         "isolation": spec.isolation_level(),
-        "min-isr": topic.min_insync_replicas,
-        "replication-factor": topic.replication_factor,
-        "sub-via": spec.sub_via.name(),
-        "brokers": cluster.brokers,
-        "partitions": topic.partitions,
-        "producers": spec.producers,
-        "trickles": spec.trickles,
-        "consumers": spec.consumers,
-        "transactions": spec.transactions,
-        "slow-consumers": spec.flags.get(&SLOW_CONSUMERS),
-        "hot": spec.hot,
-        "batch": spec.batch,
-        "messages": spec.messages,
-        "rate": spec.rate,
-        "time-seconds": spec.time.as_secs_f64(),
-        "size": [spec.size.start(), spec.size.end()],
-        "durability": cluster.durability.name(),
-        "target": cluster.target.name(),
-        "broker-config": masked(&cluster.broker_config),
-        "topic-config": masked(&topic.settings),
+        "min-isr": config.resolved(&flags::MIN_INSYNC_REPLICAS),
+        "replication-factor": config.resolved(&flags::REPLICATION_FACTOR),
+        "sub-via": spec.get(&flags::SUB_VIA).name(),
+        "brokers": config.get(&flags::BROKERS),
+        "partitions": config.resolved(&flags::PARTITIONS),
+        "producers": spec.get(&flags::PRODUCERS),
+        "trickles": spec.get(&flags::TRICKLES),
+        "consumers": spec.get(&flags::CONSUMERS),
+        "transactions": spec.get(&flags::TRANSACTIONS),
+        "slow-consumers": spec.get(&SLOW_CONSUMERS),
+        "hot": spec.get(&flags::HOT),
+        "batch": spec.get(&flags::BATCH),
+        "messages": spec.resolved(&flags::MESSAGES),
+        "rate": spec.resolved(&flags::RATE),
+        "time-seconds": spec.get(&flags::TIME).as_secs_f64(),
+        "size": [spec.get(&flags::SIZE).start(), spec.get(&flags::SIZE).end()],
+        "durability": config.resolved(&flags::DURABILITY).name(),
+        "target": config.broker().name(),
+        "broker-config": masked(&config.get(&flags::BROKER_CONFIG)),
+        "topic-config": masked(&config.get(&flags::TOPIC_CONFIG)),
         "simulation": config.simulation,
-        "seeded-bug": cluster.seeded_bug.map(|bug| bug.name()),
+        "seeded-bug": config.get(&flags::SEEDED_BUG).map(|bug| bug.name()),
         // Every commit is a recorded operation, except those of a verifiable consumer.
-        "auto-commit": spec.flags.text(&VERIFIABLE_CONSUMER).is_some(),
-        "recovery-limit-seconds": spec.recovery_limit.as_secs_f64(),
+        "auto-commit": spec.text(&VERIFIABLE_CONSUMER).is_some(),
+        "recovery-limit-seconds": spec.get(&flags::RECOVERY_LIMIT).as_secs_f64(),
     });
     all[ASKED] = json!(config.asked);
     all[LIMITS] = config.limits().to_json();
@@ -95,24 +96,24 @@ pub fn planned(config: &Config, source: Option<&ClusterSource>, faults: usize) -
         }
         all["target"] = json!("external");
         let declared = std::mem::replace(&mut all["broker-config"], json!({}));
-        if !cluster.broker_config.is_empty() {
+        if !config.get(&flags::BROKER_CONFIG).is_empty() {
             all["declared-broker-config"] = declared;
         }
     }
     if config.explicit.contains("durability") {
-        all["durability"] = json!(cluster.durability.name());
+        all["durability"] = json!(config.resolved(&flags::DURABILITY).name());
     }
-    let clients = &config.clients.access.source;
+    let clients = &config.access.source;
     let file = clients.file.as_ref().map(|file| file.to_string_lossy());
     let program = source
         .and_then(ClusterSource::broker)
         .map(ToString::to_string);
     // A simulation records it among its own flags.
-    let pipeline = config.clients.options.pipeline;
+    let pipeline = config.workload.client_options().pipeline;
     let is_unchanged_reference = config.is_reference_broker()
-        && cluster.seeded_bug.is_none()
-        && cluster.broker_binary.is_none()
-        && cluster.odd.is_empty();
+        && config.get(&flags::SEEDED_BUG).is_none()
+        && config.get(&flags::BROKER_BINARY).is_none()
+        && config.oddities().is_empty();
     let optional = [
         (
             TRUSTED_BROKERS,
@@ -120,13 +121,17 @@ pub fn planned(config: &Config, source: Option<&ClusterSource>, faults: usize) -
             json!(true),
         ),
         ("pipeline", pipeline > 1 && !simulated, json!(pipeline)),
-        ("members", spec.members > 0, json!(spec.members)),
+        (
+            "members",
+            spec.resolved(&flags::MEMBERS) > 0,
+            json!(spec.resolved(&flags::MEMBERS)),
+        ),
         (
             LATE_INVOCATIONS,
-            spec.flags.text(&VERIFIABLE_PRODUCER).is_some(),
+            spec.text(&VERIFIABLE_PRODUCER).is_some(),
             json!(true),
         ),
-        ("secure", config.clients.secure, json!(true)),
+        ("secure", config.get(&flags::SECURE), json!(true)),
         ("client-config-file", file.is_some(), json!(file)),
         (
             "client-config",
@@ -140,22 +145,22 @@ pub fn planned(config: &Config, source: Option<&ClusterSource>, faults: usize) -
     for (name, value) in spec.flags.recorded() {
         all[name] = value.clone();
     }
-    if spec.transactions {
+    if spec.get(&flags::TRANSACTIONS) {
         let version = config.transaction_version();
         all[TRANSACTION_VERSION.name] = json!(version.map(|it| it.level()));
         all[TIMEOUT_MS] = json!(spec.transaction_timeout().as_millis());
     }
-    if !cluster.odd.is_empty() {
-        all["odd"] = cluster.odd.iter().map(|odd| odd.name()).collect();
+    if !config.oddities().is_empty() {
+        all["odd"] = config.oddities().iter().map(|odd| odd.name()).collect();
     }
     if let Some(program) = program {
         all["broker-program"] = json!(program);
     }
-    if spec.workload == Workload::LargeBatch {
+    if spec.get(&flags::WORKLOAD) == Workload::LargeBatch {
         for name in ["trickles", "slow-consumers", "rate"] {
             all[name] = json!(0);
         }
-        (all["producers"], all["batch"]) = (json!(1), json!(spec.messages));
+        (all["producers"], all["batch"]) = (json!(1), json!(spec.resolved(&flags::MESSAGES)));
     }
     all
 }
@@ -165,9 +170,9 @@ pub fn online_checker(config: &Config) -> Box<dyn Watcher> {
     let options = checker_base::Options::default().with_profile(config.profile());
     let checker = OnlineChecker::watching(
         options,
-        usize::try_from(config.topic.partitions).unwrap_or(1),
+        usize::try_from(config.resolved(&flags::PARTITIONS)).unwrap_or(1),
     );
-    match config.fail_fast {
+    match config.get(&flags::FAIL_FAST) {
         true => Box::new(checker.with_full_checks()),
         false => Box::new(checker),
     }
@@ -193,7 +198,8 @@ pub async fn query(
     testbed: &Testbed,
     topic: &Topic,
 ) -> Vec<Note> {
-    let given = config.topic.settings.iter().map(|(name, _)| name.as_str());
+    let given = config.get(&flags::TOPIC_CONFIG);
+    let given = given.iter().map(|(name, _)| name.as_str());
     let names: Vec<&str> = given.chain(RETENTION).chain([MIN_ISR]).collect();
     let reported = testbed
         .direct
@@ -204,7 +210,7 @@ pub async fn query(
     // The reference broker refuses a setting that it does not know.
     if !config.is_external()
         && !config.is_reference_broker()
-        && !config.cluster.broker_config.is_empty()
+        && !config.get(&flags::BROKER_CONFIG).is_empty()
     {
         let of_broker = testbed.direct.broker_settings(RESPONSE_WITHIN).await;
         for text in set_aside_unreported(settings, &of_broker) {
@@ -291,15 +297,23 @@ fn in_force(
         let text = format!("--{flag} {key}{asked} was not applied: the cluster {why}.");
         ignored.push(Note::new(note::Kind::TopicSettingNotApplied, text).of_flag_named(flag));
     };
-    let (wanted, partitions) = (&config.topic, Some(topic.partitions.into()));
+    let partitions = Some(topic.partitions.into());
     let numbers: [(_, i32, _); 3] = [
-        ("partitions", wanted.partitions, partitions),
+        (
+            "partitions",
+            config.resolved(&flags::PARTITIONS),
+            partitions,
+        ),
         (
             "replication-factor",
-            wanted.replication_factor.into(),
+            config.resolved(&flags::REPLICATION_FACTOR).into(),
             topic.replicas,
         ),
-        ("min-insync-replicas", wanted.min_insync_replicas, min_isr),
+        (
+            "min-insync-replicas",
+            config.resolved(&flags::MIN_INSYNC_REPLICAS),
+            min_isr,
+        ),
     ];
     for (flag, asked, actual) in numbers {
         if config.explicit.contains(flag) {
@@ -308,7 +322,7 @@ fn in_force(
         }
     }
     let mut all = BTreeMap::new();
-    for (name, asked) in BTreeMap::from_iter(config.topic.settings.iter().cloned()) {
+    for (name, asked) in BTreeMap::from_iter(config.get(&flags::TOPIC_CONFIG)) {
         let actual = reported.remove(&name);
         let shown = |value: &str| concealed::value(&name, value).to_owned();
         compare(
@@ -321,7 +335,7 @@ fn in_force(
         let value = actual.or((!topic.auto_created).then_some(asked));
         all.extend(value.map(|value| (name, value)));
     }
-    let mut declared = BTreeMap::from_iter(config.cluster.broker_config.iter().cloned());
+    let mut declared = BTreeMap::from_iter(config.get(&flags::BROKER_CONFIG));
     declared.retain(|name, _| !settings["declared-broker-config"][name].is_null());
     if config.is_external() && !declared.is_empty() {
         let text = "--broker-config does not change an external cluster. It only declares the \
@@ -394,7 +408,10 @@ mod tests {
     }
 
     fn recorded(config: &mut Config, auto_created: bool, reported: &str) -> (Json, Vec<String>) {
-        config.cluster.runtime = harness_cluster::runtime::RuntimeName::External;
+        config.derive(
+            &flags::RUNTIME,
+            harness_cluster::runtime::RuntimeName::External,
+        );
         let topic = Topic {
             name: "t".into(),
             partitions: 4,
@@ -418,7 +435,7 @@ mod tests {
 
     #[test]
     fn inherited_settings_are_recorded_and_the_unreported_are_unknown() {
-        let (config, ignored) = recorded(&mut Config::default(), false, "retention.bytes=2000000");
+        let (config, ignored) = recorded(&mut Config::usual(), false, "retention.bytes=2000000");
         assert_eq!(config["topic-config"]["retention.bytes"], "2000000");
         assert_eq!(config["topic-config"]["retention.ms"], UNKNOWN);
         assert_eq!(config["replication-factor"], 1);
@@ -429,7 +446,7 @@ mod tests {
     #[test]
     fn an_accepted_minimum_is_recorded_apart_unless_the_cluster_reports_one() {
         let recorded_minimums = |auto_created, reported| {
-            let config = Config::default();
+            let config = Config::usual();
             let topic = Topic {
                 auto_created,
                 created_with: (3, pairs("min.insync.replicas=2").collect()),
@@ -447,8 +464,11 @@ mod tests {
 
     #[test]
     fn declared_settings_of_brokers_stand_in_only_for_the_unreported() {
-        let mut given = Config::default();
-        given.cluster.broker_config = pairs("log.retention.ms=5 log.retention.bytes=6").collect();
+        let mut given = Config::usual();
+        given.derive(
+            &flags::BROKER_CONFIG,
+            pairs("log.retention.ms=5 log.retention.bytes=6").collect(),
+        );
         let (config, notes) = recorded(&mut given, false, "retention.ms=7");
         assert_eq!(config["topic-config"]["retention.ms"], "7");
         assert_eq!(config["topic-config"]["retention.bytes"], "6");
@@ -475,8 +495,8 @@ mod tests {
 
     #[test]
     fn a_flag_that_the_cluster_did_not_apply_is_named_and_not_recorded() {
-        let mut given = Config::default();
-        given.topic.settings = pairs("retention.ms=5").collect();
+        let mut given = Config::usual();
+        given.derive(&flags::TOPIC_CONFIG, pairs("retention.ms=5").collect());
         given.explicit.insert("replication-factor".to_owned());
         let (config, ignored) = recorded(&mut given, true, "");
         assert_eq!(config["topic-config"]["retention.ms"], UNKNOWN);

@@ -11,6 +11,7 @@ use nemesis_core::Schedule;
 use serde_json::{Value as Json, json};
 
 use crate::config::Config;
+use crate::flags;
 
 /// The setup, as `run.json` stores it under `sort`. `settings` is the history's `config` event, and
 /// `broker` the program of the reference broker. It reads whole programs for their checksums.
@@ -21,7 +22,7 @@ pub fn setup(config: &Config, schedule: &Schedule, settings: &Json, broker: Opti
     let drawn = Schedule::generate(schedule.seed, &schedule.spec);
     let is_written = !drawn.is_ok_and(|drawn| drawn.faults == schedule.faults);
     // The chains of an ambush follow from the seed too.
-    let is_written = is_written && config.ambush.is_none();
+    let is_written = is_written && config.get(&flags::AMBUSH).is_none();
     let faults = || {
         let mut bytes = serde_json::to_vec(&schedule.faults).unwrap_or_default();
         bytes.extend(config.chains.iter().flat_map(serde_json::to_vec).flatten());
@@ -38,26 +39,26 @@ pub fn setup(config: &Config, schedule: &Schedule, settings: &Json, broker: Opti
 pub(crate) fn compared(config: &Config, schedule: &Schedule, settings: &Json) -> Json {
     let mut all = settings.as_object().cloned().unwrap_or_default();
     all.retain(|name, _| !is_drawn(name));
-    let (cluster, access) = (&config.cluster, &config.clients.access);
+    let access = &config.access;
     let content = |path: &PathBuf| std::fs::read(path).ok().map(|bytes| checksum(&bytes));
     let unrecorded = json!({
         "overlap": schedule.spec.overlap,
         "cut-clients": schedule.spec.clients,
-        "image": cluster.image,
-        "delivery-timeout-seconds": config.workload.delivery_timeout.as_secs_f64(),
-        "fail-fast": config.fail_fast,
-        "repeat": config.workload.repeat,
-        "bootstrap": cluster.bootstrap,
-        "driver": cluster.driver.as_ref().or(cluster.compose.as_ref()).and_then(content),
-        "driver-faults": cluster.driver_faults,
+        "image": config.get(&flags::IMAGE),
+        "delivery-timeout-seconds": config.get(&flags::DELIVERY_TIMEOUT).as_secs_f64(),
+        "fail-fast": config.get(&flags::FAIL_FAST),
+        "repeat": config.get(&flags::REPEAT),
+        "bootstrap": config.get(&flags::BOOTSTRAP),
+        "driver": config.get(&flags::DRIVER).as_ref().or(config.get(&flags::COMPOSE).as_ref()).and_then(content),
+        "driver-faults": config.driver_faults,
         "client-settings": access.tuning,
         "client-security": access.connector.as_ref().map(ToString::to_string),
     });
     all.extend(unrecorded.as_object().cloned().unwrap_or_default());
-    if let Some(selection) = &cluster.kubernetes {
+    if let Some(selection) = &config.selected_pods() {
         all.insert("kubernetes".to_owned(), json!(selection.to_string()));
     }
-    if let Some(file) = &cluster.target_file {
+    if let Some(file) = &config.get(&flags::TARGET).file() {
         all.insert("target-file".to_owned(), json!(content(file)));
     }
     if let Some(digest) = digest_of_confidential_settings(config) {
@@ -68,7 +69,7 @@ pub(crate) fn compared(config: &Config, schedule: &Schedule, settings: &Json) ->
 
 /// Tells most runs apart whose masked values differ. One byte cannot confirm a guessed password.
 fn digest_of_confidential_settings(config: &Config) -> Option<u8> {
-    let mut settings = config.cluster.broker_config.clone();
+    let mut settings = config.get(&flags::BROKER_CONFIG);
     settings.retain(|(key, value)| secrets::is_confidential(key, value));
     let checksum = crc32c::crc32c(json!(settings).to_string().as_bytes());
     (!settings.is_empty()).then_some(checksum.to_le_bytes()[0])

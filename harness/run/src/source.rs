@@ -13,6 +13,7 @@ use nemesis_core::FaultKind;
 
 use crate::config::Config;
 use crate::driver::OpenDriver;
+use crate::flags;
 use crate::leftovers::{journal_dir, report_leftovers_in};
 
 pub(crate) enum ClusterSource {
@@ -33,13 +34,13 @@ fn heal_killed_runs(out: &Path) -> anyhow::Result<()> {
 impl ClusterSource {
     /// See [`ManagedRuntime::select`].
     pub fn of(config: &Config, faults: &[FaultKind]) -> anyhow::Result<Self> {
-        let driver = match &config.cluster.open_driver {
+        let driver = match &config.open_driver {
             Some(driver) => Some(driver.clone()),
             None => config.open_driver(true).map_err(|(_, why)| anyhow!(why))?,
         };
-        Ok(match (driver, &config.cluster.bootstrap) {
+        Ok(match (driver, &config.get(&flags::BOOTSTRAP)) {
             (Some(driver), _) => {
-                heal_killed_runs(&config.out)?;
+                heal_killed_runs(&config.get(&flags::OUT))?;
                 Self::Driver(driver)
             }
             (None, Some(bootstrap)) => Self::Bootstrap(bootstrap.clone()),
@@ -131,21 +132,24 @@ impl ManagedRuntime {
     /// Chooses a runtime that offers `faults`, and enters its namespaces if it has any. That
     /// executes this program again, so call it while there is only one thread.
     pub fn select(config: &Config, faults: &[FaultKind]) -> anyhow::Result<Self> {
-        let cluster = &config.cluster;
         let mut target = config.target()?;
         if let Some(target) = &mut target {
             // A hunt starts one cluster for all the kinds that it may draw.
             target.adds_broker |= faults.contains(&FaultKind::AddBroker);
         }
-        let choice = match (&target, cluster.runtime.kind()) {
+        let choice = match (&target, config.get(&flags::RUNTIME).kind()) {
             (Some(target), _) => {
-                let image = cluster.image.as_deref();
-                RuntimeChoice::Only(RuntimeKind::of_target(&target.file, cluster.runtime, image))
+                let image = config.text(&flags::IMAGE);
+                RuntimeChoice::Only(RuntimeKind::of_target(
+                    &target.file,
+                    config.get(&flags::RUNTIME),
+                    image,
+                ))
             }
             (_, None | Some(RuntimeKind::External)) => RuntimeChoice::Auto,
             (_, Some(kind)) => RuntimeChoice::Only(kind),
         };
-        heal_killed_runs(&config.out)?;
+        heal_killed_runs(&config.get(&flags::OUT))?;
         let mut selected = block_on(runtime::select_for(choice, faults))??;
         if config.workload.stays_up() && selected.kind == RuntimeKind::Namespaces {
             if choice != RuntimeChoice::Auto {
@@ -162,7 +166,7 @@ impl ManagedRuntime {
             selected = with_localhost(selected, choice, faults)?;
         }
         let (kind, name, why) = (selected.kind, selected.kind.name(), &selected.why);
-        if config.keep && !kind.can_keep() {
+        if config.get(&flags::KEEP) && !kind.can_keep() {
             bail!("--keep needs Docker: a cluster in {name} stops when the harness exits ({why})");
         }
         let missing = |fault: &&FaultKind| fault.fidelity(kind.platform()).is_none();
@@ -173,11 +177,12 @@ impl ManagedRuntime {
             );
         }
         let harness = Executable::this().context("cannot find the harness's own executable")?;
+        let named = config.get(&flags::BROKER_BINARY);
         let wanted = Wanted {
-            named: cluster.broker_binary.as_deref(),
-            seeded_bugs: cluster.seeded_bug.is_some(),
+            named: named.as_deref(),
+            seeded_bugs: config.get(&flags::SEEDED_BUG).is_some(),
         };
-        let artifacts = match cluster.target {
+        let artifacts = match config.broker() {
             Target::Broker => artifacts::find(&harness, wanted)?,
             Target::Kafka => Artifacts::of_agent_alone(&harness),
         };

@@ -60,7 +60,7 @@ const SUSPICIONS_MAX: usize = 20;
 
 /// The conformance cases send wrong requests on purpose.
 fn provokes_errors(config: &Config) -> bool {
-    config.workload.flags.text(&CONFORM).is_some()
+    config.text(&CONFORM).is_some()
 }
 
 /// By file name, how many lines a log already had before the run.

@@ -104,7 +104,7 @@ impl<'a> Footprint<'a> {
         if self.driver.is_some() || !self.is_external() && !self.config.is_simulated() {
             steps.push(format!(
                 "undo what killed runs in {} left behind (`harness heal --dry-run` lists it)",
-                self.config.out.display()
+                self.config.get(&flags::OUT).display()
             ));
         }
         if let Some(open) = self.driver {
@@ -119,7 +119,7 @@ impl<'a> Footprint<'a> {
         }
         let brokers = match self.is_drawn(&flags::BROKERS) && self.config.is_simulated() {
             true => "a drawn number of brokers".to_owned(),
-            false => plural(self.config.cluster.brokers.into(), "broker", "brokers"),
+            false => plural(self.config.get(&flags::BROKERS).into(), "broker", "brokers"),
         };
         let target = match self.args.target_file() {
             Some(file) => file.name().to_owned(),
@@ -128,9 +128,9 @@ impl<'a> Footprint<'a> {
         let runtime = self.args.runtime().name();
         steps.push(format!("start {brokers} ({target}, --runtime {runtime})"));
         // The values may come from a user's file, and be secret.
-        let settings = self.config.cluster.broker_config.iter();
+        let settings = self.config.get(&flags::BROKER_CONFIG).into_iter();
         let settings = settings.filter(|(name, value)| !secrets::may_be_stray_secret(name, value));
-        let names = Vec::from_iter(settings.map(|(name, _)| name.as_str()));
+        let names = Vec::from_iter(settings.map(|(name, _)| name));
         if !names.is_empty() {
             steps.push(format!("give them the settings {}", names.join(", ")));
         }
@@ -165,7 +165,7 @@ impl<'a> Footprint<'a> {
     /// What is removed at the end.
     pub fn clean_up(&self) -> Vec<String> {
         if !self.is_external() {
-            let step = match self.config.keep {
+            let step = match self.config.get(&flags::KEEP) {
                 true => "leave the cluster running (--keep)",
                 false => "remove the cluster with its data, and touch no other cluster",
             };
@@ -176,13 +176,13 @@ impl<'a> Footprint<'a> {
             None => "topics and groups",
         };
         vec![
-            match self.config.keep {
+            match self.config.get(&flags::KEEP) {
                 true => format!("leave its {own} there (--keep)"),
                 false => format!("remove its {own}"),
             },
             format!(
                 "remove what killed runs in {} left there, and touch nothing else",
-                self.config.out.display()
+                self.config.get(&flags::OUT).display()
             ),
         ]
     }
@@ -218,7 +218,7 @@ impl<'a> Footprint<'a> {
     /// How the names of its topics, groups and transactional ids begin.
     fn stem(&self) -> String {
         match self.is_external() {
-            true => claim::pattern(&self.config.clients.prefix),
+            true => claim::pattern(&self.config.get(&flags::PREFIX)),
             false => String::new(),
         }
     }
@@ -235,13 +235,13 @@ impl<'a> Footprint<'a> {
             )];
         }
         let mut settings = Vec::from_iter(
-            (self.config.topic.settings.iter())
+            (self.config.get(&flags::TOPIC_CONFIG).iter())
                 .map(|(name, value)| format!("{name}={}", concealed::value(name, value))),
         );
         let min_isr = match self.is_drawn(&flags::MIN_INSYNC_REPLICAS) {
             true => harness_run::MIN_ISR.to_owned(),
             false => {
-                let minimum = self.config.topic.min_insync_replicas;
+                let minimum = self.config.resolved(&flags::MIN_INSYNC_REPLICAS);
                 format!("{}={minimum}", harness_run::MIN_ISR)
             }
         };
@@ -267,15 +267,16 @@ impl<'a> Footprint<'a> {
             };
             format!(
                 "create topic {first} ({} partitions, up to {} replicas){more}",
-                self.config.topic.partitions, self.config.topic.replication_factor
+                self.config.resolved(&flags::PARTITIONS),
+                self.config.resolved(&flags::REPLICATION_FACTOR)
             )
         });
         let workload = &self.config.workload;
         steps.push(format!(
             "write and read at least {} messages of {} to {} bytes",
-            workload.messages,
-            workload.size.start(),
-            workload.size.end()
+            workload.resolved(&flags::MESSAGES),
+            workload.get(&flags::SIZE).start(),
+            workload.get(&flags::SIZE).end()
         ));
         for group in groups {
             steps.push(format!("join group {group}, and commit its offsets"));
@@ -317,7 +318,11 @@ impl<'a> Footprint<'a> {
         }
         let transactions =
             format!("use the transactional ids {first}-txn-N, which cannot be removed, and expire");
-        steps.extend(self.step_of(&flags::TRANSACTIONS, workload.transactions, &transactions));
+        steps.extend(self.step_of(
+            &flags::TRANSACTIONS,
+            workload.get(&flags::TRANSACTIONS),
+            &transactions,
+        ));
         let mut named = workload.application_topics(&first).all();
         named.retain(|topic| !topic.starts_with(&first));
         if !named.is_empty() {

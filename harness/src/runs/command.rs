@@ -75,7 +75,7 @@ fn results_of(
     let args = &args;
     let schedule = schedule_of(args, seed).map_err(|error| usage(error.to_string()))?;
     let mut config = args.resolve(seed);
-    config.cluster.open_driver = driver;
+    config.open_driver = driver;
     if let Some(restarts) = Restarts::of(&config) {
         restarts.check_run(&schedule.faults).map_err(usage)?;
     }
@@ -131,7 +131,7 @@ fn print_dry_run(args: &RunOptions, config: &Config, schedule: &Schedule, form: 
     } else {
         "a run will".to_owned()
     };
-    let footprint = Footprint::new(args, config.cluster.open_driver.as_ref(), kinds);
+    let footprint = Footprint::new(args, config.open_driver.as_ref(), kinds);
     to_stderr!("{}", footprint.of_runs(&subject));
 }
 

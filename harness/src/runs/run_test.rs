@@ -1,6 +1,7 @@
 //! Tests of a run's flags and schedule that need no cluster.
 
 use super::*;
+use harness_base::flag::{AnyFlag, Scope, Setting};
 use harness_options::Workload;
 use harness_options::repeat::replay_command;
 
@@ -75,10 +76,26 @@ fn a_schedule_with_its_settings_is_the_same_run_again() {
     let again = schedule_of(&read, 7).expect("a schedule");
     assert_eq!(again.faults, schedule.faults);
     let settings = |args: &RunOptions| {
+        let config = args.resolve(7);
         // The file spells out the defaults that its faults depend on.
-        let mut config = args.resolve(7);
-        config.explicit.clear();
-        json!(config)
+        let values = |flag: &&dyn AnyFlag| {
+            let in_force = config.in_force(flag).into_iter();
+            let mut values: Vec<String> = in_force.map(Setting::canonical_text).collect();
+            if values.is_empty() {
+                values.extend(flag.default_text().map(|text| flag.canonical(text)));
+            }
+            (flag.name, values)
+        };
+        let replaced = [
+            flags::SCHEDULE.name,
+            flags::NEMESIS.name,
+            flags::OVERLAP.name,
+        ];
+        let is_compared = |flag: &&&dyn AnyFlag| {
+            flag.scope != Scope::Invocation && !replaced.contains(&flag.name)
+        };
+        let values: Vec<_> = flags::ALL.iter().filter(is_compared).map(values).collect();
+        (values, config.nemesis.to_string(), json!(config.chains))
     };
     assert_eq!(settings(&read), settings(&drawn));
 }
@@ -99,13 +116,5 @@ fn what_is_sent_and_when_is_a_function_of_the_seed_in_every_workload() {
         let args = RunOptions::parsed(words).expect("flags");
         assert_eq!(sent(&args, 5), sent(&args, 5), "{}", workload.name());
         assert_ne!(sent(&args, 5), sent(&args, 6), "{}", workload.name());
-    }
-}
-
-#[test]
-fn the_default_configuration_is_that_of_the_default_flags() {
-    let (resolved, default) = (json!(args("").resolve(0)), json!(Config::default()));
-    for part in ["cluster", "topic", "workload"] {
-        assert_eq!(resolved[part], default[part]);
     }
 }

@@ -72,7 +72,7 @@ fn run_slowly(flags: &str, api: ApiKey, phases: Phases, delay: Duration) -> Outc
     let args = arguments(&format!("{SMALL} {flags}"));
     let latency = Latency::of(api);
     let mut config = args.resolve(1);
-    config.cluster.latency = Some(latency.clone());
+    config.latency = Some(latency.clone());
     let shared = latency.clone();
     let enter = move |phase: &str| match phases.contains(&phase) {
         true => shared.set(delay),

@@ -2,7 +2,7 @@
 //! draws it, and how shrinking removes it.
 //!
 //! [`flags!`](crate::flags) declares it beside the code that reads it, and the list in
-//! `harness/options/src/flags/mod.rs` registers it. The help, configuration files, environment
+//! `harness/options/src/flags.rs` registers it. The help, configuration files, environment
 //! variables, `replay`, the history, hunts and shrinking follow from that.
 
 mod draw;
@@ -23,7 +23,6 @@ use clap::{Arg, ArgAction, ValueEnum};
 
 use crate::rng::Rng;
 pub use draw::{Draw, Need, Speed, Theme, Timer};
-pub use recorded::Flags;
 pub use settings::{Arity, Setting, Settings};
 
 /// Declares flags under a heading of the help. The doc comment of each is its help text.
@@ -78,6 +77,7 @@ pub struct Definition {
     default: Option<&'static str>,
     is_repeated: bool,
     is_recorded_as_text: bool,
+    is_recorded_apart: bool,
     customize: fn(Arg) -> Arg,
 }
 
@@ -210,6 +210,7 @@ impl<T: Clone + Send + Sync + 'static, R: Arity<T>> Flag<T, R> {
             default: None,
             is_repeated: R::IS_REPEATED,
             is_recorded_as_text: false,
+            is_recorded_apart: false,
             customize: |arg| arg,
         };
         Self {
@@ -287,6 +288,12 @@ impl<T: Clone + Send + Sync + 'static, R: Arity<T>> Flag<T, R> {
     /// Gives it [`Scope::Invocation`].
     pub const fn of_invocation(mut self) -> Self {
         self.definition.scope = Scope::Invocation;
+        self
+    }
+
+    /// A history has it in a field of its own, or not at all, instead of under its name.
+    pub const fn recorded_apart(mut self) -> Self {
+        self.definition.is_recorded_apart = true;
         self
     }
 

@@ -1,53 +1,29 @@
-//! The settings of a run's configuration, and their form in its history.
+//! The form in which a history has settings.
 
 use std::collections::BTreeMap;
 
-use serde::Serialize;
 use serde_json::{Number, Value as Json};
 
-use super::{Arity, Definition, Flag, Optional, Setting, Settings, Syntax};
+use super::{Definition, Scope, Setting, Settings, Syntax};
 use crate::program;
 
-/// The typed store of all settings of a run. Its public field is a view that is only written out:
-/// see [`Flags::recorded`].
-#[derive(Clone, Debug, Default, Serialize)]
-#[serde(transparent)]
-pub struct Flags(pub BTreeMap<String, Json>, #[serde(skip)] Settings);
-
-impl Flags {
-    /// `recorded` are the flags that the history has under their own names.
-    pub fn new<'a>(settings: Settings, recorded: impl Iterator<Item = &'a Definition>) -> Self {
-        let mut view = BTreeMap::new();
-        for setting in recorded.flat_map(|flag| settings.in_force(flag)) {
-            record(&mut view, setting);
-        }
-        Self(view, settings)
-    }
-
-    /// Adds a setting that the history has under its own name.
-    pub fn insert(&mut self, setting: &Setting) {
-        record(&mut self.0, setting);
-        self.1.insert(setting.clone());
-    }
-
-    /// The value of a flag, or its default.
-    pub fn get<T: Clone + Send + Sync + 'static, R: Arity<T>>(&self, flag: &Flag<T, R>) -> R {
-        self.1.get(flag)
-    }
-
-    pub fn settings(&self) -> &Settings {
-        &self.1
-    }
-
-    /// [`Flags::get`] without a copy.
-    pub fn text(&self, flag: &Optional<String>) -> Option<&str> {
-        self.1.text(flag)
-    }
-
-    /// The flags that the history has under their own names. Leaving out those at their defaults
+impl Settings {
+    /// The flags that a history has under their own names. Leaving out those at their defaults
     /// means that a new flag changes neither existing histories nor the setup of existing runs.
-    pub fn recorded(&self) -> &BTreeMap<String, Json> {
-        &self.0
+    pub fn recorded(&self) -> BTreeMap<String, Json> {
+        let mut view = BTreeMap::new();
+        for setting in self.all_in_force() {
+            if setting.flag.is_recorded_by_name() {
+                record(&mut view, setting);
+            }
+        }
+        view
+    }
+}
+
+impl Definition {
+    pub fn is_recorded_by_name(&self) -> bool {
+        self.scope != Scope::Invocation && !self.is_recorded_apart
     }
 }
 

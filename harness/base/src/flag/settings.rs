@@ -147,6 +147,12 @@ impl Settings {
         R::of(values)
     }
 
+    /// The value of a flag whose default depends on other flags, once that has been derived.
+    pub fn resolved<T: Clone + Send + Sync + 'static>(&self, flag: &Optional<T>) -> T {
+        let value = self.get(flag);
+        value.unwrap_or_else(|| panic!("--{} is read before it is resolved", flag.name))
+    }
+
     /// [`Settings::get`] without a copy.
     pub fn text(&self, flag: &Optional<String>) -> Option<&str> {
         let setting = self.in_force(flag).pop()?;
@@ -159,6 +165,13 @@ impl Settings {
             Some(derived) => derived.iter().collect(),
             None => self.iter().filter(|it| it.is(flag)).collect(),
         }
+    }
+
+    /// Every derived setting, and every given one that none has replaced.
+    pub(super) fn all_in_force(&self) -> impl Iterator<Item = &Setting> {
+        let is_in_force = |setting: &&Setting| !self.derived.contains_key(setting.flag.name);
+        let derived = BTreeMap::values(&self.derived).flatten();
+        self.iter().filter(is_in_force).chain(derived)
     }
 
     /// Whether the flag was given, even if with its default value.

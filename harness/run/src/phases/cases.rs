@@ -12,6 +12,7 @@ use harness_conform::{Creation, Listener, matches};
 use serde_json::json;
 
 use super::Run;
+use crate::flags;
 use crate::shutdown::Shutdown;
 use crate::testbed::NotReady;
 
@@ -115,7 +116,7 @@ impl Listener for Run<'_> {
     }
 
     fn removes_topics(&self) -> bool {
-        self.config.is_external() && !self.config.keep
+        self.config.is_external() && !self.config.get(&flags::KEEP)
     }
 
     fn is_interrupted(&self) -> bool {

@@ -11,6 +11,7 @@ use nemesis_core::{Action, Replica, Shape, Step, StepKind, Target};
 use serde_json::Value as Json;
 
 use crate::config::Config;
+use crate::flags;
 use crate::settings::ACCEPTED_MIN_ISR;
 
 /// Watches the acknowledgements during such faults.
@@ -34,10 +35,10 @@ pub(super) struct FailoverWatch {
 fn obstacle(config: &Config, settings: &Json) -> Option<&'static str> {
     let spec = &config.workload;
     let number = |name: &str| settings[name].as_u64();
-    if spec.acks == Acks::Zero {
+    if spec.get(&flags::ACKS) == Acks::Zero {
         return Some("no write is acknowledged with acks=0");
     }
-    if spec.transactions {
+    if spec.get(&flags::TRANSACTIONS) {
         return Some("a transaction also waits for its coordinator, which has its own timeouts");
     }
     if config.has_shared_storage() && number("brokers") >= Some(2) {
@@ -163,7 +164,7 @@ mod tests {
         let obstacle_with = |accepted: Option<u64>| {
             let mut settings = json!({"replication-factor": 3, "min-isr": null});
             settings[ACCEPTED_MIN_ISR] = json!(accepted);
-            obstacle(&Config::default(), &settings)
+            obstacle(&Config::usual(), &settings)
         };
         assert_eq!(obstacle_with(Some(2)), None);
         assert!(obstacle_with(Some(3)).is_some_and(|why| why.contains("no replica to spare")));

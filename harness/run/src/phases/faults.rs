@@ -24,6 +24,7 @@ use super::exits::ExitWatch;
 use super::failover::FailoverWatch;
 use crate::admin::{Elections, TopicAdmin};
 use crate::event::{Event, Observer};
+use crate::flags;
 use crate::roles::MetadataRoles;
 use crate::sharing::{Secondary, Sharing};
 use crate::testbed::NotReady;
@@ -113,7 +114,9 @@ impl Run<'_> {
     fn topics_in_use(&self) -> Vec<Arc<str>> {
         let workload = &self.workload;
         let groups = workload.commits_offsets().then_some("__consumer_offsets");
-        let transactions = workload.transactions.then_some("__transaction_state");
+        let transactions = workload
+            .get(&flags::TRANSACTIONS)
+            .then_some("__transaction_state");
         let internal = groups.into_iter().chain(transactions).map(Arc::from);
         let others = self.activities.iter().flat_map(|it| it.checked_topics());
         internal.chain(others.map(|it| it.topic)).collect()

@@ -24,6 +24,7 @@ use crate::audit::{self, Topics};
 use crate::config::NO_RESTART;
 use crate::declarations::VISIBILITY_DELAY;
 use crate::event::Event;
+use crate::flags;
 use crate::recovery::{self, Due, Recovered};
 use crate::shutdown::Shutdown;
 use crate::testbed::NotReady;
@@ -44,7 +45,7 @@ impl<'a> Run<'a> {
         }
         self.drain("drain", workload).await?;
         self.inspect(Occasion::BeforeRestart).await;
-        let restarts = !self.config.workload.flags.get(&NO_RESTART);
+        let restarts = !self.config.get(&NO_RESTART);
         if restarts && self.backend.can_restart() && self.is_healthy() {
             self.session.sharing.await_secondaries().await;
             if self.is_interrupted() {
@@ -144,7 +145,7 @@ impl<'a> Run<'a> {
         workload.wait_for_foreign_transactions().await?;
         // Nothing is written during the final reads, so all topics share this wait.
         let visibility = self.wait(self.limits().visibility());
-        let visibility_delay = self.config.workload.flags.get(&VISIBILITY_DELAY);
+        let visibility_delay = self.config.get(&VISIBILITY_DELAY);
         if !visibility_delay.is_zero() {
             tokio::time::sleep(visibility_delay).await;
         }
@@ -168,7 +169,7 @@ impl<'a> Run<'a> {
                 named,
                 acknowledged,
             };
-            let consumers = workload.spec.consumers;
+            let consumers = workload.spec.get(&flags::CONSUMERS);
             let read = drain_sampled(&clients, &ranges, consumers, waits, Some(&sampler));
             let abandon = async {
                 self.await_reason_to_stop(&clients).await;

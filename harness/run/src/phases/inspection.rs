@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep};
 
 use super::Run;
 use crate::coordinators::{self, Changes};
+use crate::flags;
 use crate::shutdown::Shutdown;
 
 /// A broker may respond to Metadata, and let each further request wait for its timeout.
@@ -101,9 +102,10 @@ impl Run<'_> {
     /// Reading the logs once more is worth its time only where markers or sequence numbers may
     /// decide an incident.
     fn needs_batches(&self) -> bool {
-        let has_library = self.workload.flags.text(&CLIENT_COMMAND).is_some();
+        let has_library = self.workload.text(&CLIENT_COMMAND).is_some();
         let is_own_topic = self.workload.existing_topic().is_none();
-        is_own_topic && (self.workload.transactions || has_library || self.violations.has_any())
+        is_own_topic
+            && (self.workload.get(&flags::TRANSACTIONS) || has_library || self.violations.has_any())
     }
 
     async fn stopped_services(&self) -> Vec<String> {

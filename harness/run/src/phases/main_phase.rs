@@ -20,6 +20,7 @@ use super::silence::Silences;
 use super::{Run, TICK};
 use crate::config::Branch;
 use crate::event::Event;
+use crate::flags;
 use crate::recovery::Due;
 use crate::shutdown::Shutdown;
 
@@ -166,7 +167,7 @@ impl<'a> Run<'a> {
         let clients = &workload.clients;
         let wait = self.wait(self.limits().start());
         let spec = &self.config.workload;
-        let all = spec.producers + spec.trickles;
+        let all = spec.get(&flags::PRODUCERS) + spec.get(&flags::TRICKLES);
         let begun = || clients.stats.begun.load(Ordering::Relaxed);
         while begun() < all && !workload.is_ready_for_library() && !self.is_interrupted() {
             let sends = FirstSends {
@@ -284,7 +285,7 @@ impl<'a> Run<'a> {
                     clients.end_disturbances();
                 }
             }
-            let is_due = start.elapsed() >= spec.time;
+            let is_due = start.elapsed() >= spec.get(&flags::TIME);
             // With no send outstanding, silence only means that the rate is low.
             let invoked = count(&clients.stats.invoked);
             let outstanding = invoked > acknowledged;
@@ -318,8 +319,9 @@ impl<'a> Run<'a> {
                 .as_ref()
                 .map(|application| application.time_awaited());
             let overtime = OVERTIME + awaited.unwrap_or_default();
-            let latest = spec.time + overtime + if healed { Duration::ZERO } else { healing };
-            if is_due && healed && acknowledged >= spec.messages
+            let latest =
+                spec.get(&flags::TIME) + overtime + if healed { Duration::ZERO } else { healing };
+            if is_due && healed && acknowledged >= spec.resolved(&flags::MESSAGES)
                 || start.elapsed() >= latest
                 // A fault that is cut short may not have had its effect.
                 || self.activities.iter().any(|it| it.ends_main_phase()) && nemesis.is_idle()
@@ -365,7 +367,8 @@ impl<'a> Run<'a> {
             }
             self.emit(Event::Clients(&clients, &self.high_watermarks));
             let spec = PlanSpec {
-                batch: usize::try_from(workload.spec.messages).unwrap_or(usize::MAX),
+                batch: usize::try_from(workload.spec.resolved(&flags::MESSAGES))
+                    .unwrap_or(usize::MAX),
                 ..self.plan_spec(number, clients.partitions)
             };
             let silence = self.limits().silence().time();

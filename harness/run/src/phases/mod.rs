@@ -51,6 +51,7 @@ use crate::sharing::Sharing;
 use crate::shutdown::{Shutdown, ShutdownSignal};
 use crate::testbed::{self, SettingsRefused, SeveralLeaders, Testbed};
 
+use crate::flags;
 use changes::UpgradeReminders;
 pub(crate) use manual::Orders;
 pub use manual::{Order, Reply};
@@ -83,7 +84,7 @@ impl Session<'_> {
         violation: impl Fn() -> Option<String>,
     ) -> T {
         let watch = async {
-            while self.config.fail_fast && !self.shutdown.is_requested() {
+            while self.config.get(&flags::FAIL_FAST) && !self.shutdown.is_requested() {
                 sleep(TICK).await;
                 if let Some(violation) = violation() {
                     (self.observer)(Event::FailFast(&violation));
@@ -142,7 +143,7 @@ impl Session<'_> {
                 && !self.config.is_reference_broker()
                 && !run.is_interrupted()
                 && self.config.workload.existing_topic().is_none()
-                && self.config.workload.flags.text(&CONFORM).is_none()
+                && self.config.text(&CONFORM).is_none()
                 && !error.is::<broker_ids::UnknownBroker>()
                 && !error.is::<SeveralLeaders>();
             // An error code such as UNKNOWN_SERVER_ERROR leaves the reason to the log.
@@ -230,7 +231,7 @@ impl<'a> Run<'a> {
         if !self.config.is_simulated() {
             self.emit(Event::Ready(&self.testbed.bootstrap));
         }
-        if let Some(cases) = self.config.workload.flags.get(&CONFORM) {
+        if let Some(cases) = self.config.get(&CONFORM) {
             return self.conform(&cases).await;
         }
         if let Some(cluster) = self.backend.cluster() {
@@ -244,7 +245,7 @@ impl<'a> Run<'a> {
         let (stop, stopped) = watch::channel(false);
         let recorder = &self.session.recorder;
         let background = self.backend.spawn_background(recorder, stopped.clone());
-        let sampler = match workload.spec.transactions {
+        let sampler = match workload.spec.get(&flags::TRANSACTIONS) {
             true => self.sampler(0).spawn_searching(stopped),
             false => self.sampler(0).spawn(stopped),
         };
@@ -274,7 +275,7 @@ impl<'a> Run<'a> {
     async fn test(&mut self, workload: &Context) -> anyhow::Result<Option<crate::audit::Topics>> {
         self.socket = self.open_socket();
         self.reach(Stage::Setup, workload).await?;
-        match self.config.workload.workload {
+        match self.config.get(&flags::WORKLOAD) {
             Workload::LargeBatch => self.large_batches(workload).await?,
             _ => self.main_phase(workload).await?,
         }
@@ -336,7 +337,7 @@ impl<'a> Run<'a> {
             let mut settings = session.config_event.planned.clone();
             self.correct_flags(&mut settings, &spec);
             (settings["idempotence"], settings["profile"]) =
-                (json!(spec.idempotence), json!(config.profile()));
+                (json!(spec.is_idempotent()), json!(config.profile()));
             if let Some(version) = spec.transaction_version() {
                 settings[workloads::TRANSACTION_VERSION.name] = json!(version.level());
             }
@@ -387,7 +388,7 @@ impl<'a> Run<'a> {
             let (recorder, identity) = (session.recorder.clone(), self.backend.identity());
             let mut clients =
                 Clients::new(recorder, settings, topic.name, topic.partitions, identity);
-            clients.trusts_acked_offsets = !spec.flags.get(&IGNORE_ACKED_OFFSETS);
+            clients.trusts_acked_offsets = !spec.get(&IGNORE_ACKED_OFFSETS);
             clients.brokers = Some(self.testbed.brokers.clone());
             self.topics.push(clients.sharing(topic.shared));
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{anyhow, ensure};
-use harness_base::flag::{Definition, Setting};
+use harness_base::flag::Definition;
 use harness_base::limits::Unmet;
 use harness_base::note::{self, Note};
 use harness_kafka::kafka::{Conn, Requirement, TransactionVersion};
@@ -20,6 +20,7 @@ use tokio::time::sleep;
 use super::{Run, TICK};
 use crate::config::{Config, MAX_VERSIONS};
 use crate::event::Event;
+use crate::flags;
 
 /// Brokers learn the cluster's features a moment after it has formed.
 /// A run that can do without a feature waits only this long for it.
@@ -36,8 +37,7 @@ impl Run<'_> {
         config: &mut Config,
     ) -> anyhow::Result<Vec<Note>> {
         let (brokers, mut notes) = (&self.testbed.brokers, Vec::new());
-        let has_all_versions =
-            config.is_reference_broker() && config.workload.flags.get(&MAX_VERSIONS).is_none();
+        let has_all_versions = config.is_reference_broker() && config.get(&MAX_VERSIONS).is_none();
         if has_all_versions || config.is_simulated() {
             return Ok(notes);
         }
@@ -65,7 +65,11 @@ impl Run<'_> {
             conn.advertised(api as i16).is_some()
         });
         for (is_needed, api, flags) in [
-            (spec.transactions, ApiKey::EndTxn, "--transactions"),
+            (
+                spec.get(&flags::TRANSACTIONS),
+                ApiKey::EndTxn,
+                "--transactions",
+            ),
             (
                 spec.has_group(),
                 ApiKey::OffsetCommit,
@@ -82,14 +86,16 @@ impl Run<'_> {
                 "the broker does not advertise {api:?}; leave out {flags}"
             );
         }
-        if spec.idempotence && !has(ApiKey::InitProducerId) {
-            spec.idempotence = false;
+        if spec.is_idempotent() && !has(ApiKey::InitProducerId) {
+            spec.flags.derive(&flags::NO_IDEMPOTENCE, true);
             let text = "The broker does not advertise InitProducerId, so the producers are not \
                         idempotent.";
             notes.push(Note::new(note::Kind::DefaultLeftOut, text));
         }
         notes.extend(leave_out_newer_workloads(spec, &conn));
-        config.clients.options.seeks_by_time &= conn.meets(Requirement::SearchByTime);
+        if !conn.meets(Requirement::SearchByTime) {
+            config.derive(&flags::SEEK_BY_TIME, false);
+        }
         Ok(notes)
     }
 
@@ -98,11 +104,12 @@ impl Run<'_> {
         let Some(settings) = settings.as_object_mut() else {
             return;
         };
-        for (name, planned) in self.config.workload.flags.recorded() {
-            match spec.flags.recorded().get(name) {
-                Some(value) if value == planned => continue,
-                Some(value) => settings.insert(name.clone(), value.clone()),
-                None => settings.remove(name),
+        let in_force = spec.recorded();
+        for (name, planned) in self.config.recorded() {
+            match in_force.get(&name) {
+                Some(value) if *value == planned => continue,
+                Some(value) => settings.insert(name, value.clone()),
+                None => settings.remove(&name),
             };
         }
     }
@@ -121,7 +128,7 @@ impl Run<'_> {
                  broker {id} lacks or has turned off; use --group-protocol classic"
             );
         }
-        if !spec.transactions {
+        if !spec.get(&flags::TRANSACTIONS) {
             return Ok(spec);
         }
         let version = match self.config.transaction_version() {
@@ -135,8 +142,7 @@ impl Run<'_> {
             }
             None => TransactionVersion::V1,
         };
-        spec.flags
-            .insert(&Setting::of(&TRANSACTION_VERSION, version));
+        spec.flags.derive(&TRANSACTION_VERSION, Some(version));
         Ok(spec)
     }
 
@@ -158,7 +164,7 @@ impl Run<'_> {
     /// has now, and returns whether it has. The samples are the evidence of a hanging transaction.
     pub(super) async fn await_end_of_transactions(&self, topic: usize) -> bool {
         let spec = &self.config.workload;
-        if !spec.transactions || spec.existing_topic().is_some() {
+        if !spec.get(&flags::TRANSACTIONS) || spec.existing_topic().is_some() {
             return true;
         }
         let recovery = self.testbed.limits().recovery();
@@ -212,9 +218,9 @@ fn leave_out_newer_workloads(spec: &mut WorkloadSpec, conn: &Conn) -> Vec<Note> 
     };
     if spec.processors() > 0 && is_left_out(&PROCESSORS, "--processors", Requirement::FencedOffsets)
     {
-        spec.flags.insert(&Setting::of(&PROCESSORS, 0));
+        spec.flags.derive(&PROCESSORS, 0);
     }
-    if spec.flags.get(&STATIC_MEMBERS)
+    if spec.get(&STATIC_MEMBERS)
         && !spec.uses_consumer_protocol()
         && is_left_out(
             &STATIC_MEMBERS,
@@ -222,25 +228,25 @@ fn leave_out_newer_workloads(spec: &mut WorkloadSpec, conn: &Conn) -> Vec<Note> 
             Requirement::StaticMembers,
         )
     {
-        spec.flags.insert(&Setting::of(&STATIC_MEMBERS, false));
+        spec.flags.derive(&STATIC_MEMBERS, false);
     }
-    if spec.flags.get(&CHANGE_TOPICS)
+    if spec.get(&CHANGE_TOPICS)
         && is_left_out(
             &CHANGE_TOPICS,
             "--change-topics",
             Requirement::TopicSettings,
         )
     {
-        spec.flags.insert(&Setting::of(&CHANGE_TOPICS, false));
+        spec.flags.derive(&CHANGE_TOPICS, false);
     }
-    if spec.flags.get(&SEEK_BY_TIME) {
+    if spec.get(&SEEK_BY_TIME) {
         is_left_out(&SEEK_BY_TIME, "--seek-by-time", Requirement::SearchByTime);
     }
-    let codecs = spec.flags.get(&COMPRESSION).unwrap_or_default();
+    let codecs = spec.get(&COMPRESSION).unwrap_or_default();
     if codecs.contains("zstd") && is_left_out(&COMPRESSION, "--compression zstd", Requirement::Zstd)
     {
         let others = codecs.replace("zstd", "none");
-        spec.flags.insert(&Setting::of(&COMPRESSION, others));
+        spec.flags.derive(&COMPRESSION, Some(others));
     }
     notes
 }

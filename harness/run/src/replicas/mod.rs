@@ -73,7 +73,7 @@ impl Method {
     }
 
     pub fn of(config: &Config) -> Self {
-        let given = config.workload.flags.text(&COMPARE_REPLICAS);
+        let given = config.text(&COMPARE_REPLICAS);
         given.map_or(Self::Auto, |text| Self::named(text).unwrap_or(Self::Auto))
     }
 }

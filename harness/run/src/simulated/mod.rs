@@ -39,6 +39,7 @@ use crate::audit::{self, Topics};
 use crate::backend::{Backend, Stop};
 use crate::config::Config;
 use crate::event::Observer;
+use crate::flags;
 use crate::outcome::{MemoryHistory, Outcome};
 use crate::phases::Session;
 use crate::settings::{ConfigEvent, online_checker};
@@ -63,7 +64,7 @@ pub fn run(config: &Config, schedule: &Schedule, observer: Observer) -> anyhow::
     let brokers = settings::of_brokers(config).map_err(anyhow::Error::msg)?;
     let mut rng = seed::stream(config.seed, Use::World, 0);
     let links = links(&mut rng);
-    let clocks = clock_rates(&mut rng, config.cluster.brokers);
+    let clocks = clock_rates(&mut rng, config.get(&flags::BROKERS));
     let mut settings = settings::in_force(config, &brokers, schedule.faults.len());
     settings["clock-rates"] = json!(clocks);
     let latency = links.latency.1.as_micros() as u64;
@@ -74,8 +75,11 @@ pub fn run(config: &Config, schedule: &Schedule, observer: Observer) -> anyhow::
     let entered = world.enter();
     let recorded = runtime.block_on(async {
         let cluster = SimCluster::new(&world, rng.random(), &clocks, &brokers);
-        let (recorder, memory) =
-            history::in_memory(config.fail_fast.then(|| online_checker(config)));
+        let (recorder, memory) = history::in_memory(
+            config
+                .get(&flags::FAIL_FAST)
+                .then(|| online_checker(config)),
+        );
         let session = Session {
             config,
             schedule,
@@ -166,8 +170,8 @@ impl<'a> Simulation<'a> {
         cluster: Arc<SimCluster>,
         links: Links,
     ) -> anyhow::Result<Self> {
-        let odd = &config.cluster.odd;
-        let latency = &config.cluster.latency;
+        let odd = &config.oddities();
+        let latency = &config.latency;
         let limits = config.limits();
         if config.keeps_short_timeouts() {
             limits.begin_faults();
@@ -193,14 +197,14 @@ impl<'a> Simulation<'a> {
         // everyone, as do elections. Retention may overtake a consumer, and a fetch may ask for
         // more bytes than there are.
         let is_calm = schedule.faults.is_empty()
-            && config.ambush.is_none()
+            && config.get(&flags::AMBUSH).is_none()
             && odd.is_empty()
             && latency.is_none()
-            && !config.workload.transactions
-            && !config.workload.flags.get(&ADMINISTER)
-            && !config.workload.flags.get(&RANDOM_ARGUMENTS)
-            && !config.topic.expires()
-            && config.workload.sub_via == SubVia::Assign;
+            && !config.get(&flags::TRANSACTIONS)
+            && !config.get(&ADMINISTER)
+            && !config.get(&RANDOM_ARGUMENTS)
+            && !config.topic_expires()
+            && config.get(&flags::SUB_VIA) == SubVia::Assign;
         let is_new_disk = |fault: &Fault| fault.action.kind() == FaultKind::NewDisk;
         Ok(Self {
             replaces_disks: schedule.faults.iter().any(is_new_disk),
@@ -244,7 +248,7 @@ impl Backend for Simulation<'_> {
         let (brokers, total) = (self.testbed.direct.clone(), self.elections.clone());
         // A seed's history depends on the zombie producer starting first.
         all.insert(
-            self.config.workload.zombies.into(),
+            self.config.get(&flags::ZOMBIES).into(),
             Box::new(elections::Elections { brokers, total }),
         );
         if let Some(bound) = self.delivery_bound {
@@ -258,7 +262,7 @@ impl Backend for Simulation<'_> {
         start: Instant,
         stop: Stop,
     ) -> Option<JoinHandle<()>> {
-        let ambush = self.config.ambush?;
+        let ambush = self.config.get(&flags::AMBUSH)?;
         if !ambush.watches_brokers() {
             if self.config.chains.is_empty() {
                 clients.recorder.note(ambush::left_out());
@@ -285,7 +289,7 @@ impl Backend for Simulation<'_> {
             partitions: clients.partitions,
             recorder: clients.recorder.clone(),
             rng,
-            until: start + self.config.workload.time,
+            until: start + self.config.get(&flags::TIME),
         };
         Some(tokio::spawn(ambusher.run(ambush, stop)))
     }
@@ -304,10 +308,11 @@ impl Backend for Simulation<'_> {
 
     async fn restart_all(&self) -> anyhow::Result<()> {
         // In fsync mode even a power loss of all brokers must lose nothing.
-        self.cluster.end_all(match self.config.cluster.durability {
-            DurabilityName::Fsync | DurabilityName::Shared => Crash::TornWrites,
-            DurabilityName::Replicated => Crash::Kill,
-        });
+        self.cluster
+            .end_all(match self.config.resolved(&flags::DURABILITY) {
+                DurabilityName::Fsync | DurabilityName::Shared => Crash::TornWrites,
+                DurabilityName::Replicated => Crash::Kill,
+            });
         self.cluster.start_all();
         Ok(())
     }

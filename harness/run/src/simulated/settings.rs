@@ -8,6 +8,7 @@ use broker_rules::config::{BrokerConfig, topic};
 use serde_json::{Value as Json, json};
 
 use crate::config::Config;
+use crate::flags;
 use crate::settings::{RETENTION, planned};
 use crate::testbed::LAG_MAX_MS;
 use harness_cluster::target::DurabilityName;
@@ -33,18 +34,17 @@ pub fn of_brokers(run: &Config) -> Result<BrokerConfig, String> {
         log_scrub_bytes_per_second: 0,
         log_retention_check_interval: RETENTION_CHECK,
         replica_lag_time_max: Duration::from_millis(LAG_MAX_MS),
-        durability: match run.cluster.durability {
+        durability: match run.resolved(&flags::DURABILITY) {
             DurabilityName::Fsync | DurabilityName::Shared => Durability::Fsync,
             DurabilityName::Replicated => Durability::Replicated,
         },
-        min_insync_replicas: run.topic.min_insync_replicas,
+        min_insync_replicas: run.resolved(&flags::MIN_INSYNC_REPLICAS),
         bugs: run
-            .cluster
-            .seeded_bug
+            .get(&flags::SEEDED_BUG)
             .map_or(BugSet::NONE, |bug| BugSet::NONE.with(bug)),
         ..usual
     };
-    for (name, value) in &run.cluster.broker_config {
+    for (name, value) in &run.get(&flags::BROKER_CONFIG) {
         let wrong = |why: String| format!("--broker-config {name}: {why}");
         let setting = broker_rules::config::settings::find(name).ok_or_else(|| {
             let near = broker_rules::config::settings::nearest(name);
@@ -59,8 +59,12 @@ pub fn of_brokers(run: &Config) -> Result<BrokerConfig, String> {
         }
         (setting.set)(&mut brokers, value).map_err(wrong)?;
     }
-    if !run.cluster.broker_config.is_empty() {
-        let is_given = |name: &str| run.cluster.broker_config.iter().any(|(it, _)| it == name);
+    if !run.get(&flags::BROKER_CONFIG).is_empty() {
+        let is_given = |name: &str| {
+            run.get(&flags::BROKER_CONFIG)
+                .iter()
+                .any(|(it, _)| it == name)
+        };
         if let Some(problem) = broker_rules::config::check::problems(&brokers, &is_given).first() {
             return Err(format!("--broker-config: {problem}"));
         }

@@ -3,6 +3,7 @@
 use harness_cluster::target::{DurabilityName, Target};
 
 use crate::config::Config;
+use crate::flags;
 
 /// WAL files are small, so that every run rolls them and reads from disk.
 const WAL_ROLL_BYTES: u64 = 8 << 20;
@@ -12,11 +13,11 @@ pub const LAG_MAX_MS: u64 = 2_000;
 
 /// The arguments that all brokers of a run share.
 pub fn broker_args(config: &Config) -> Vec<String> {
-    let (cluster, min_isr) = (&config.cluster, config.topic.min_insync_replicas);
+    let min_isr = config.resolved(&flags::MIN_INSYNC_REPLICAS);
     // A target file's templates have variables for the rest.
     let mut arguments = Vec::new();
-    if cluster.target == Target::Broker {
-        arguments = durability_args(cluster.target, cluster.durability);
+    if config.broker() == Target::Broker {
+        arguments = durability_args(config.broker(), config.resolved(&flags::DURABILITY));
         arguments.extend([
             format!("--wal-roll-bytes={WAL_ROLL_BYTES}"),
             format!("--min-insync-replicas={min_isr}"),
@@ -32,10 +33,14 @@ pub fn broker_args(config: &Config) -> Vec<String> {
             arguments.push("--group-consumer-session-timeout-ms=6000".to_owned());
             arguments.push("--group-consumer-heartbeat-interval-ms=1000".to_owned());
         }
-        arguments.extend((cluster.seeded_bug).map(|bug| format!("--seeded-bug={}", bug.name())));
+        arguments.extend(
+            (config.get(&flags::SEEDED_BUG)).map(|bug| format!("--seeded-bug={}", bug.name())),
+        );
     }
     // A broker refuses a flag that comes twice, so `--broker-config` replaces these.
-    let given = cluster.target.arguments(&cluster.broker_config);
+    let given = config
+        .broker()
+        .arguments(&config.get(&flags::BROKER_CONFIG));
     let name = |argument: &str| argument.split('=').next().map(str::to_owned);
     arguments.retain(|default| given.iter().all(|it| name(it) != name(default)));
     arguments.extend(given);

@@ -34,6 +34,7 @@ use harness_kafka::secure::claim::Claim;
 use harness_kafka::wire::Addresses;
 
 use crate::config::{ClientConfig, Config, MAX_VERSIONS, without_protocols};
+use crate::flags;
 use crate::leftovers::{journal_dir, report_leftovers_in};
 use crate::source::ManagedRuntime;
 pub use access::ClientAccess;
@@ -216,7 +217,7 @@ impl Testbed {
         config: &Config,
         limits: &Limits,
     ) -> anyhow::Result<Self> {
-        let access = &config.clients.access;
+        let access = &config.access;
         let nodes = driver.nodes().await.map_err(anyhow::Error::msg)?;
         let addresses: Vec<&str> = nodes.iter().map(|node| node.address.as_str()).collect();
         admission::check(&addresses, access.connector.as_deref()).await?;
@@ -244,14 +245,14 @@ impl Testbed {
             }
             if run.kinds.iter().any(|kind| kind.is_of_the_wire())
                 || config.workload.asks_for_proxy()
-                || config.workload.flags.get(&MAX_VERSIONS).is_some()
+                || config.get(&MAX_VERSIONS).is_some()
             {
                 driven.use_proxies(testbed.proxy_clients(&named).await?);
             }
             // The topics of a disposable cluster go with its data, and so must their claim.
             let data = driver.is_disposable().then(|| run.dir.join("data"));
-            let out = data.as_ref().unwrap_or(&config.out);
-            testbed.claimed(&named, &config.clients, out).await
+            let out = &data.unwrap_or(config.get(&flags::OUT));
+            testbed.claimed(&named, &config.clients(), out).await
         };
         let testbed = entering.await;
         if testbed.is_err() {

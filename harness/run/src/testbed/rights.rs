@@ -24,6 +24,7 @@ use harness_workload::workloads::{CHANGE_TOPICS, DELETE_RECORDS};
 
 use super::Testbed;
 use crate::config::Config;
+use crate::flags;
 use crate::replicas::{Method, uses_existing_topic};
 
 const WITHIN: Duration = Duration::from_secs(5);
@@ -64,7 +65,7 @@ impl Missing {
         }
         let each = self.required.iter();
         let each = each.map(|(resource, all)| format!("{} on {resource}", all.join(", ")));
-        let (denied, prefix) = (Vec::from_iter(each).join("; "), &config.clients.prefix);
+        let (denied, prefix) = (Vec::from_iter(each).join("; "), &config.get(&flags::PREFIX));
         let prefixed = match denied.contains(&format!(" {prefix}")) {
             true => format!(", prefixed ones for `{prefix}`"),
             false => String::new(),
@@ -96,9 +97,9 @@ pub(super) async fn missing(
     };
     let spec = &config.workload;
     let denied = denied_on_topic(conn, topic).await;
-    let changes_topics = spec.flags.get(&CHANGE_TOPICS);
-    let removes_topic = spec.existing_topic().is_none() && !config.keep;
-    let deletes_records = spec.flags.get(&DELETE_RECORDS);
+    let changes_topics = spec.get(&CHANGE_TOPICS);
+    let removes_topic = spec.existing_topic().is_none() && !config.get(&flags::KEEP);
+    let deletes_records = spec.get(&DELETE_RECORDS);
     for &operation in &denied {
         let is_required = match operation {
             DESCRIBE | READ | WRITE => true,
@@ -121,17 +122,17 @@ pub(super) async fn missing(
         if is_denied(join_code(conn, &group).await) {
             missing.require(READ.0, format!("group {group}"));
         }
-        if !config.keep && is_denied(deletion_code(conn, &group).await) {
+        if !config.get(&flags::KEEP) && is_denied(deletion_code(conn, &group).await) {
             let right = format!("Delete on group {group}");
             missing.note(&right, "the group will stay until its offsets expire");
         }
     }
-    if spec.transactions {
+    if spec.get(&flags::TRANSACTIONS) {
         let id = transactions::id_of(stem, 0);
         if is_denied(producer_code(conn, Some(&id)).await) {
             missing.require(WRITE.0, format!("transactional id {id}"));
         }
-    } else if spec.idempotence
+    } else if spec.is_idempotent()
         // Since Kafka 2.8, Write on any topic includes IdempotentWrite.
         && !denied.contains(&WRITE)
         && is_denied(producer_code(conn, None).await)
@@ -175,7 +176,7 @@ impl Testbed {
             let right = format!("{} on topic {topic}", operation.0);
             match operation {
                 DESCRIBE | READ | WRITE => missing.require(operation.0, of_topic()),
-                DELETE if !config.keep => {
+                DELETE if !config.get(&flags::KEEP) => {
                     missing.require(operation.0, of_topic());
                     leaves_something = true;
                 }
@@ -187,7 +188,7 @@ impl Testbed {
         if is_denied(join_code(conn, group).await) {
             let right = format!("Read on group {group}");
             missing.note(&right, "the cases of groups are skipped");
-        } else if !config.keep && is_denied(deletion_code(conn, group).await) {
+        } else if !config.get(&flags::KEEP) && is_denied(deletion_code(conn, group).await) {
             missing.require(DELETE.0, format!("group {group}"));
             leaves_something = true;
         }

@@ -12,6 +12,7 @@ use harness_workload::traffic::shared::SharedTopic;
 
 use super::{Testbed, WITHIN, rights};
 use crate::config::{Config, MIN_ISR};
+use crate::flags;
 use crate::shutdown::{Shutdown, ShutdownSignal};
 
 /// The errors with which clusters refuse a setting of a topic.
@@ -67,7 +68,7 @@ impl Testbed {
         config: &Config,
         shutdown: &ShutdownSignal,
     ) -> anyhow::Result<Topic> {
-        let (asked, brokers) = (config.cluster.brokers, self.brokers.ids().len());
+        let (asked, brokers) = (config.get(&flags::BROKERS), self.brokers.ids().len());
         if config.explicit.contains("brokers") && asked as usize != brokers {
             bail!("--brokers {asked} cannot be applied: the cluster has {brokers}");
         }
@@ -107,12 +108,13 @@ impl Testbed {
         let is_aborted = || shutdown.get() == Shutdown::Abort;
         // The size of an external cluster is known only after discovery.
         let brokers = i16::try_from(self.active_brokers()).unwrap_or(i16::MAX);
-        let (wanted, is_explicit) = (&config.topic, |flag| config.explicit.contains(flag));
+        let is_explicit = |flag| config.explicit.contains(flag);
+        let settings = config.get(&flags::TOPIC_CONFIG);
         let factor = match is_explicit("replication-factor") {
-            true => wanted.replication_factor,
-            false => wanted.replication_factor.min(brokers),
+            true => config.resolved(&flags::REPLICATION_FACTOR),
+            false => config.resolved(&flags::REPLICATION_FACTOR).min(brokers),
         };
-        let asked = wanted.min_insync_replicas;
+        let asked = config.resolved(&flags::MIN_INSYNC_REPLICAS);
         let min = asked.min(i32::from(factor));
         if is_explicit("min-insync-replicas") && asked > min {
             bail!(
@@ -121,12 +123,12 @@ impl Testbed {
         }
         let mut topic = CreateTopic {
             name,
-            partitions: config.topic.partitions,
+            partitions: config.resolved(&flags::PARTITIONS),
             replication_factor: factor,
             // A topic must not be given one setting twice.
             min_insync_replicas: Some(min)
-                .filter(|_| wanted.settings.iter().all(|(name, _)| name != MIN_ISR)),
-            settings: &wanted.settings,
+                .filter(|_| settings.iter().all(|(name, _)| name != MIN_ISR)),
+            settings: &settings,
         };
         let mut notes = Vec::new();
         let found = self
@@ -197,7 +199,7 @@ impl Testbed {
                 }
             }
         };
-        let wanted = (!auto_create).then_some(config.topic.partitions);
+        let wanted = (!auto_create).then_some(config.resolved(&flags::PARTITIONS));
         let wait = self.limits().start().wait(&is_aborted);
         loop {
             if auto_create {

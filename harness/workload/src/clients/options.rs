@@ -60,7 +60,7 @@ pub struct ClientOptions {
     /// Records pass between the harness and that process as they are. Otherwise the process makes
     /// and verifies them, which spares both sides their encoding.
     pub forwards_records: bool,
-    /// Nothing that the verdict needs rests on this client, so its deadlock is no failure of the run.
+    /// The verdict does not rest on this client, so its deadlock is no failure of the run.
     #[serde(skip)]
     pub is_expendable: bool,
     /// The least time that librdkafka waits for a response.

@@ -69,7 +69,7 @@ impl FromStr for Acks {
 pub struct ClientIdentity {
     /// Its name, which is also its `client.id`.
     pub client: Option<Client>,
-    /// Its slot, whose process hosts it. Without one, a client of librdkafka starts its own process.
+    /// Its slot, whose process hosts it. Without one, librdkafka's client starts a process.
     #[serde(skip)]
     pub slot: Option<Arc<ClientSlot>>,
 }

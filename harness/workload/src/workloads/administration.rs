@@ -50,7 +50,7 @@ impl WorkloadSpec {
         self.has_group()
             || self.processors() > 0
             || self.has_idle_clients()
-            || self.flags.get(&ADMINISTER)
+            || self.get(&ADMINISTER)
     }
 }
 
@@ -177,7 +177,7 @@ impl Administration {
 
     async fn read_back(&self, context: &Context) -> Option<Proof> {
         let administrator = self.administrator.as_ref()?;
-        if context.spec.flags.get(&RANDOM_READS) {
+        if context.spec.get(&RANDOM_READS) {
             let mut reader = RandomReader::new(
                 &self.checked_topics(),
                 activity_stream(context.seed, ADMINISTER.name),

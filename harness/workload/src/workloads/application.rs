@@ -101,12 +101,12 @@ const POLL: Duration = Duration::from_millis(50);
 impl WorkloadSpec {
     /// The user's command, if the run has one.
     pub fn command(&self) -> Option<&str> {
-        self.flags.text(&EXEC).filter(|it| !it.is_empty())
+        self.text(&EXEC).filter(|it| !it.is_empty())
     }
 
     /// Whether the cluster stays up for the user after the run.
     pub fn stays_up(&self) -> bool {
-        self.flags.text(&EXEC) == Some("")
+        self.text(&EXEC) == Some("")
     }
 
     /// Whether `harness fault` can reach a run with this schedule.
@@ -116,12 +116,12 @@ impl WorkloadSpec {
 
     /// Whether clients must use the Kafka proxy, even without a scheduled request fault.
     pub fn asks_for_proxy(&self) -> bool {
-        self.flags.get(&PROXY)
+        self.get(&PROXY)
     }
 
     /// The application's topics. `stem` is the main topic.
     pub fn application_topics(&self, stem: &str) -> Topics {
-        let (file, has_pipeline) = (&self.application, self.flags.text(&GUARANTEE).is_some());
+        let (file, has_pipeline) = (&self.application, self.text(&GUARANTEE).is_some());
         let mut topics = Topics {
             others: file.other_topics.clone(),
             ..Topics::default()
@@ -233,13 +233,13 @@ impl Exec {
             let setup = environments[0].command(context, "setup", 0, setup)?;
             setup.run().await.map_err(|why| anyhow!("{why}"))?;
         }
-        let has_pipeline = spec.flags.text(&GUARANTEE).is_some();
+        let has_pipeline = spec.text(&GUARANTEE).is_some();
         if has_pipeline {
             self.pipeline = Some(Pipeline::new(context, &topics, &environments[0]).await?);
         }
         let ends = match () {
             () if has_pipeline && topics.input.is_none() => Ends::EitherWay,
-            () if has_pipeline || spec.flags.get(&EXIT_WITHIN).is_zero() => Ends::Never,
+            () if has_pipeline || spec.get(&EXIT_WITHIN).is_zero() => Ends::Never,
             () => Ends::ByItself,
         };
         let resumption = self
@@ -290,7 +290,7 @@ impl Exec {
 
     /// Waits until a command that is expected to end has ended.
     async fn await_exit(context: &Context, application: &Application) {
-        let limit = context.spec.flags.get(&EXIT_WITHIN);
+        let limit = context.spec.get(&EXIT_WITHIN);
         if limit.is_zero() || application.has_ended() {
             return;
         }

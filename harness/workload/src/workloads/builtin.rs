@@ -19,6 +19,7 @@ use super::setting_changes::{CHANGE_SETTINGS, SettingChanges};
 use super::zombies::Zombies;
 use super::{Activity, Context, Stage, WorkloadSpec};
 use crate::traffic::topics;
+use crate::workloads::{TIME, WORKLOAD, ZOMBIES};
 
 harness_base::flags! {
     Workload;
@@ -38,7 +39,7 @@ harness_base::flags! {
 /// The activities of a workload.
 pub fn activities(spec: &WorkloadSpec) -> Vec<Box<dyn Activity>> {
     let mut all: Vec<Box<dyn Activity>> = Vec::new();
-    if spec.zombies {
+    if spec.get(&ZOMBIES) {
         all.push(Box::<Zombies>::default());
     }
     if spec.has_group() {
@@ -46,10 +47,10 @@ pub fn activities(spec: &WorkloadSpec) -> Vec<Box<dyn Activity>> {
     }
     // It takes a process number even when it is off, and every seed's history counts on that.
     all.push(Box::new(TopicChanges {
-        is_on: spec.flags.get(&CHANGE_TOPICS),
+        is_on: spec.get(&CHANGE_TOPICS),
         ..TopicChanges::default()
     }));
-    if spec.flags.get(&DELETE_RECORDS) {
+    if spec.get(&DELETE_RECORDS) {
         all.push(Box::<Deletions>::default());
     }
     if spec.compacts() {
@@ -62,19 +63,19 @@ pub fn activities(spec: &WorkloadSpec) -> Vec<Box<dyn Activity>> {
     if spec.has_idle_clients() {
         all.push(Box::<IdleClients>::default());
     }
-    if spec.flags.get(&ADMINISTER) {
+    if spec.get(&ADMINISTER) {
         all.push(Box::<Administration>::default());
     }
-    if spec.flags.get(&ADMINISTER) || spec.flags.text(&CHANGE_SETTINGS).is_some() {
+    if spec.get(&ADMINISTER) || spec.text(&CHANGE_SETTINGS).is_some() {
         all.push(Box::<SettingChanges>::default());
     }
-    if spec.flags.get(&RANDOM_READS) {
+    if spec.get(&RANDOM_READS) {
         all.push(Box::<RandomReads>::default());
     }
     if spec.command().is_some() {
         all.push(Box::new(Exec::new(spec)));
     }
-    all.extend(spec.workload.definition().activity.map(|new| new()));
+    all.extend(spec.get(&WORKLOAD).definition().activity.map(|new| new()));
     all
 }
 
@@ -92,7 +93,7 @@ impl Activity for TopicChanges {
         match stage {
             Stage::Setup if self.is_on => clients.require_own_topic(CHANGE_TOPICS.name)?,
             Stage::Start if self.is_on => {
-                let time = context.spec.time;
+                let time = context.spec.get(&TIME);
                 let (_, settings) = &context.created_with;
                 let rolls = settings.iter().any(|(name, _)| name == "segment.ms");
                 let change =

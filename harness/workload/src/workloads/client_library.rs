@@ -21,6 +21,7 @@ use super::{CLIENT_COMMAND, Context, GROUP_CHURN, SubVia, VERIFIABLE_CONSUMER};
 use crate::clients::Features;
 use crate::clients::library_client::{LibraryClient, StartNotice};
 use crate::traffic::{Clients, committed};
+use crate::workloads::{CONSUMERS, MEMBERS, SUB_VIA, TRANSACTIONS, TRICKLES};
 
 const AGAIN: Duration = Duration::from_millis(100);
 /// A client that does not start is described by its silence, if that has lasted this long.
@@ -50,7 +51,7 @@ impl Context {
 
     /// The clients that must succeed. A verifiable consumer reports nothing without partitions.
     fn watched_clients(&self, all_have_partitions: bool) -> Vec<Arc<LibraryClient>> {
-        let has_adapter = self.spec.flags.text(&CLIENT_COMMAND).is_some();
+        let has_adapter = self.spec.text(&CLIENT_COMMAND).is_some();
         let watches_all = has_adapter || all_have_partitions;
         let mut clients = lock(&self.library_clients).clone();
         clients.retain(|client| watches_all || matches!(client.name, Client::Producer { .. }));
@@ -162,18 +163,18 @@ impl Context {
     /// Whether each member gets a partition once the sessions of killed members have expired.
     fn assigns_to_every_member(&self) -> bool {
         let spec = &self.spec;
-        let members = match spec.sub_via {
-            SubVia::Subscribe => spec.consumers + spec.members,
-            SubVia::Assign => spec.members,
+        let members = match spec.get(&SUB_VIA) {
+            SubVia::Subscribe => spec.get(&CONSUMERS) + spec.resolved(&MEMBERS),
+            SubVia::Assign => spec.resolved(&MEMBERS),
         };
-        members <= self.clients.partitions.unsigned_abs() && !spec.flags.get(&GROUP_CHURN)
+        members <= self.clients.partitions.unsigned_abs() && !spec.get(&GROUP_CHURN)
     }
 
     /// Reports a group that makes no progress as a stall of the library, if its members are the
     /// library's and its coordinator responds. Otherwise it returns the proof, for the cluster.
     pub(super) async fn attribute_stall(&self, group: &Clients, expired: Expired) -> Option<Proof> {
         let mut programs = [&CLIENT_COMMAND, &VERIFIABLE_CONSUMER].into_iter();
-        let is_of_library = programs.any(|flag| self.spec.flags.text(flag).is_some());
+        let is_of_library = programs.any(|flag| self.spec.text(flag).is_some());
         if !is_of_library || committed::peek(group).await.is_err() {
             return Some(expired.into());
         }
@@ -185,7 +186,7 @@ impl Context {
     /// Whether the run has a library, and its cluster has begun to acknowledge messages.
     pub fn is_ready_for_library(&self) -> bool {
         let begun = self.clients.stats.begun.load(Ordering::Relaxed);
-        self.spec.has_client_library() && begun >= self.spec.trickles.max(1)
+        self.spec.has_client_library() && begun >= self.spec.get(&TRICKLES).max(1)
     }
 }
 
@@ -203,7 +204,7 @@ impl<'a> ClusterProgress<'a> {
     fn from_now(context: &'a Context, recovery: Limit) -> Self {
         let spec = &context.spec;
         let mut limit = recovery.after(recovery.time());
-        if spec.transactions {
+        if spec.get(&TRANSACTIONS) {
             // An open transaction holds back every consumer.
             limit = limit.after(spec.transaction_timeout());
         }

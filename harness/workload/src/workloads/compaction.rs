@@ -47,13 +47,13 @@ const PAUSE_PER_RECORD: Duration = Duration::from_micros(200);
 impl WorkloadSpec {
     /// Whether the run's topics are compacted.
     pub fn compacts(&self) -> bool {
-        self.flags.get(&COMPACTION)
+        self.get(&COMPACTION)
     }
 
     /// The topic settings that `--compaction` stands for.
     pub fn compaction_settings(&self) -> Vec<(&'static str, &'static str)> {
         // Kafka refuses DeleteRecords unless the policy includes `delete`.
-        let policy = match self.flags.get(&DELETE_RECORDS) {
+        let policy = match self.get(&DELETE_RECORDS) {
             true => "compact,delete",
             false => "compact",
         };

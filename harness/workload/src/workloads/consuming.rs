@@ -18,13 +18,16 @@ harness_base::flags! {
     Workload;
 
     /// How consumers get their partitions.
-    SUB_VIA: Flag<SubVia> =
-        Flag::choice("sub-via", "SUB_VIA").default("assign").in_hunts(InHunts::CommandLine);
+    SUB_VIA: Flag<SubVia> = Flag::choice("sub-via", "SUB_VIA")
+        .recorded_apart()
+        .default("assign")
+        .in_hunts(InHunts::CommandLine);
 
     /// Extra consumers that form a consumer group and commit their offsets, in addition to the
     /// consumers of --sub-via assign [default: 2 on the reference broker; 0 on other brokers, for
     /// large-batch and with --schedule].
     MEMBERS: Optional<u32> = Flag::number("members", "N", 0, 256)
+        .recorded_apart()
         .needs(&[Need::Groups])
         .shrunk(Shrink::To("0"))
         .drawn("0 or 2", |draw, rng| {
@@ -73,6 +76,7 @@ harness_base::flags! {
 
     /// The harness's own consumers sometimes forget their offset, and look it up by timestamp.
     SEEK_BY_TIME: Flag<bool> = Flag::switch("seek-by-time")
+        .recorded_apart()
         .drawn("on or off", |draw, rng| {
             draw.switch(&SEEK_BY_TIME, has_own_client(draw) && rng.percent(12));
         });
@@ -80,6 +84,7 @@ harness_base::flags! {
     /// What the harness's own consumers do when their offset is out of range (auto.offset.reset)
     /// [default: error].
     OFFSET_RESET: Optional<OffsetReset> = Flag::choice("offset-reset", "HOW")
+        .recorded_apart()
         .drawn("error or earliest", |draw, rng| {
             if has_own_client(draw) && waits_for_all(draw) && rng.percent(60) {
                 draw.set(&OFFSET_RESET, OffsetReset::Earliest);
@@ -88,6 +93,7 @@ harness_base::flags! {
 
     /// How long a fetch of the harness's own consumers may wait [default: 200ms].
     FETCH_WAIT: Optional<Duration> = Flag::duration("fetch-wait", FETCH_WAITS)
+        .recorded_apart()
         .drawn("200ms to 20s", |draw, rng| {
             if has_own_client(draw) && (draw.theme == Theme::Calm || rng.percent(20)) {
                 draw.set(&FETCH_WAIT, Duration::from_millis(rng.log_uniform(1_000, 20_000)));
@@ -106,7 +112,7 @@ impl WorkloadSpec {
 
     /// Whether there are members, and they use the consumer protocol (KIP-848).
     pub fn uses_consumer_protocol(&self) -> bool {
-        self.flags.text(&GROUP_PROTOCOL) == Some("consumer")
+        self.text(&GROUP_PROTOCOL) == Some("consumer")
             && (self.has_group() || self.processors() > 0)
     }
 }

@@ -27,6 +27,7 @@ use crate::sampler::Sampler;
 use crate::traffic::shared::SharedTopic;
 use crate::traffic::tasks::spawn as spawn_task;
 use crate::traffic::{Clients, consumers, members, producers, stuck_ids, transactions};
+use crate::workloads::{CONSUMERS, MEMBERS, PRODUCERS, SUB_VIA, TRANSACTIONS};
 
 /// Returns whether the run is shutting down early.
 pub(super) type InterruptCheck = Arc<dyn Fn() -> bool + Send + Sync>;
@@ -180,7 +181,7 @@ impl Context {
         if self.spec.uses_consumer_protocol() {
             clients.settings.use_consumer_protocol();
         }
-        if self.spec.flags.get(&STATIC_MEMBERS) {
+        if self.spec.get(&STATIC_MEMBERS) {
             clients.settings.use_static_members();
         }
         clients
@@ -225,7 +226,7 @@ impl Context {
                 format!("The run had no transaction of the kind {kind}."),
             );
         }
-        let lifetime = self.spec.flags.get(&NEW_PRODUCER_EVERY);
+        let lifetime = self.spec.get(&NEW_PRODUCER_EVERY);
         if lifetime > 0 && !stats.has_replaced_producer.load(Ordering::Relaxed) {
             let text = format!("No producer sent the {lifetime} batches of --new-producer-every.");
             left_out(&NEW_PRODUCER_EVERY, text);
@@ -237,14 +238,14 @@ impl Context {
         let (mut started, start) = (Workers::default(), Instant::now());
         let plans = self.spec.producer_plans(self.seed, self.clients.partitions);
         for (number, (plan, pace)) in (0..).zip(plans) {
-            let program = self.spec.flags.text(&VERIFIABLE_PRODUCER);
-            if let Some(line) = program.filter(|_| number < self.spec.producers) {
+            let program = self.spec.text(&VERIFIABLE_PRODUCER);
+            if let Some(line) = program.filter(|_| number < self.spec.get(&PRODUCERS)) {
                 self.start_verifiable_producer(line, number, &mut started)?;
                 continue;
             }
-            let lifetime = self.spec.flags.get(&NEW_PRODUCER_EVERY);
+            let lifetime = self.spec.get(&NEW_PRODUCER_EVERY);
             let mut clients = self.producers.with_producer_lifetime(lifetime);
-            if number >= self.spec.producers && self.spec.has_client_library() {
+            if number >= self.spec.get(&PRODUCERS) && self.spec.has_client_library() {
                 // Client faults are meant for the library.
                 clients.slots = None;
             } else if let Some(command) = self.spec.adapter_with(Feature::Produce) {
@@ -252,7 +253,7 @@ impl Context {
             }
             let Workers { threads, tasks } = &mut started;
             let is_own = clients.settings.library == Library::Own;
-            if self.spec.transactions {
+            if self.spec.get(&TRANSACTIONS) {
                 let clients = self.transactional(&clients);
                 let writer = transactions::Writer::new(self.seed, number, plan, pace)
                     .with(self.transaction_version(), self.spec.variants());
@@ -272,9 +273,10 @@ impl Context {
     /// Starts the consumers. They poll until [`Context::consumers`] is stopped.
     pub fn start_consumers(&self) -> io::Result<Workers> {
         let (mut started, spec) = (Workers::default(), &self.spec);
-        for number in 0..spec.consumers + spec.members {
-            let is_member = spec.sub_via == SubVia::Subscribe || number >= spec.consumers;
-            if let Some(line) = spec.flags.text(&VERIFIABLE_CONSUMER).filter(|_| is_member) {
+        for number in 0..spec.get(&CONSUMERS) + spec.resolved(&MEMBERS) {
+            let is_member =
+                spec.get(&SUB_VIA) == SubVia::Subscribe || number >= spec.get(&CONSUMERS);
+            if let Some(line) = spec.text(&VERIFIABLE_CONSUMER).filter(|_| is_member) {
                 self.start_verifiable_consumer(line, number, &mut started)?;
                 continue;
             }
@@ -283,8 +285,8 @@ impl Context {
                 true => self.member(&self.consumers),
                 false => self.consumers.clone(),
             };
-            let pause = consumers::pause(number, spec.flags.get(&SLOW_CONSUMERS));
-            let share = consumers::share(clients.partitions, spec.consumers, number);
+            let pause = consumers::pause(number, spec.get(&SLOW_CONSUMERS));
+            let share = consumers::share(clients.partitions, spec.get(&CONSUMERS), number);
             let client = Client::Consumer { number };
             let role = if is_member {
                 Feature::Groups
@@ -307,7 +309,6 @@ impl Context {
                 }
                 (true, _) => {
                     let rng = spec
-                        .flags
                         .get(&GROUP_CHURN)
                         .then(|| seed::stream(self.seed, Use::Whims, number));
                     threads.push(members::spawn_with_churn(&clients, number, pause, rng)?);
@@ -323,12 +324,12 @@ impl Context {
             }
         }
         let reads_all =
-            spec.sub_via == SubVia::Assign && spec.adapter_with(Feature::Assign).is_none();
+            spec.get(&SUB_VIA) == SubVia::Assign && spec.adapter_with(Feature::Assign).is_none();
         if spec.has_client_library() && !reads_all {
             // librdkafka reads every partition beside the library.
             let mut clients = self.consumers.clone();
             clients.slots = None;
-            let number = spec.consumers + spec.members;
+            let number = spec.get(&CONSUMERS) + spec.resolved(&MEMBERS);
             let partitions = (0..clients.partitions).collect();
             started.threads.push(consumers::spawn(
                 &clients,

@@ -14,6 +14,7 @@ use super::{Context, WorkloadSpec};
 use crate::clients::Reader;
 use crate::traffic::Clients;
 use crate::traffic::consumers::POLL;
+use crate::workloads::TRANSACTIONS;
 
 harness_base::flags! {
     External;
@@ -41,12 +42,12 @@ fn parse_name(name: &str) -> Result<String, String> {
 impl WorkloadSpec {
     /// The topic that `--topic` names.
     pub fn existing_topic(&self) -> Option<&str> {
-        self.flags.text(&TOPIC)
+        self.text(&TOPIC)
     }
 
     /// The consumers' `isolation.level`.
     pub fn isolation_level(&self) -> &'static str {
-        match self.existing_topic().is_some() && !self.transactions {
+        match self.existing_topic().is_some() && !self.get(&TRANSACTIONS) {
             true => "read_uncommitted",
             false => "read_committed",
         }
@@ -57,7 +58,7 @@ impl Context {
     /// Waits until no other application's open transaction hides an acknowledged message, and fails
     /// if one stays open. Every full read needs this, since the run also writes between them.
     pub async fn wait_for_foreign_transactions(&self) -> anyhow::Result<()> {
-        if self.spec.existing_topic().is_none() || !self.spec.transactions {
+        if self.spec.existing_topic().is_none() || !self.spec.get(&TRANSACTIONS) {
             return Ok(());
         }
         let wait = self.wait(self.limits().recovery().after(ENDED_WITHIN));

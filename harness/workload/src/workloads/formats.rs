@@ -60,15 +60,15 @@ fn parse_codecs(list: &str) -> Result<String, String> {
 impl WorkloadSpec {
     /// Applies these flags to the clients of a topic with these settings.
     pub fn set_formats(&self, clients: &mut ClientSettings, seed: u64, topic: &[(String, String)]) {
-        let codecs = self.flags.text(&COMPRESSION);
+        let codecs = self.text(&COMPRESSION);
         codecs.inspect(|it| clients.use_codecs(it));
-        if self.flags.get(&RANDOM_RECORDS) {
+        if self.get(&RANDOM_RECORDS) {
             clients.use_random_records();
         }
-        if self.flags.get(&RANDOM_ARGUMENTS) {
+        if self.get(&RANDOM_ARGUMENTS) {
             clients.use_random_arguments(seed);
         }
-        if self.flags.get(&RANDOM_VERSIONS) {
+        if self.get(&RANDOM_VERSIONS) {
             let mut named = topic.iter().map(|it| it.1.as_str()).chain(codecs);
             clients.use_random_versions(seed, named.any(|it| it.contains("zstd")));
         }

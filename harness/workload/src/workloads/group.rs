@@ -39,7 +39,7 @@ impl Activity for Group {
     async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<Proof>> {
         match stage {
             Stage::Setup => context.begin_group(&context.clients, 0).await?,
-            Stage::Start if context.spec.flags.get(&GROUP_CHURN) => {
+            Stage::Start if context.spec.get(&GROUP_CHURN) => {
                 let rng = activity_stream(context.seed, GROUP_CHURN.name);
                 self.churn = Some(tokio::spawn(churn(context.producers.own(), rng)));
             }
@@ -160,7 +160,7 @@ async fn catch_up(context: &Context) -> Option<Proof> {
     let clients = &context.consumers;
     let mut wait = context.wait(context.limit_of_groups());
     let limit = wait.limit().time();
-    let is_verifiable = context.spec.flags.text(&VERIFIABLE_CONSUMER).is_some();
+    let is_verifiable = context.spec.text(&VERIFIABLE_CONSUMER).is_some();
     let (mut ends, began) = (clients.acknowledged_to(), Instant::now());
     let (mut seen, mut moved_at) = (clients.group_seen_to(), began);
     // Slow members that keep moving need not hold up the run.

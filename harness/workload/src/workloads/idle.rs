@@ -19,6 +19,7 @@ use super::{Activity, COMPACTION, Context, DELETE_RECORDS, Stage, TRANSACTIONS, 
 use crate::clients::{DeliveryOutcome, Outgoing, Producer};
 use crate::traffic::plan::Plan;
 use crate::traffic::{Clients, committed, producers, reread};
+use crate::workloads::{PRODUCERS, TRICKLES};
 
 harness_base::flags! {
     Cluster;
@@ -61,7 +62,7 @@ const WITHIN: Duration = Duration::from_secs(2);
 
 impl WorkloadSpec {
     pub fn has_idle_clients(&self) -> bool {
-        self.flags.get(&IDLE_CLIENTS)
+        self.get(&IDLE_CLIENTS)
     }
 }
 
@@ -96,7 +97,7 @@ impl Activity for IdleClients {
                 }
                 self.send(context).await;
             }
-            Stage::Start if context.spec.flags.get(&FAST_AGING) => {
+            Stage::Start if context.spec.get(&FAST_AGING) => {
                 for filler in fillers {
                     fill_internal_topics(context, filler);
                 }
@@ -130,14 +131,19 @@ impl IdleClients {
     async fn send(&mut self, context: &Context) {
         let (clients, spec) = (context.clients.own(), &context.spec);
         // A replica may forget a producer whose batches have all been deleted.
-        if !spec.idempotence
-            || spec.flags.get(&DELETE_RECORDS)
+        if !spec.is_idempotent()
+            || spec.get(&DELETE_RECORDS)
             || has_retention(&context.created_with.1)
         {
             return;
         }
         let plans = spec.plan_spec(context.seed, clients.partitions);
-        let new = || Plan::new(&plans, spec.producers + spec.trickles + spec.processors());
+        let new = || {
+            Plan::new(
+                &plans,
+                spec.get(&PRODUCERS) + spec.get(&TRICKLES) + spec.processors(),
+            )
+        };
         let (plan, now) = (self.plan.get_or_insert_with(new), Instant::now());
         // The producer must be remembered when compaction has removed its records.
         let batch = match clients.settings.record_keys() {

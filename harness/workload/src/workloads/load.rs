@@ -7,22 +7,31 @@ use checker_base::duration::Limits;
 use harness_base::flag::{Flag, InHunts, Need, Optional, Shrink, Theme};
 use harness_base::payload::MIN_BYTES;
 
+use super::Workload;
 use super::spec::has_library;
 
 harness_base::flags! {
     Workload;
+
+    /// What the producers and consumers do.
+    WORKLOAD: Flag<Workload> = Flag::choice("workload", "WORKLOAD")
+        .recorded_apart()
+        .default("batch")
+        .brief("What clients do");
 
     /// Length of the main phase, in which faults are injected. It is extended until --messages are
     /// acknowledged, and until its faults are over. The default grows until each kind that
     /// --nemesis names fits into it.
     TIME: Flag<Duration> =
         Flag::duration("time", Limits::seconds(1, 86_400).plausible_up_to_seconds(21_600))
+            .recorded_apart()
             .default("36s")
             .brief("Length of the main phase, such as 90s or 2m")
             .drawn_elsewhere("as long as the faults of the plan take");
 
     /// Partitions of the topic [default: 6; large-batch: 3].
     PARTITIONS: Optional<i32> = Flag::number("partitions", "N", 1, 1000)
+        .recorded_apart()
         .brief("Partitions of the topic")
         .needs(&[Need::OwnTopic])
         .shrunk(Shrink::To("1"))
@@ -57,12 +66,14 @@ harness_base::flags! {
 
     /// Minimum number of acknowledged messages [default: 100000; large-batch: 5000].
     MESSAGES: Optional<u64> = Flag::number("messages", "N", 1, 100_000_000)
+        .recorded_apart()
         .brief("Minimum number of acknowledged messages")
         .shrunk(Shrink::WithTime("1"))
         .drawn("always 1, so that the faults set the length", |draw, _| draw.set(&MESSAGES, 1));
 
     /// Number of consumers, which share the partitions.
     CONSUMERS: Flag<u32> = Flag::number("consumers", "N", 1, 256)
+        .recorded_apart()
         .default("2")
         .shrunk(Shrink::To("1"))
         .drawn("1 or 2", |draw, rng| {
@@ -72,6 +83,7 @@ harness_base::flags! {
 
     /// Number of producers. Each has its own thread and librdkafka client.
     PRODUCERS: Flag<u32> = Flag::number("producers", "N", 1, 256)
+        .recorded_apart()
         .default("4")
         .shrunk(Shrink::To("1"))
         .drawn("1 to 8", |draw, rng| match draw.theme {
@@ -88,6 +100,7 @@ harness_base::flags! {
 
     /// Messages per batch. A batch is one operation in the history.
     BATCH: Flag<u32> = Flag::number("batch", "N", 1, 100_000)
+        .recorded_apart()
         .default("5000")
         .shrunk(Shrink::Keep)
         .drawn("1 to 5000", |draw, rng| {
@@ -114,6 +127,7 @@ harness_base::flags! {
     /// Messages per second, over all large batches; 0 is as fast as possible [default: 1.25 times
     /// the rate that reaches --messages in --time].
     RATE: Optional<f64> = Flag::text("rate", "N", parse_rate)
+        .recorded_apart()
         .shown(f64::to_string)
         .in_hunts(InHunts::AnywhereIfExternal)
         .shrunk(Shrink::Keep)
@@ -122,6 +136,7 @@ harness_base::flags! {
     /// The range of payload sizes in bytes; most payloads are small. The suffixes K and M are
     /// accepted.
     SIZE: Flag<RangeInclusive<usize>> = Flag::text("size", "MIN..MAX", parse_size)
+        .recorded_apart()
         .shown(|size| format!("{}..{}", size.start(), size.end()))
         .default("100..10240")
         .in_hunts(InHunts::AnywhereIfExternal)
@@ -138,6 +153,7 @@ harness_base::flags! {
     /// Extra producers that each send 20 messages to one partition ten times per second, so that
     /// writes are in flight between large batches too.
     TRICKLES: Flag<u32> = Flag::number("trickles", "N", 0, 256)
+        .recorded_apart()
         .default("6")
         .shrunk(Shrink::Keep)
         .drawn("0 to 9", |draw, _| {
@@ -153,11 +169,13 @@ harness_base::flags! {
 
     /// The fraction of the messages in large batches that goes to one partition, which the seed
     /// chooses.
-    HOT: Flag<f64> =
-        Flag::text("hot", "SHARE", parse_share).default("0").in_hunts(InHunts::CommandLine);
+    HOT: Flag<f64> = Flag::text("hot", "SHARE", parse_share)
+        .recorded_apart()
+        .default("0")
+        .in_hunts(InHunts::CommandLine);
 
     /// Repetitions of the large-batch workload, each on a new topic.
-    REPEAT: Flag<u32> = Flag::number("repeat", "N", 1, 1000).default("1");
+    REPEAT: Flag<u32> = Flag::number("repeat", "N", 1, 1000).recorded_apart().default("1");
 }
 
 fn parse_rate(text: &str) -> Result<f64, String> {

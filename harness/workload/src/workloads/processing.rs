@@ -20,6 +20,7 @@ use crate::traffic::members::MemberChurn;
 use crate::traffic::plan::{Plan, PlanSpec};
 use crate::traffic::processors::{self, Processor};
 use crate::traffic::{Clients, committed, tasks, threads};
+use crate::workloads::{PRODUCERS, TRICKLES};
 
 /// The messages that one transaction writes, however many it has read.
 const OUTPUT_BATCH: usize = 4;
@@ -87,7 +88,7 @@ impl Processing {
             ..spec.plan_spec(context.seed, output.partitions)
         };
         for number in 0..spec.processors() {
-            let writer = spec.producers + spec.trickles + number;
+            let writer = spec.get(&PRODUCERS) + spec.get(&TRICKLES) + number;
             let plan = Arc::new(Mutex::new(Plan::new(&plans, writer)));
             let output = output.clone();
             let is_overtaken = self.is_overtaken.clone();

@@ -15,6 +15,7 @@ harness_base::flags! {
 
     /// The producers' acks: 0, 1 or all.
     ACKS: Flag<Acks> = Flag::parsed("acks", "ACKS")
+        .recorded_apart()
         .default("all")
         .brief("The producers' acks: 0, 1 or all")
         .needs(&[Need::Without("lagging-ends")])
@@ -29,7 +30,9 @@ harness_base::flags! {
         });
 
     /// Turn off producer idempotence. It is always off unless acks=all.
-    NO_IDEMPOTENCE: Flag<bool> = Flag::switch("no-idempotence").drawn("on or off", |draw, rng| {
+    NO_IDEMPOTENCE: Flag<bool> = Flag::switch("no-idempotence")
+        .recorded_apart()
+        .drawn("on or off", |draw, rng| {
         let is_off = waits_for_all(draw) && rng.percent(8) && !draw.is_on(&TRANSACTIONS);
         draw.switch(&NO_IDEMPOTENCE, is_off);
     });
@@ -37,6 +40,7 @@ harness_base::flags! {
     /// Produce requests in flight per producer and partition, up to 5. In real runs each request
     /// then carries one message [default: 1].
     PIPELINE: Optional<u16> = Flag::number("pipeline", "N", 1, 5)
+        .recorded_apart()
         .needs(&[Need::Idempotence])
         .drawn("1, 2 or 5", |draw, rng| {
             if is_idempotent(draw) && rng.percent(if is_about_sequences(draw) { 85 } else { 25 }) {
@@ -59,12 +63,14 @@ harness_base::flags! {
     /// The time after which a producer gives up on an unacknowledged message.
     DELIVERY_TIMEOUT: Flag<Duration> =
         Flag::duration("delivery-timeout", Limits::seconds(1, 86_400).plausible_up_to_seconds(900))
+            .recorded_apart()
             .default("30s")
             .in_hunts(InHunts::CommandLine);
 
     /// Add a producer that is repeatedly replaced by a new instance, while the old instances keep
     /// sending. It needs the harness's own client.
     ZOMBIES: Flag<bool> = Flag::switch("zombies")
+        .recorded_apart()
         .needs(&[Need::Idempotence])
         .drawn("on or off", |draw, rng| {
             draw.switch(&ZOMBIES, has_own_client(draw) && is_idempotent(draw) && rng.percent(10));
@@ -73,6 +79,7 @@ harness_base::flags! {
     /// The time without a response after which the harness's own producers retry a batch [default:
     /// 4s].
     REQUEST_TIMEOUT: Optional<Duration> = Flag::duration("request-timeout", REQUEST_TIMEOUTS)
+        .recorded_apart()
         .drawn("100ms to 4s", |draw, rng| {
             let may_retry = has_own_client(draw) && waits_for_all(draw);
             if may_retry && draw.theme != Theme::Outage && rng.percent(40) {

@@ -59,7 +59,7 @@ fn parse_kinds(list: &str) -> Result<String, String> {
 impl WorkloadSpec {
     /// Whether the run changes settings of this kind.
     pub fn changes_settings(&self, kind: SettingKind) -> bool {
-        let list = self.flags.text(&CHANGE_SETTINGS).unwrap_or_default();
+        let list = self.text(&CHANGE_SETTINGS).unwrap_or_default();
         let mut names = list.split(',').map(str::trim);
         names.any(|name| name == ALL || name == kind.name())
     }
@@ -68,7 +68,7 @@ impl WorkloadSpec {
     fn changeable_settings(&self, created_with: &[(String, String)]) -> Vec<&'static Setting> {
         let is_changed = |setting: &&Setting| {
             let is_administered = setting.is_administered
-                && self.flags.get(&ADMINISTER)
+                && self.get(&ADMINISTER)
                 && created_with.iter().all(|(name, _)| name != setting.name);
             self.changes_settings(setting.kind) || is_administered
         };
@@ -334,7 +334,7 @@ impl Changer {
         let was_changed = |setting: &&Tracked| setting.last.is_some();
         let changed = self.settings.iter().filter(was_changed);
         let changed: Vec<_> = changed.map(|setting| setting.kind.name()).collect();
-        let list = spec.flags.text(&CHANGE_SETTINGS).unwrap_or(NONE);
+        let list = spec.text(&CHANGE_SETTINGS).unwrap_or(NONE);
         for name in list.split(',').map(str::trim) {
             let is_tested = match name {
                 NONE => true,

@@ -1,18 +1,22 @@
 //! The resolved settings of a workload, and the plans of its producers.
 
-use std::ops::RangeInclusive;
+use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
 use clap::ValueEnum;
-use harness_base::flag::{Draw, Flag, Flags, InHunts, Optional, Settings, Shrink};
+use harness_base::flag::{Draw, Flag, InHunts, Optional, Settings, Shrink};
 use harness_base::program;
 use serde::{Deserialize, Serialize};
 
-use super::{ApplicationFile, Workload};
-use crate::clients::{Acks, Feature, Features};
+use super::{
+    ApplicationFile, FETCH_WAIT, NO_IDEMPOTENCE, OFFSET_RESET, PIPELINE, REQUEST_TIMEOUT,
+    SEEK_BY_TIME,
+};
+use crate::clients::{ClientOptions, Feature, Features};
 use crate::traffic::pace::Pace;
 use crate::traffic::plan::{Plan, PlanSpec};
+use crate::workloads::{BATCH, HOT, MEMBERS, PRODUCERS, RATE, SIZE, SUB_VIA, TRICKLES, ZOMBIES};
 
 /// The size of a trickle producer's batches, and the time between two of them.
 const TRICKLE_BATCH: usize = 20;
@@ -95,68 +99,43 @@ impl SubVia {
     }
 }
 
-/// What the clients of a run do. `flags` holds all settings, and the fields before it are views of
-/// the flags of the same names. A new flag gets no field.
-#[derive(Clone, Debug, Serialize)]
-#[serde(rename_all = "kebab-case")]
+/// What the clients of a run do.
+#[derive(Clone, Debug, Default)]
 pub struct WorkloadSpec {
-    pub workload: Workload,
-    pub messages: u64,
-    pub batch: u32,
-    pub time: Duration,
-    pub rate: f64,
-    pub size: RangeInclusive<usize>,
-    pub hot: f64,
-    pub acks: Acks,
-    pub idempotence: bool,
-    pub transactions: bool,
-    pub producers: u32,
-    pub trickles: u32,
-    pub zombies: bool,
-    pub consumers: u32,
-    pub members: u32,
-    pub sub_via: SubVia,
-    pub repeat: u32,
-    pub delivery_timeout: Duration,
-    pub recovery_limit: Duration,
-    /// All settings of the run.
-    pub flags: Flags,
+    /// All settings of the run, with every default resolved. There is no other copy of them.
+    pub flags: Settings,
     /// The file of `--application`, or an empty one.
-    #[serde(skip)]
     pub application: Arc<ApplicationFile>,
 }
 
-impl Default for WorkloadSpec {
-    fn default() -> Self {
-        Self {
-            workload: Workload::Batch,
-            messages: 100_000,
-            batch: 5000,
-            time: Duration::from_secs(36),
-            rate: 125_000.0 / 36.0,
-            size: 100..=10_240,
-            hot: 0.0,
-            acks: Acks::All,
-            idempotence: true,
-            transactions: false,
-            producers: 4,
-            trickles: 6,
-            zombies: false,
-            consumers: 2,
-            members: 2,
-            sub_via: SubVia::Assign,
-            repeat: 1,
-            delivery_timeout: Duration::from_secs(30),
-            recovery_limit: Duration::from_secs(30),
-            flags: Flags::default(),
-            application: Arc::default(),
-        }
+impl Deref for WorkloadSpec {
+    type Target = Settings;
+
+    fn deref(&self) -> &Settings {
+        &self.flags
     }
 }
 
 impl WorkloadSpec {
+    /// The options of the harness's own client.
+    pub fn client_options(&self) -> ClientOptions {
+        let usual = ClientOptions::default();
+        ClientOptions {
+            answer_within: self.get(&REQUEST_TIMEOUT).unwrap_or(usual.answer_within),
+            pipeline: self.get(&PIPELINE).map_or(usual.pipeline, usize::from),
+            reset: self.get(&OFFSET_RESET).unwrap_or(usual.reset),
+            seeks_by_time: self.get(&SEEK_BY_TIME),
+            fetch_wait: self.get(&FETCH_WAIT).unwrap_or(usual.fetch_wait),
+            ..usual
+        }
+    }
+
+    pub fn is_idempotent(&self) -> bool {
+        !self.get(&NO_IDEMPOTENCE)
+    }
+
     pub(super) fn library_features(&self) -> Option<Features> {
-        library_features(self.flags.settings())
+        library_features(self)
     }
 
     /// Whether an adapter or verifiable clients take the place of some of the clients.
@@ -166,29 +145,29 @@ impl WorkloadSpec {
 
     /// The command of the adapter, if there is one and it has this feature.
     pub(super) fn adapter_with(&self, feature: Feature) -> Option<&str> {
-        let command = self.flags.text(&CLIENT_COMMAND)?;
+        let command = self.text(&CLIENT_COMMAND)?;
         self.library_features()?.has(feature).then_some(command)
     }
 
     /// Whether any consumer is a member of a group.
     pub fn has_group(&self) -> bool {
-        self.sub_via == SubVia::Subscribe || self.members > 0
+        self.get(&SUB_VIA) == SubVia::Subscribe || self.resolved(&MEMBERS) > 0
     }
 
     /// What the writers of one topic have in common. The last writer sends the recovery probes, and
     /// the one before it is the zombie producer, if there is one. The idle producer precedes it.
     pub fn plan_spec(&self, seed: u64, partitions: i32) -> PlanSpec {
-        let of_main_phase = self.producers + self.trickles + self.processors();
+        let of_main_phase = self.get(&PRODUCERS) + self.get(&TRICKLES) + self.processors();
         PlanSpec {
             seed,
             writers: of_main_phase
                 + u32::from(self.has_idle_clients())
-                + u32::from(self.zombies)
+                + u32::from(self.get(&ZOMBIES))
                 + 1,
             partitions,
-            batch: self.batch as usize,
-            bytes: self.size.clone(),
-            hot: self.hot,
+            batch: self.get(&BATCH) as usize,
+            bytes: self.get(&SIZE),
+            hot: self.get(&HOT),
         }
     }
 
@@ -200,10 +179,15 @@ impl WorkloadSpec {
             hot: 0.0,
             ..large.clone()
         };
-        let busy = (partitions - self.flags.get(&super::IDLE_PARTITIONS)).max(1);
-        let plan = |number: u32| match number.checked_sub(self.producers) {
+        let busy = (partitions - self.get(&super::IDLE_PARTITIONS)).max(1);
+        let plan = |number: u32| match number.checked_sub(self.get(&PRODUCERS)) {
             None => {
-                let pace = Pace::new(self.rate, large.batch, self.producers, number);
+                let pace = Pace::new(
+                    self.resolved(&RATE),
+                    large.batch,
+                    self.get(&PRODUCERS),
+                    number,
+                );
                 (Plan::new(&large, number).with_busy_partitions(busy), pace)
             }
             // It shows whether the cluster works where the library does not.
@@ -216,6 +200,8 @@ impl WorkloadSpec {
                 (plan, Pace::every(TRICKLE_PERIOD))
             }
         };
-        (0..self.producers + self.trickles).map(plan).collect()
+        (0..self.get(&PRODUCERS) + self.get(&TRICKLES))
+            .map(plan)
+            .collect()
     }
 }

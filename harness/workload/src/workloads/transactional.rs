@@ -12,6 +12,7 @@ use super::formats::{RANDOM_ARGUMENTS, RANDOM_VERSIONS};
 use super::spec::{has_library, one_of};
 use crate::clients::TRANSACTION_SLACK;
 use crate::traffic::variant::Variant;
+use crate::workloads::DELIVERY_TIMEOUT;
 
 const TIMEOUTS: Limits = Limits::milliseconds(1_000, 900_000);
 
@@ -20,6 +21,7 @@ harness_base::flags! {
 
     /// Send each batch as a transaction, and abort one in ten on purpose.
     TRANSACTIONS: Flag<bool> = Flag::switch("transactions")
+        .recorded_apart()
         // Aborted records would reach the other consumers of an existing topic.
         .needs(&[Need::Transactions, Need::OwnTopic, Need::Without("lagging-ends")])
         .drawn("on or off", |draw, rng| {
@@ -139,35 +141,35 @@ fn parse_kinds(list: &str) -> Result<String, String> {
 impl WorkloadSpec {
     /// The version that `--transaction-version` names, if the run has transactions.
     pub fn transaction_version(&self) -> Option<TransactionVersion> {
-        let given = self.flags.get(&TRANSACTION_VERSION);
-        given.filter(|_| self.transactions)
+        let given = self.get(&TRANSACTION_VERSION);
+        given.filter(|_| self.get(&TRANSACTIONS))
     }
 
     /// Whether the flags select the harness's own client, even on a real cluster.
     pub fn asks_for_own_client(&self) -> bool {
-        self.flags.text(&CLIENT_LIBRARY) == Some("own")
-            || self.flags.get(&RANDOM_VERSIONS)
-            || self.flags.get(&RANDOM_ARGUMENTS)
+        self.text(&CLIENT_LIBRARY) == Some("own")
+            || self.get(&RANDOM_VERSIONS)
+            || self.get(&RANDOM_ARGUMENTS)
             || self.transaction_version() == Some(V2)
     }
 
     /// The producers' `transaction.timeout.ms`.
     pub fn transaction_timeout(&self) -> Duration {
-        match self.flags.get(&TRANSACTION_TIMEOUT) {
+        match self.get(&TRANSACTION_TIMEOUT) {
             Some(timeout) => timeout,
             None if self.variants().contains(&Variant::TimeOut) => SHORT_TIMEOUT,
-            None => self.delivery_timeout + TRANSACTION_SLACK,
+            None => self.get(&DELIVERY_TIMEOUT) + TRANSACTION_SLACK,
         }
     }
 
     /// The number of clients that consume, transform and produce.
     pub fn processors(&self) -> u32 {
-        self.flags.get(&PROCESSORS) * u32::from(self.transactions)
+        self.get(&PROCESSORS) * u32::from(self.get(&TRANSACTIONS))
     }
 
     /// The kinds of transactions that the flag names, and that are not among the `begun`.
     pub(super) fn missed_kinds(&self, begun: &BTreeSet<Variant>) -> Vec<&'static str> {
-        let list = self.flags.text(&TRANSACTION_KINDS).unwrap_or_default();
+        let list = self.text(&TRANSACTION_KINDS).unwrap_or_default();
         let is_named = |name| list.split(',').any(|listed| listed.trim() == name);
         let missed = KINDS
             .into_iter()
@@ -176,7 +178,7 @@ impl WorkloadSpec {
     }
 
     pub(crate) fn variants(&self) -> Vec<Variant> {
-        let list = self.flags.text(&TRANSACTION_KINDS).unwrap_or_default();
+        let list = self.text(&TRANSACTION_KINDS).unwrap_or_default();
         let is_listed = |name| list.split(',').any(|it| [name, ALL].contains(&it.trim()));
         let listed = KINDS.into_iter().filter(|(name, _)| is_listed(name));
         listed.map(|(_, variant)| variant).collect()
@@ -193,13 +195,13 @@ mod tests {
     fn transactions_that_are_to_time_out_get_a_short_timeout_unless_one_is_given() {
         let mut spec = WorkloadSpec::default();
         spec.flags
-            .insert(&TRANSACTION_KINDS.setting("fence, poll").unwrap());
+            .insert(TRANSACTION_KINDS.setting("fence, poll").unwrap());
         assert_eq!(spec.variants(), [Variant::Poll, Variant::Fence]);
         assert_eq!(spec.transaction_timeout(), Duration::from_secs(40));
-        spec.flags.insert(&TRANSACTION_KINDS.setting(ALL).unwrap());
+        spec.flags.insert(TRANSACTION_KINDS.setting(ALL).unwrap());
         assert_eq!(spec.transaction_timeout(), SHORT_TIMEOUT);
         spec.flags
-            .insert(&TRANSACTION_TIMEOUT.setting("1500").unwrap());
+            .insert(TRANSACTION_TIMEOUT.setting("1500").unwrap());
         assert_eq!(spec.transaction_timeout(), Duration::from_millis(1500));
     }
 }

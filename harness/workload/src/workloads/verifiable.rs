@@ -18,6 +18,7 @@ use super::spec::{VERIFIABLE_CONSUMER, VERIFIABLE_PRODUCER};
 use super::{Context, Workers, WorkloadSpec};
 use crate::clients::expect_ready;
 use crate::traffic::{Clients, threads};
+use crate::workloads::{PRODUCERS, RATE};
 use client::{Launcher, Reports};
 
 /// Before a program that ended is started again.
@@ -27,7 +28,7 @@ impl WorkloadSpec {
     /// Whether other programs produce or consume, so that payloads must be in their format.
     pub fn has_verifiable_clients(&self) -> bool {
         let mut flags = [&VERIFIABLE_PRODUCER, &VERIFIABLE_CONSUMER].into_iter();
-        flags.any(|flag| self.flags.text(flag).is_some())
+        flags.any(|flag| self.text(flag).is_some())
     }
 }
 
@@ -39,7 +40,7 @@ impl Context {
         number: u32,
         started: &mut Workers,
     ) -> io::Result<()> {
-        let rate = (self.spec.rate / f64::from(self.spec.producers)).ceil() as u64;
+        let rate = (self.spec.resolved(&RATE) / f64::from(self.spec.get(&PRODUCERS))).ceil() as u64;
         let producer = producer::Producer::new(rate.max(1));
         let work = move |clients: &Clients, launcher: &Launcher| producer.run(clients, launcher);
         self.start_program(

@@ -246,7 +246,7 @@ pub trait Driver: Send + Sync {
         self.has_agents()
     }
 
-    /// See [`nemesis_core::Cluster::process_counters`]. The processes are those that listen on the port.
+    /// See [`nemesis_core::Cluster::process_counters`]. It counts those that listen on the port.
     async fn process_counters(
         &self,
         _node: NodeId,

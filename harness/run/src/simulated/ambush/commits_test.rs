@@ -32,7 +32,7 @@ fn ambusher(seed: u64, world: &World) -> Ambusher {
         world,
         rng.random(),
         &[1.0; BROKERS as usize],
-        &settings::of_brokers(&Config::default()).unwrap(),
+        &settings::of_brokers(&Config::usual()).unwrap(),
     );
     let (recorder, _memory) = history::in_memory(None);
     Ambusher {

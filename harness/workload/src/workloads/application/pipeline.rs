@@ -198,7 +198,7 @@ impl Pipeline {
                 clients,
                 inputs,
                 encoder,
-                rate: context.spec.flags.get(&INPUT_RATE),
+                rate: context.spec.get(&INPUT_RATE),
                 progress: progress.clone(),
             });
         }

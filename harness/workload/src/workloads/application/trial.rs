@@ -79,7 +79,7 @@ impl Trial<'_> {
         }
         match self
             .lists
-            .first_out_of_order(self.context.spec.flags.get(&IN_ORDER))
+            .first_out_of_order(self.context.spec.get(&IN_ORDER))
         {
             Some(number) => Err(WrongSetUp(format!(
                 "without any fault, the `list` command prints input {number} after a later one of \

@@ -10,7 +10,7 @@ use harness_base::flag::{Flag, InHunts, Optional, Shrink, Theme};
 use harness_cluster::runtime::sim::Ambush;
 use nemesis_core::wire::Request;
 
-use crate::values::{NEMESES, NemesisList};
+use super::values::{NEMESES, NemesisList};
 
 const RECOVERY_LIMITS: Limits = Limits::seconds(1, 86_400).plausible_up_to_seconds(3_600);
 
@@ -22,17 +22,21 @@ harness_base::flags! {
     /// period); or none [default: partition, or kill for a single broker; none for large-batch and
     /// for an external cluster].
     NEMESIS: Optional<NemesisList> = Flag::text("nemesis", "LIST", NEMESES.parse)
+        .recorded_apart()
         .customized(|arg| NEMESES.listed(arg))
         .brief("Faults to inject (`harness list nemeses`), all, random or none")
         .in_hunts(InHunts::AnywhereIfExternal);
 
     /// Inject the other faults of --nemesis during its long-lasting faults (such as partition,
     /// delay-watermark, one-way and slow-disk).
-    OVERLAP: Flag<bool> = Flag::switch("overlap").brief("Inject faults during other faults");
+    OVERLAP: Flag<bool> = Flag::switch("overlap")
+        .recorded_apart()
+        .brief("Inject faults during other faults");
 
     /// Take the faults from this file instead of --nemesis: the output of --dry-run=toml, or a
     /// run's schedule.toml. Its settings apply unless a flag overrides them.
     SCHEDULE: Optional<PathBuf> = Flag::path("schedule", "FILE")
+        .recorded_apart()
         .customized(|arg| arg.conflicts_with_all([NEMESIS.name, OVERLAP.name]))
         .brief("Take the faults from a schedule file");
 
@@ -45,7 +49,7 @@ harness_base::flags! {
         .in_hunts(InHunts::Anywhere);
 
     /// Network partitions also cut off clients, not only other brokers.
-    CUT_CLIENTS: Flag<bool> = Flag::switch("cut-clients");
+    CUT_CLIENTS: Flag<bool> = Flag::switch("cut-clients").recorded_apart();
 
     /// The Kafka requests that drop-response, delay-response, delay-request, duplicate-request and
     /// error-code affect, such as end-txn,offset-commit; `all` is what this run's clients send, and
@@ -56,10 +60,11 @@ harness_base::flags! {
 
     /// After --nemesis upgrade has reached every broker, take each broker back to the first
     /// release.
-    DOWNGRADE: Flag<bool> = Flag::switch("downgrade");
+    DOWNGRADE: Flag<bool> = Flag::switch("downgrade").recorded_apart();
 
     /// The time that the cluster has to recover after the last fault.
     RECOVERY_LIMIT: Flag<Duration> = Flag::duration("recovery-limit", RECOVERY_LIMITS)
+        .recorded_apart()
         .default("30s")
         .in_hunts(InHunts::Anywhere)
         .shrunk(Shrink::Keep)
@@ -78,6 +83,7 @@ harness_base::flags! {
 
     /// Add a scripted scenario that a timed schedule cannot express.
     AMBUSH: Optional<Ambush> = Flag::choice("ambush", "NAME")
+        .recorded_apart()
         .drawn("full-disk, in some simulations", |draw, rng| {
             let percent = match draw.theme {
                 Theme::Calm => 25,

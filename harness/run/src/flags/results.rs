@@ -1,11 +1,9 @@
 //! The flags that say how many runs there are, and what becomes of their results.
 
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use checker_base::suggest::nearest;
-use harness_base::flag::{Flag, InHunts, Optional, Shrink};
-use harness_run::results::ci::{FailOn, ShardFlag};
+use crate::results::ci::{FailOn, ShardFlag};
+use harness_base::flag::{Flag, InHunts, Optional};
 
 harness_base::flags! {
     Results;
@@ -22,16 +20,11 @@ harness_base::flags! {
         .brief("Number of runs, with consecutive seeds")
         .of_invocation();
 
-    /// Flags that the run may leave out, such as processors,failover-limit; `nemesis` stands for
-    /// the kinds of faults. If anything else that you ask for does not happen, the run is vacuous.
-    OPTIONAL: Optional<BTreeSet<&'static str>> = Flag::text("optional", "FLAG,..", parse_flags)
-        .shown(|names: &BTreeSet<&str>| Vec::from_iter(names.iter().copied()).join(","))
-        .in_hunts(InHunts::Anywhere)
-        .shrunk(Shrink::Keep);
-
     /// Stop at the first alarm during the run: heal the faults, check the history, report, and exit
     /// with 1.
-    FAIL_FAST: Flag<bool> = Flag::switch("fail-fast").brief("Stop at the first alarm");
+    FAIL_FAST: Flag<bool> = Flag::switch("fail-fast")
+        .recorded_apart()
+        .brief("Stop at the first alarm");
 
     /// Print one JSON object on standard output, or one object for each of several runs.
     JSON: Flag<bool> = Flag::switch("json")
@@ -65,16 +58,4 @@ harness_base::flags! {
     /// --seed.
     SHARD: Optional<ShardFlag> =
         Flag::text("shard", "K/N", str::parse).of_invocation().in_hunts(InHunts::CommandLine);
-}
-
-fn parse_flags(list: &str) -> Result<BTreeSet<&'static str>, String> {
-    let parse = |name: &str| {
-        let name = name.trim().trim_start_matches("--");
-        super::named(name).map(|flag| flag.name).ok_or_else(|| {
-            let near = nearest(name, super::ALL.iter().map(|flag| flag.name));
-            let hint = near.map_or(String::new(), |near| format!("; did you mean {near}?"));
-            format!("`{name}` is no flag of a run{hint}")
-        })
-    };
-    list.split(',').map(parse).collect()
 }

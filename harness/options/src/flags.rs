@@ -1,14 +1,11 @@
-//! The list of all flags of a run. Those of the clients and the run's phases are declared beside
-//! the code that reads them, and the others here. See `docs/dev/add-a-workload.md`.
+//! The list of all flags of a run. See `docs/dev/add-a-workload.md`.
 
-mod cluster;
-mod faults;
-mod results;
-mod timers;
-mod topic_settings;
+use std::collections::BTreeSet;
 
-use harness_base::flag::{self, AnyFlag, Flag, Registry, Scope};
+use checker_base::suggest::nearest;
+use harness_base::flag::{self, AnyFlag, Flag, InHunts, Optional, Registry, Scope, Shrink};
 
+pub use harness_run::flags::*;
 pub use harness_run::safety::{
     ALLOW_DATA_LOSS, ALLOW_OUTSIDE_ACCESS, DURABLE_SERVICES, is_allowance,
 };
@@ -17,9 +14,6 @@ pub use harness_run::{
     LEADERLESS, MAX_VERSIONS, NO_RESTART, RESPONSE_LIMIT, SEARCH_TOLERANCE, START_LIMIT,
     UPGRADE_IMAGE, VISIBILITY_DELAY,
 };
-pub use harness_workload::workloads::*;
-pub use topic_settings::DRAWN_TOPIC_SETTINGS;
-pub use {cluster::*, faults::*, results::*};
 
 /// A hunt draws them in this order, and the help lists them in it under their headings.
 #[rustfmt::skip]
@@ -55,11 +49,28 @@ pub static ALL: Registry = &[
 ];
 
 harness_base::flags! {
-    Workload;
+    Results;
 
-    /// What the producers and consumers do.
-    WORKLOAD: Flag<Workload> =
-        Flag::choice("workload", "WORKLOAD").default("batch").brief("What clients do");
+    /// Flags that the run may leave out, such as processors,failover-limit; `nemesis` stands for
+    /// the kinds of faults. If anything else that you ask for does not happen, the run is vacuous.
+    OPTIONAL: Optional<BTreeSet<&'static str>> = Flag::text("optional", "FLAG,..", parse_flags)
+        .recorded_apart()
+        .shown(|names: &BTreeSet<&str>| Vec::from_iter(names.iter().copied()).join(","))
+        .in_hunts(InHunts::Anywhere)
+        .shrunk(Shrink::Keep);
+
+}
+
+fn parse_flags(list: &str) -> Result<BTreeSet<&'static str>, String> {
+    let parse = |name: &str| {
+        let name = name.trim().trim_start_matches("--");
+        named(name).map(|flag| flag.name).ok_or_else(|| {
+            let near = nearest(name, ALL.iter().map(|flag| flag.name));
+            let hint = near.map_or(String::new(), |near| format!("; did you mean {near}?"));
+            format!("`{name}` is no flag of a run{hint}")
+        })
+    };
+    list.split(',').map(parse).collect()
 }
 
 /// Whether `harness conform` has this flag.

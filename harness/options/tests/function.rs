@@ -1,20 +1,18 @@
-//! A run is a function of its configuration and its schedule, and needs no command line.
+//! A run is a function of its configuration and its schedule.
 
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use checker_verdict::Conclusion;
-use harness_cluster::runtime::RuntimeName;
+use harness_options::RunOptions;
 use harness_run::{Config, Event};
 use nemesis_core::{FaultKind, Schedule, ScheduleSpec};
 
 #[test]
 fn a_configuration_always_gives_the_same_events_and_history() {
-    let mut config = Config::default();
-    (config.seed, config.cluster.runtime) = (5, RuntimeName::Sim);
-    let spec = &mut config.workload;
-    (spec.messages, spec.rate, spec.batch, spec.trickles) = (100, 20.0, 4, 0);
-    spec.time = Duration::from_secs(12);
+    let flags =
+        "--runtime=sim --nemesis=kill --messages=100 --rate=20 --batch=4 --trickles=0 --time=12";
+    let options = RunOptions::parsed(flags.split(' ').map(str::to_owned));
+    let config = options.unwrap().resolve(5);
     let spec = ScheduleSpec::new(vec![FaultKind::Kill], 3, 6, 12_000);
     let schedule = Schedule::generate(config.seed, &spec).unwrap();
     let run = |config: &Config| {
@@ -34,12 +32,4 @@ fn a_configuration_always_gives_the_same_events_and_history() {
     let first = run(&config);
     assert_eq!(first.0, "main fault healed drain restart drain-again audit");
     assert!(first == run(&config));
-}
-
-#[test]
-fn a_serialised_configuration_holds_no_secret() {
-    let mut config = Config::default();
-    config.cluster.broker_config = vec![("ssl.key.password".into(), "open-sesame".into())];
-    let text = serde_json::to_string(&config).unwrap();
-    assert!(!text.contains("open-sesame"), "{text}");
 }

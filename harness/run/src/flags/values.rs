@@ -100,6 +100,23 @@ pub enum Broker {
     File(PathBuf),
 }
 
+impl Broker {
+    /// Any target file counts as [`Target::Kafka`], which is itself described by one.
+    pub fn target(&self) -> Target {
+        match self {
+            Self::Named(target) => *target,
+            Self::File(_) => Target::Kafka,
+        }
+    }
+
+    pub fn file(self) -> Option<PathBuf> {
+        match self {
+            Self::File(path) => Some(path),
+            Self::Named(_) => None,
+        }
+    }
+}
+
 pub(super) fn parse_broker(text: &str) -> Result<Broker, String> {
     let is_file = text.ends_with(".toml") || text.contains('/') || Path::new(text).is_file();
     match Target::from_str(text, false) {
