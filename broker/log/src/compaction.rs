@@ -1,5 +1,6 @@
 //! The log's part in compaction: its durable progress, the range that is cleanable, and the
-//! replacement of batches. Which records go is decided by the log cleaner in `broker-replica`.
+//! replacement of batches. Which records go is decided by the log cleaner in
+//! `broker_server::replica`.
 
 use std::ops::Range;
 

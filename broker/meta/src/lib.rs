@@ -5,8 +5,8 @@
 //! * brokers act only on applied images, in order (`MetadataImage::index` increases);
 //! * heartbeat timing is local to the active controller and is not replicated.
 //!
-//! The state machine is `broker-controller`; `sessions` and [`voter_recovery`] are pure too. The
-//! other modules are:
+//! The state machine is `broker_rules::controller`; `sessions` and [`voter_recovery`] are pure too.
+//! The other modules are:
 //! * `node` (start, watch, stop) and `actor` (owns the tasks);
 //! * `raft*`, the openraft integration: `raft_store` and `store_writer` on redb, `raft_machine` and
 //!   `raft_net`;

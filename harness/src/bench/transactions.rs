@@ -15,7 +15,8 @@ use super::plan::{TransactionCase, WARM_UP};
 use harness_base::history::Kind;
 use harness_kafka::kafka::TransactionVersion;
 use harness_workload::clients::{
-    Acks, ClientSettings, Library, Outgoing, TransactionalProducer, run_concurrently,
+    Acks, BatchOutcome, BatchProducer, ClientSettings, Library, Outgoing, TransactionalProducer,
+    run_concurrently,
 };
 
 const PARTITIONS: i32 = 6;
@@ -25,6 +26,36 @@ const BYTES: usize = 100;
 const FEATURE_WITHIN: Duration = Duration::from_secs(5);
 /// The first producer makes the cluster create its topic of transactions.
 const INIT_ATTEMPTS: u32 = 6;
+
+/// librdkafka runs in this process, so that no pipe adds to the times.
+enum Producer {
+    Librdkafka {
+        producer: Box<BatchProducer>,
+        topic: String,
+    },
+    Own(TransactionalProducer),
+}
+
+impl Producer {
+    /// Begins a transaction with these messages.
+    async fn send(&mut self, batch: &[Outgoing]) -> anyhow::Result<BatchOutcome> {
+        Ok(match self {
+            Self::Librdkafka { producer, topic } => {
+                producer.begin()?;
+                producer.send_batch(topic, 0, batch, &|| false)
+            }
+            Self::Own(producer) => producer.send_batch(batch, &|| false).await,
+        })
+    }
+
+    /// Returns the error, if there is one.
+    async fn commit(&mut self) -> Option<String> {
+        match self {
+            Self::Librdkafka { producer, .. } => producer.commit().2,
+            Self::Own(producer) => producer.commit().await.error.map(|error| error.to_string()),
+        }
+    }
+}
 
 /// Measures one case on a topic of its own; `None` if the cluster lacks the case's version.
 pub async fn run(
@@ -72,19 +103,31 @@ async fn start(
     topic: String,
     number: u32,
     version: TransactionVersion,
-) -> anyhow::Result<TransactionalProducer> {
+) -> anyhow::Result<Producer> {
     let (id, mut attempts) = (format!("{topic}-txn-{number}"), 1);
     loop {
-        match TransactionalProducer::start(&settings, (&id, version), (&topic, 0)).await {
+        let started = match settings.library {
+            Library::Librdkafka => BatchProducer::transactional(&settings, &id)
+                .map(|producer| Producer::Librdkafka {
+                    producer: Box::new(producer),
+                    topic: topic.clone(),
+                })
+                .map_err(anyhow::Error::from),
+            Library::Own => TransactionalProducer::start(&settings, (&id, version), (&topic, 0))
+                .await
+                .map(Producer::Own)
+                .map_err(anyhow::Error::from),
+        };
+        match started {
             Err(_) if attempts < INIT_ATTEMPTS => attempts += 1,
-            started => return Ok(started?),
+            started => return started,
         }
     }
 }
 
 /// Returns the durations of each transaction that finished within `window`, and of its commit.
 async fn commits(
-    mut producer: TransactionalProducer,
+    mut producer: Producer,
     number: i32,
     window: std::ops::Range<Instant>,
 ) -> anyhow::Result<Vec<(Duration, Duration)>> {
@@ -96,12 +139,11 @@ async fn commits(
     let (batch, mut times) = (Vec::from_iter((0..MESSAGES).map(message)), Vec::new());
     while Instant::now() < window.end {
         let began = Instant::now();
-        producer.begin()?;
-        let sent = producer.send_batch(&batch, &|| false).await;
+        let sent = producer.send(&batch).await?;
         let errors = sent.errors.to_json().unwrap_or_default();
         ensure!(sent.kind == Kind::Ok, "a send failed: {errors}");
         let committing = Instant::now();
-        if let Some(error) = producer.commit().await.error {
+        if let Some(error) = producer.commit().await {
             bail!("a commit failed: {error}");
         }
         if window.contains(&Instant::now()) {

@@ -41,7 +41,7 @@ fn a_run_does_without_what_the_broker_lacks_and_says_so() {
 fn a_crash_of_librdkafka_is_reported_with_its_cause_and_can_be_avoided() {
     let it = Scripted::start(early_tag);
     let output = it.run(SMALL);
-    assert_exit(&output, 1, "librdkafka crashed (SIGSEGV)");
+    assert_exit(&output, 1, "librdkafka crashed (SIGSEGV) during `send`");
     assert_exit(&output, 1, "Produce v9: malformed response");
     assert_exit(
         &it.run(&format!("{SMALL} --max-versions Produce=8")),

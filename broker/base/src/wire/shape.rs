@@ -280,8 +280,9 @@ const DESCRIBE_CLUSTER: Shape = Shape {
 
 macro_rules! apis {
     ($($name:ident: $min:literal..=$max:literal, $shape:expr;)*) => {
-        /// An API that the broker serves. `broker-api` matches on it exhaustively, so an API
-        /// without a handler does not compile. It gains variants, and is not a stable interface.
+        /// An API that the broker serves. `broker_server::api` matches on it exhaustively, so an
+        /// API without a handler does not compile. It gains variants, and is not a stable
+        /// interface.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Api {
             $($name,)*

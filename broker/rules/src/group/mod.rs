@@ -2,7 +2,7 @@
 //!
 //! A group belongs to one partition of `__consumer_offsets`, whose leader is its coordinator. The
 //! logic is pure: [`groups::Groups`] takes a request and a [`turn::Turn`], and adds records and
-//! responses to the turn. `broker-coordinator` is the shell that runs it.
+//! responses to the turn. `broker_server::coordinator` is the shell that runs it.
 
 mod assignor;
 mod classic;

@@ -1,5 +1,6 @@
 //! ISR replication of one partition. Start with [`rules`]; [`core`] is the whole replica, which is
-//! a [`leader`] or a [`follower`]. Pure: `broker-replica` runs it, and the model checks this code.
+//! a [`leader`] or a [`follower`]. Pure: `broker_server::replica` runs it, and the model checks
+//! this code.
 
 pub mod alarm;
 pub mod assignment;

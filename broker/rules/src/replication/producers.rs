@@ -22,7 +22,7 @@
 //! allocated last. An unknown id among those has therefore never written. Every replica can tell
 //! that from its own state, even one that has copied a compacted log.
 //!
-//! Transactions are a separate fold, in `broker-txn`.
+//! Transactions are a separate fold, in `crate::txn`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

@@ -4,8 +4,8 @@
 //! * [`partition`]: which batches and markers a leader appends, and its last stable offset.
 //! * [`aborted`]: the aborted transactions that a `read_committed` fetch lists.
 //!
-//! Offsets in transactions are in `broker-group`. `broker-coordinator` and `broker-replica` are the
-//! shells that run these rules.
+//! Offsets in transactions are in `crate::group`. `broker_server::coordinator` and
+//! `broker_server::replica` are the shells that run these rules.
 
 pub mod aborted;
 pub mod coordinator;

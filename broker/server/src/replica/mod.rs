@@ -1,4 +1,4 @@
-//! Runs the rules of `broker-replication` against real logs and the network.
+//! Runs the rules of `broker_rules::replication` against real logs and the network.
 //!
 //! Each [`partition`] is a handle to an actor task, which is the only writer of its log and
 //! publishes an immutable [`view`] for readers. The [`manager`] starts actors and fetchers

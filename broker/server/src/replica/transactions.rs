@@ -1,5 +1,5 @@
-//! The partition actor's transaction state: the fold of `broker-txn` at the log end offset and at
-//! the high watermark.
+//! The partition actor's transaction state: the fold of `broker_rules::txn` at the log end offset
+//! and at the high watermark.
 
 use std::collections::VecDeque;
 

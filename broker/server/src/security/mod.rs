@@ -1,5 +1,5 @@
 //! TLS and SASL for the client listener, and mutual TLS between brokers. SASL's Kafka framing is
-//! in `broker-api`.
+//! in `crate::api`.
 
 mod file;
 pub mod inter_broker;

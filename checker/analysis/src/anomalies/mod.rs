@@ -50,10 +50,6 @@ const CYCLES_OF_LISTS: InLists = InLists {
 };
 
 impl Kind {
-    /// The rw cycle types that polls can show, besides [`Kind::ReadSkew`].
-    #[doc(hidden)]
-    pub const RW_OF_POLLS: [Kind; 2] = [Kind::GNonadjacentItem, Kind::G2Item];
-
     /// The type's definition.
     #[doc(hidden)]
     pub const fn definition(self) -> &'static Anomaly {

@@ -1,5 +1,5 @@
 //! Clusters with TLS and SASL, and cleaning up on external ones (docs/secured-clusters.md). TLS and
-//! SASL themselves are in the crate `harness-security`.
+//! SASL themselves are in [`crate::security`].
 //!
 //! * [`Access`]: the resolved client settings; [`admission`]: whether brokers accept them
 //! * [`Keys`]: credentials for a cluster that the harness starts; [`private`]: their files

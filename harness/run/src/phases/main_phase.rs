@@ -340,6 +340,9 @@ impl<'a> Run<'a> {
 
     /// Waits for stopped clients. A shutdown abandons their outstanding operations.
     async fn join(&mut self, workers: Workers, clients: &Clients) {
+        if let Some(slots) = &clients.slots {
+            slots.resume_all();
+        }
         let abandon = async {
             self.session.shutdown.reached(Shutdown::Graceful).await;
             clients.abandon();

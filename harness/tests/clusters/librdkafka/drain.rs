@@ -23,6 +23,8 @@ use serde_json::Value as Json;
 use tokio::time::Instant;
 
 use super::testing::{block_on, cluster, settings};
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt as _;
 
 const RUN: u64 = 99;
 
@@ -247,4 +249,30 @@ fn our_own_consumer_waits_for_a_slow_final_read_and_names_what_it_retried() {
     assert_eq!(slow["value"]["t-0"], serde_json::json!([0, 1]), "{slow}");
     let refused = own_drain(56, 0, waits(3_000))["error"].to_string();
     assert!(refused.contains("STORAGE_ERROR"), "{refused}");
+}
+
+#[test]
+fn the_final_read_of_a_consumer_that_crashes_stays_open() {
+    let dir = tempfile::tempdir().expect("temp dir");
+    let program = dir.path().join("client");
+    let script = r#"#!/bin/sh
+        echo '{"protocol": 1, "library": "crashing", "features": ["assign"]}'
+        read assign; echo '{}'
+        read poll; kill -SEGV $$"#;
+    std::fs::write(&program, script).expect("written");
+    std::fs::set_permissions(&program, Permissions::from_mode(0o700)).expect("executable");
+    let path = dir.path().join("history.jsonl");
+    let (recorder, thread) = history::start(&path).expect("recorder");
+    let mut clients = clients_of(String::new(), recorder);
+    clients.settings.options.program = program;
+
+    let ranges = Ranges::from([(0, (0, 10))]);
+    block_on(drain(&clients, &ranges, 1, waits(30_000)));
+    assert!(clients.settings.options.limits.crash().is_some());
+    drop(clients);
+    thread.finish().expect("written");
+    let mut of_drain = events(&path);
+    of_drain.retain(|event| event["f"] == "drain");
+    let kinds: Vec<&Json> = of_drain.iter().map(|event| &event["type"]).collect();
+    assert_eq!(kinds, ["invoke"]);
 }

@@ -13,6 +13,9 @@ use super::Responders;
 use super::native::Message;
 use super::outcome::{code_name, code_text};
 
+/// The error code of an operation whose client was killed.
+pub(crate) const CLIENT_CRASHED: &str = "_CLIENT_CRASHED";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outgoing {
     pub partition: i32,
@@ -50,6 +53,11 @@ impl ReadProblem {
             message: code_text(code),
             ends: ends_reading(code),
         }
+    }
+
+    /// Whether the client was killed, which says nothing about the broker.
+    pub(crate) fn is_crash(&self) -> bool {
+        self.code == CLIENT_CRASHED
     }
 
     /// As the history's `error` field.
@@ -117,7 +125,7 @@ impl Received {
     pub fn crashed(why: &str) -> Self {
         let problem = ReadProblem {
             partition: None,
-            code: "_CLIENT_CRASHED".into(),
+            code: CLIENT_CRASHED.into(),
             message: why.to_owned(),
             ends: true,
         };

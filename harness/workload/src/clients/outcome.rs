@@ -14,6 +14,7 @@ use serde_json::{Value as Json, json};
 use tokio::time::Instant;
 
 use super::Responders;
+use crate::clients::messages::CLIENT_CRASHED;
 use harness_base::history::Kind;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,10 +51,7 @@ impl ErrorSummary {
     /// Counts messages that were in flight when their client was killed.
     pub(crate) fn add_crash(&mut self, messages: usize) {
         let why = "the client's process was killed".to_owned();
-        let entry = self
-            .counts
-            .entry("_CLIENT_CRASHED".into())
-            .or_insert((0, why));
+        let entry = self.counts.entry(CLIENT_CRASHED.into()).or_insert((0, why));
         entry.0 += messages as u64;
     }
 

@@ -8,6 +8,7 @@ use super::tasks::{self, KILLED, unless_killed};
 use super::transaction_log::APIS;
 use super::transaction_outcome::{Ended, TransactionError};
 use super::{BatchOutcome, ClientSettings, Library, Member, Outgoing};
+use crate::clients::messages::CLIENT_CRASHED;
 use harness_base::history::Kind;
 use harness_kafka::kafka::TransactionVersion;
 
@@ -25,7 +26,7 @@ pub struct TransactionalProducer {
 }
 
 fn was_killed() -> TransactionError {
-    TransactionError::new("_CLIENT_CRASHED", KILLED.to_owned())
+    TransactionError::new(CLIENT_CRASHED, KILLED.to_owned())
 }
 
 impl TransactionalProducer {

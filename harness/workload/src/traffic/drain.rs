@@ -211,6 +211,11 @@ async fn drain_share(
         let result = run_concurrently(library, "drain", Box::pin(work)).await;
         let throttled;
         (positions, drained, throttled) = result;
+        let mut problems = positions.values().flat_map(|position| &position.problem);
+        if problems.any(ReadProblem::is_crash) {
+            // The operation stays open, so it proves no record absent.
+            return Drained::default();
+        }
         if begin_where_named(&mut positions) {
             continue;
         }

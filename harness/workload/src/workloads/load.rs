@@ -81,7 +81,7 @@ harness_base::flags! {
             draw.set(&CONSUMERS, if has_library(draw) { 1 } else { consumers });
         });
 
-    /// Number of producers. Each has its own thread and librdkafka client.
+    /// Number of producers. Each is a librdkafka client in a process of its own.
     PRODUCERS: Flag<u32> = Flag::number("producers", "N", 1, 256)
         .recorded_apart()
         .default("4")

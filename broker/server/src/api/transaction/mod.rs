@@ -1,4 +1,5 @@
-//! The transaction APIs. `broker-txn` has the logic; this module handles the protocol versions.
+//! The transaction APIs. `broker_rules::txn` has the logic; this module handles the protocol
+//! versions.
 //!
 //! A request's version selects the transaction protocol (KIP-890), so both run side by side.
 //! Version 2 is Produce 12, TxnOffsetCommit 5 and EndTxn 5.

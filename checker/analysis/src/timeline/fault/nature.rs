@@ -108,9 +108,4 @@ impl Fault {
             || self.has_any(&[Pause, Move])
             || self.has_any(&[Partition, PartialPartition]) && !spares_controller
     }
-
-    /// Whether it pauses one of several instances of an application.
-    pub fn makes_a_zombie(&self) -> bool {
-        self.is(&["application-pause"]) && self.details()["instance"].is_u64()
-    }
 }

@@ -202,7 +202,7 @@ impl Connection {
                 if let Some(library) = library {
                     library.report_exit(&how);
                 } else if let Some(watchdog) = watchdog {
-                    watchdog.report_exit(&how);
+                    watchdog.report_exit(command, &how);
                 }
             }
             (Err(NoLine::GaveUp), Some(library)) if command.closes() && !library.must_end() => {
@@ -293,44 +293,58 @@ fn listen(output: ChildStdout, sender: &SyncSender<Vec<u8>>, work: &Work) {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::PermissionsExt as _;
-
-    use harness_base::limits::{Given, Limits};
+    use futures_util::FutureExt as _;
+    use harness_base::limits::Limits;
 
     use super::super::config::for_librdkafka;
     use super::*;
 
     /// Polls a process that runs `script` after it has read the command, and returns its limits.
-    fn poll(script: &str, prepare: impl Fn(&Connection)) -> Limits {
+    /// At each check of the watchdog, `step` passes.
+    fn poll(script: &str, step: Duration, prepare: impl Fn(&Connection)) -> Limits {
         let folder = tempfile::tempdir().unwrap();
-        let program = folder.path().join("client");
-        std::fs::write(&program, format!("#!/bin/sh\nread command\n{script}\n")).unwrap();
-        std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o700)).unwrap();
-        let mut given = Given::default();
-        given.response = Some(Duration::from_secs(2));
+        let (text, program) = (folder.path().join("text"), folder.path().join("client"));
+        std::fs::write(&text, format!("#!/bin/sh\nread command\n{script}\n")).unwrap();
+        // A program cannot start while the fork of another test has it open for writing.
+        let mut install = std::process::Command::new("install");
+        assert!(install.args([&text, &program]).status().unwrap().success());
         let mut settings = for_librdkafka(&Default::default());
         settings.options.program = program;
-        settings.options.limits = Limits::new(given);
         let connection = Connection::to_librdkafka(&settings).unwrap();
         prepare(&connection);
-        let response = connection.call(&Command::Poll { timeout_ms: 1 }, None, &|| false);
+
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        let runtime = runtime.enable_time().start_paused(true).build().unwrap();
+        let _entered = runtime.enter();
+        let pass_time = || {
+            tokio::time::advance(step).now_or_never();
+            false
+        };
+        let response = connection.call(&Command::Poll { timeout_ms: 1 }, None, &pass_time);
         assert!(response.is_none() && connection.is_gone());
         settings.options.limits
     }
 
-    /// One test, because a program cannot start while another thread's child has it open to write.
     #[test]
-    fn an_exit_a_crash_or_a_hang_of_librdkafka_is_reported_unless_a_fault_killed_it() {
-        let exited = poll("exit 3", |_| ()).own_failure().unwrap();
+    fn an_exit_of_librdkafka_is_our_failure_unless_a_fault_killed_it() {
+        let exited = poll("exit 3", Duration::ZERO, |_| ())
+            .own_failure()
+            .unwrap();
         assert!(exited.contains("exited with code 3"), "{exited}");
-
-        let killed = poll("exit 3", |connection| connection.work.kill().unwrap());
+        let killed = poll("exit 3", Duration::ZERO, |it| it.work.kill().unwrap());
         assert_eq!((killed.own_failure(), killed.crash()), (None, None));
+    }
 
-        let crashed = poll("kill -SEGV $$", |_| ()).crash().unwrap();
-        assert_eq!(crashed, "librdkafka crashed (SIGSEGV)");
+    #[test]
+    fn a_crash_names_its_signal_and_its_command() {
+        let crash = poll("kill -SEGV $$", Duration::ZERO, |_| ()).crash();
+        assert_eq!(crash.unwrap(), "librdkafka crashed (SIGSEGV) during `poll`");
+    }
 
-        let hung = poll("read never", |_| ()).own_failure().unwrap();
-        assert!(hung.contains("did not respond to `poll`"), "{hung}");
+    #[test]
+    fn a_client_that_hangs_is_killed() {
+        let limits = poll("read never", Duration::from_secs(20), |_| ());
+        let failure = limits.own_failure().unwrap();
+        assert!(failure.contains("did not respond to `poll`"), "{failure}");
     }
 }

@@ -26,6 +26,8 @@ pub(super) const GIVE_UP: Signal = Signal::SIGUSR1;
 const CRASHES: [Signal; 3] = [Signal::SIGSEGV, Signal::SIGBUS, Signal::SIGABRT];
 /// A call that has no timeout of its own waits for a coordinator, which takes less than this.
 const LONGEST_CALL: Duration = Duration::from_secs(60);
+/// The response limit may be short, and a poll verifies its records on a machine that may be busy.
+const POLL_SLACK: Duration = Duration::from_secs(30);
 /// The queue of a producer holds at least this many messages of the largest size.
 const QUEUED_MESSAGES: usize = 500;
 
@@ -33,6 +35,7 @@ pub(super) struct Watchdog {
     process: Process,
     limits: Limits,
     delivery_timeout: Duration,
+    least_timeout: Duration,
     is_expendable: bool,
     _watched: Watched,
 }
@@ -48,6 +51,7 @@ impl Watchdog {
             process,
             limits: settings.options.limits.clone(),
             delivery_timeout: settings.delivery_timeout,
+            least_timeout: settings.least_timeout(),
             is_expendable: settings.options.is_expendable,
         };
         Ok((watchdog, input, output))
@@ -63,10 +67,10 @@ impl Watchdog {
 
     /// The response limit, after the longest time that the command may wait for the cluster.
     fn limit_of(&self, command: &Command) -> Limit {
-        // A commit may be repeated once, and then aborted.
-        let of_call = LONGEST_CALL.max(self.delivery_timeout * 3);
+        // A commit may be repeated once, and then aborted. InitProducerId follows two requests.
+        let of_call = LONGEST_CALL.max(self.delivery_timeout.max(self.least_timeout) * 3);
         let own_time = match command {
-            Command::Poll { timeout_ms } => Duration::from_millis(*timeout_ms),
+            Command::Poll { timeout_ms } => Duration::from_millis(*timeout_ms) + POLL_SLACK,
             Command::Send(batch) => {
                 let full_queues = u32::try_from(batch.len() / QUEUED_MESSAGES);
                 let of_queues = self.delivery_timeout * full_queues.unwrap_or(u32::MAX);
@@ -103,13 +107,14 @@ impl Watchdog {
     }
 
     /// Reports an exit that no fault has caused.
-    pub fn report_exit(&self, how: &str) {
+    pub fn report_exit(&self, command: &Command, how: &str) {
+        let name = command.name();
         let code = self.process.ended().flatten();
         let is_cause = |signal: &Signal| code == Some(128 + *signal as i32);
         match CRASHES.into_iter().find(is_cause) {
             Some(signal) => self
                 .limits
-                .note_crash(format!("librdkafka crashed ({signal})")),
+                .note_crash(format!("librdkafka crashed ({signal}) during `{name}`")),
             None => self.report(how),
         }
     }

@@ -18,6 +18,7 @@ use super::protocol::{
 };
 use super::slot::ClientSlot;
 use crate::clients::health::Health;
+use crate::clients::messages::CLIENT_CRASHED;
 use crate::clients::{
     AssignmentChange, BatchOutcome, ClientSettings, Ended, Feature, NotCommitted, Outgoing,
     Received, TransactionError,
@@ -55,7 +56,7 @@ fn transaction_error(failure: Failure) -> TransactionError {
 }
 
 fn was_killed() -> Failure {
-    Failure::new("_CLIENT_CRASHED", KILLED)
+    Failure::new(CLIENT_CRASHED, KILLED)
 }
 
 impl SubprocessClient {

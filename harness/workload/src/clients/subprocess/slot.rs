@@ -238,6 +238,14 @@ impl ClientSlots {
         slot
     }
 
+    /// Resumes every client that a fault has left paused, because it could not end otherwise.
+    pub fn resume_all(&self) {
+        for hit in lock(&self.hits).values() {
+            // This fails only if the process has exited.
+            let _ = signals::send(&hit.work.process, Signal::SIGCONT);
+        }
+    }
+
     fn slot_of(&self, client: Client) -> Option<(Client, Arc<ClientSlot>)> {
         let slots = lock(&self.slots);
         let client = client.among(slots.keys().copied())?;
