@@ -1,6 +1,6 @@
 //! Uses loom to check that no interleaving of publishing and waiting loses a wake-up.
 //!
-//! It checks the shipped file, `replica/src/publication.rs`, compiled a second time against the
+//! It checks the shipped file, `server/src/replica/publication.rs`, compiled a second time against the
 //! primitives of [`sync`].
 
 #[path = "../../server/src/replica/publication.rs"]

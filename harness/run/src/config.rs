@@ -21,10 +21,9 @@ use harness_kafka::wire::odd::{Latency, Oddity};
 use harness_workload::clients::{Acks, ClientIdentity, ClientSettings, Library};
 use harness_workload::workloads::WorkloadSpec;
 use nemesis_core::{Chain, FaultKind};
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 
 use crate::allowances::ALLOW_OUTSIDE_ACCESS;
-use crate::declarations::LEADERLESS;
 use crate::driver::OpenDriver;
 use crate::flags::{self, Broker, Choice, NemesisList};
 
@@ -179,7 +178,7 @@ pub fn selected_pods(settings: &Settings, durability: DurabilityName) -> Option<
     let mut selection = Selection::new(namespace, selector, settings.get(&flags::HARNESS_IMAGE));
     selection.pod_patch = settings.get(&flags::POD_PATCH);
     selection.scheduling_timeout = settings.get(&flags::SCHEDULING_TIMEOUT);
-    selection.is_leaderless = settings.get(&LEADERLESS);
+    selection.is_leaderless = settings.get(&flags::LEADERLESS);
     selection.has_shared_storage = durability == DurabilityName::Shared;
     if settings.get(&CONFORM).is_some() {
         selection.purpose = Purpose::Requests;
@@ -188,6 +187,18 @@ pub fn selected_pods(settings: &Settings, durability: DurabilityName) -> Option<
 }
 
 impl Config {
+    pub(crate) fn is_leaderless(&self) -> bool {
+        self.get(&flags::LEADERLESS)
+    }
+
+    pub(crate) fn has_shared_storage(&self) -> bool {
+        self.resolved(&flags::DURABILITY) == DurabilityName::Shared
+    }
+
+    pub fn selected_pods(&self) -> Option<Selection> {
+        selected_pods(self, self.resolved(&flags::DURABILITY))
+    }
+
     pub(crate) fn clients(&self) -> ClientConfig {
         ClientConfig {
             access: self.access.clone(),
@@ -203,10 +214,6 @@ impl Config {
 
     pub fn oddities(&self) -> Vec<Oddity> {
         self.get(&flags::ODD).unwrap_or_default().0
-    }
-
-    pub fn selected_pods(&self) -> Option<Selection> {
-        selected_pods(self, self.resolved(&flags::DURABILITY))
     }
 
     pub(crate) fn topic_expires(&self) -> bool {

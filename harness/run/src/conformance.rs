@@ -7,8 +7,8 @@ use harness_conform::{Cluster, Listener};
 use harness_kafka::secure::claim::{Claim, Names};
 
 use crate::config::Config;
-use crate::declarations::{SEARCH_TOLERANCE, VISIBILITY_DELAY};
 use crate::flags;
+use crate::flags::{SEARCH_TOLERANCE, VISIBILITY_DELAY};
 use crate::testbed::Testbed;
 
 impl Testbed {

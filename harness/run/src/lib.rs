@@ -23,7 +23,6 @@ mod config;
 mod conformance;
 mod coordinators;
 mod crash;
-mod declarations;
 mod driver;
 pub mod environment;
 mod event;
@@ -61,7 +60,6 @@ pub use config::{
     AcceptedCases, Branch, CONFORM, ClientConfig, Config, IGNORE_ACKED_OFFSETS, MAX_VERSIONS,
     MIN_ISR, NO_RESTART, UPGRADE_IMAGE, selected_pods,
 };
-pub use declarations::{COORDINATORS_ON_DISK, LEADERLESS, SEARCH_TOLERANCE, VISIBILITY_DELAY};
 pub use driver::OpenDriver;
 pub use event::{Event, Observer, sink_for};
 pub use leftovers::{journal_dir, report_leftovers_in};

@@ -10,8 +10,8 @@ use harness_workload::workloads::{EXIT_WITHIN, REQUEST_TIMEOUT};
 use nemesis_core::Schedule;
 
 use crate::config::Config;
-use crate::declarations::VISIBILITY_DELAY;
 use crate::flags;
+use crate::flags::VISIBILITY_DELAY;
 
 /// librdkafka accepts no longer timeout.
 const RESPONSE_LIMITS: duration::Limits = duration::Limits::seconds(1, 300);

@@ -86,13 +86,13 @@ pub const TABLE: &[Entry] = &[
         statement: "Within an epoch the leader's high watermark never decreases, and what is \
                 told of it never goes back.",
         asserted: &[
-            link("replica/src/actor.rs", "Invariant::HwMonotone"),
-            link("replication/src/watermark.rs", "pub fn raise"),
+            link("server/src/replica/actor.rs", "Invariant::HwMonotone"),
+            link("rules/src/replication/watermark.rs", "pub fn raise"),
         ],
         checked: &[
             link("model/src/ghost.rs", "I1: a leader"),
             link(
-                "replication/src/watermark.rs",
+                "rules/src/replication/watermark.rs",
                 "fn a_leaders_watermark_only_rises",
             ),
         ],
@@ -104,7 +104,7 @@ pub const TABLE: &[Entry] = &[
         statement: "A raised high watermark is at most the fetch offset of every member of \
                 the maximal ISR.",
         asserted: &[link(
-            "replication/src/leader.rs",
+            "rules/src/replication/leader.rs",
             "Invariant::HwWithinMaximalIsr",
         )],
         checked: &[
@@ -113,7 +113,7 @@ pub const TABLE: &[Entry] = &[
                 "fn m04_hw_at_local_fsync_is_found",
             ),
             link(
-                "replication/src/leader_seeded_test.rs",
+                "rules/src/replication/leader_seeded_test.rs",
                 "fn m04_commits_what_nobody_else_has",
             ),
         ],
@@ -125,12 +125,12 @@ pub const TABLE: &[Entry] = &[
         statement: "The high watermark rises only while the ISR has min.insync.replicas \
                 members.",
         asserted: &[link(
-            "replication/src/leader.rs",
+            "rules/src/replication/leader.rs",
             "Invariant::HwNeedsMinIsr",
         )],
         checked: &[
             link(
-                "replication/src/leader_seeded_test.rs",
+                "rules/src/replication/leader_seeded_test.rs",
                 "fn m17_acknowledges_what_one_replica_holds",
             ),
             link(
@@ -153,10 +153,10 @@ pub const TABLE: &[Entry] = &[
         invariant: Some(Invariant::ViewOrdered),
         statement: "Log start <= last stable offset <= high watermark <= own end <= log end, \
                 and between them a position is within the log.",
-        asserted: &[link("replica/src/view.rs", "Invariant::ViewOrdered")],
+        asserted: &[link("server/src/replica/view.rs", "Invariant::ViewOrdered")],
         checked: &[
             link(
-                "replica/src/view_test.rs",
+                "server/src/replica/view_test.rs",
                 "fn a_view_whose_watermark_is_beyond_what_is_held_is_never_published",
             ),
             link(
@@ -171,10 +171,13 @@ pub const TABLE: &[Entry] = &[
         invariant: Some(Invariant::ReadWithinBound),
         statement: "No byte above the high watermark (read_committed: above the last stable \
                 offset) reaches a consumer.",
-        asserted: &[link("replica/src/view.rs", "Invariant::ReadWithinBound")],
+        asserted: &[link(
+            "server/src/replica/view.rs",
+            "Invariant::ReadWithinBound",
+        )],
         checked: &[
             link(
-                "replica/src/view_test.rs",
+                "server/src/replica/view_test.rs",
                 "fn consumers_read_below_the_watermark_and_followers_to_the_end",
             ),
             link("model/src/ghost.rs", "I5, I8: two values"),
@@ -186,7 +189,7 @@ pub const TABLE: &[Entry] = &[
         invariant: Some(Invariant::LeaderComplete),
         statement: "A leader's log holds every committed offset.",
         asserted: &[link(
-            "replication/src/leader.rs",
+            "rules/src/replication/leader.rs",
             "Invariant::LeaderComplete",
         )],
         checked: &[
@@ -232,7 +235,7 @@ pub const TABLE: &[Entry] = &[
         invariant: Some(Invariant::QuorumsOverlap),
         statement: "Whoever may be elected counts for the high watermark.",
         asserted: &[link(
-            "replication/src/leader.rs",
+            "rules/src/replication/leader.rs",
             "Invariant::QuorumsOverlap",
         )],
         checked: &[
@@ -248,14 +251,17 @@ pub const TABLE: &[Entry] = &[
         id: "I10",
         invariant: Some(Invariant::EpochFenced),
         statement: "A message of another leader epoch changes nothing.",
-        asserted: &[link("replication/src/leader.rs", "Invariant::EpochFenced")],
+        asserted: &[link(
+            "rules/src/replication/leader.rs",
+            "Invariant::EpochFenced",
+        )],
         checked: &[
             link(
                 "model/tests/model/main.rs",
                 "fn kip_320_fetches_of_other_epochs_are_fenced",
             ),
             link(
-                "replication/src/leader_test.rs",
+                "rules/src/replication/leader_test.rs",
                 "fn fetches_of_other_epochs_incarnations_and_strangers_change_nothing",
             ),
         ],
@@ -267,7 +273,7 @@ pub const TABLE: &[Entry] = &[
         statement: "A follower truncates before its first append in an epoch, and never \
                 below what is committed.",
         asserted: &[link(
-            "replication/src/follower.rs",
+            "rules/src/replication/follower.rs",
             "Invariant::TruncateFirst",
         )],
         checked: &[
@@ -280,7 +286,7 @@ pub const TABLE: &[Entry] = &[
                 "fn kip_279_the_followers_own_end_of_an_epoch_counts_too",
             ),
             link(
-                "replication/src/core_test.rs",
+                "rules/src/replication/core_test.rs",
                 "fn kip_101_a_restarted_follower_keeps_what_is_committed",
             ),
         ],
@@ -293,8 +299,14 @@ pub const TABLE: &[Entry] = &[
                 watermark and the epoch's start, as the incarnation that is registered \
                 and not fenced.",
         asserted: &[
-            link("replication/src/leader.rs", "Invariant::JoinerComplete"),
-            link("controller/src/controller.rs", "Invariant::JoinerComplete"),
+            link(
+                "rules/src/replication/leader.rs",
+                "Invariant::JoinerComplete",
+            ),
+            link(
+                "rules/src/controller/election.rs",
+                "Invariant::JoinerComplete",
+            ),
         ],
         checked: &[
             link(
@@ -306,7 +318,7 @@ pub const TABLE: &[Entry] = &[
                 "fn kip_903_a_fetch_of_an_earlier_process_lets_nobody_in",
             ),
             link(
-                "controller/src/state_seeded_test.rs",
+                "rules/src/controller/state_seeded_test.rs",
                 "fn m16_lets_an_incarnation_join_that_has_been_replaced",
             ),
         ],
@@ -317,7 +329,10 @@ pub const TABLE: &[Entry] = &[
         invariant: Some(Invariant::MaximalIsr),
         statement: "A shrink counts once the controller has committed it, an expansion at \
                 once.",
-        asserted: &[link("replication/src/leader.rs", "Invariant::MaximalIsr")],
+        asserted: &[link(
+            "rules/src/replication/leader.rs",
+            "Invariant::MaximalIsr",
+        )],
         checked: &[
             link(
                 "model/tests/model/main.rs",
@@ -337,13 +352,13 @@ pub const TABLE: &[Entry] = &[
         statement: "Leader, partition and broker epochs grow with every committed change, \
                 and with every new incarnation of a leader.",
         asserted: &[
-            link("controller/src/controller.rs", "Invariant::EpochsGrow"),
-            link("controller/src/state.rs", "Invariant::EpochsGrow"),
+            link("rules/src/controller/election.rs", "Invariant::EpochsGrow"),
+            link("rules/src/controller/state.rs", "Invariant::EpochsGrow"),
         ],
         checked: &[
-            link("controller/src/state_proptest.rs", "proptest!"),
+            link("rules/src/controller/state_proptest.rs", "proptest!"),
             link(
-                "controller/src/state_seeded_test.rs",
+                "rules/src/controller/state_seeded_test.rs",
                 "fn m55_leaves_the_leadership_with_an_incarnation_that_is_gone",
             ),
         ],
@@ -354,15 +369,15 @@ pub const TABLE: &[Entry] = &[
         invariant: Some(Invariant::CleanElection),
         statement: "A leader is elected from the ISR, else from the ELR, else there is none.",
         asserted: &[link(
-            "controller/src/controller.rs",
+            "rules/src/controller/election.rs",
             "Invariant::CleanElection",
         )],
         checked: &[
             link(
-                "controller/src/state_seeded_test.rs",
+                "rules/src/controller/state_seeded_test.rs",
                 "fn m19_trips_the_rule_of_clean_elections",
             ),
-            link("controller/src/state_proptest.rs", "proptest!"),
+            link("rules/src/controller/state_proptest.rs", "proptest!"),
         ],
         tripped_by: &[SeededBug::UncleanElection],
     },
@@ -372,12 +387,15 @@ pub const TABLE: &[Entry] = &[
         statement: "A broker whose log may lack acknowledged records leaves every ISR and \
                 ELR, and leads in a new epoch only.",
         asserted: &[
-            link("controller/src/controller.rs", "Invariant::LostLogsLeave"),
-            link("controller/src/state.rs", "Invariant::LostLogsLeave"),
+            link(
+                "rules/src/controller/election.rs",
+                "Invariant::LostLogsLeave",
+            ),
+            link("rules/src/controller/state.rs", "Invariant::LostLogsLeave"),
         ],
         checked: &[
             link(
-                "controller/src/state_test.rs",
+                "rules/src/controller/state_test.rs",
                 "fn an_unclean_start_loses_every_claim",
             ),
             link(
@@ -391,14 +409,17 @@ pub const TABLE: &[Entry] = &[
         id: "I17",
         invariant: Some(Invariant::AckedIsHeld),
         statement: "acks=all succeeds below the high watermark, acks=1 below the own end.",
-        asserted: &[link("replication/src/leader.rs", "Invariant::AckedIsHeld")],
+        asserted: &[link(
+            "rules/src/replication/leader.rs",
+            "Invariant::AckedIsHeld",
+        )],
         checked: &[
             link(
                 "model/src/ghost.rs",
                 "I17: acknowledged before it was committed",
             ),
             link(
-                "replication/src/leader_seeded_test.rs",
+                "rules/src/replication/leader_seeded_test.rs",
                 "fn m21_acknowledges_acks_1_before_the_record_is_held",
             ),
         ],
@@ -429,15 +450,15 @@ pub const TABLE: &[Entry] = &[
         statement: "Producer state and epoch cache are folds over the log: rebuilt by \
                 recovery, equal where logs are equal.",
         asserted: &[link(
-            "replica/src/actor/remembering.rs",
+            "server/src/replica/actor/remembering.rs",
             "Invariant::ProducersAreFolded",
         )],
         checked: &[
             link(
-                "replica/src/actor_test.rs",
+                "server/src/replica/actor_test.rs",
                 "fn m26_a_new_leader_appends_what_it_has_already",
             ),
-            link("replication/src/producers_test.rs", "proptest!"),
+            link("rules/src/replication/producers_test.rs", "proptest!"),
         ],
         tripped_by: &[SeededBug::ProducerStateNotRebuilt],
     },
@@ -447,15 +468,15 @@ pub const TABLE: &[Entry] = &[
         statement: "Sequence numbers of a producer epoch are contiguous, a duplicate keeps \
                 its first offset, a lower epoch is refused.",
         asserted: &[link(
-            "replication/src/producers.rs",
+            "rules/src/replication/producers.rs",
             "Invariant::SequencesContiguous",
         )],
         checked: &[
             link(
-                "replica/src/actor_test.rs",
+                "server/src/replica/actor_test.rs",
                 "fn m27_appends_two_copies_that_come_together",
             ),
-            link("replication/src/producers_test.rs", "proptest!"),
+            link("rules/src/replication/producers_test.rs", "proptest!"),
         ],
         tripped_by: &[
             SeededBug::CheckThenActSequences,
@@ -470,7 +491,7 @@ pub const TABLE: &[Entry] = &[
         invariant: Some(Invariant::CoordinatorLoaded),
         statement: "A coordinator serves once it has replayed its log to the epoch's end.",
         asserted: &[link(
-            "coordinator/src/coordinator.rs",
+            "server/src/coordinator/shell.rs",
             "Invariant::CoordinatorLoaded",
         )],
         checked: &[link(
@@ -485,10 +506,10 @@ pub const TABLE: &[Entry] = &[
         statement: "A committed group offset is committed in the log, by a current member.",
         asserted: &[
             link(
-                "coordinator/src/coordinator.rs",
+                "server/src/coordinator/shell.rs",
                 "Invariant::OffsetsCommitted",
             ),
-            link("group/src/groups.rs", "Invariant::OffsetsCommitted"),
+            link("rules/src/group/groups.rs", "Invariant::OffsetsCommitted"),
         ],
         checked: &[
             link(
@@ -509,7 +530,7 @@ pub const TABLE: &[Entry] = &[
         id: "I24",
         invariant: Some(Invariant::OneOwner),
         statement: "Within one generation a partition has at most one owner.",
-        asserted: &[link("group/src/classic.rs", "Invariant::OneOwner")],
+        asserted: &[link("rules/src/group/classic.rs", "Invariant::OneOwner")],
         checked: &[
             link(
                 "model/tests/model/groups/mod.rs",
@@ -526,14 +547,17 @@ pub const TABLE: &[Entry] = &[
         id: "I25",
         invariant: Some(Invariant::AnswersInOrder),
         statement: "Answers leave a connection in the order of their requests.",
-        asserted: &[link("net/src/connection.rs", "Invariant::AnswersInOrder")],
+        asserted: &[link(
+            "runtime/src/net/connection.rs",
+            "Invariant::AnswersInOrder",
+        )],
         checked: &[
             link(
-                "net/src/connection_test.rs",
+                "runtime/src/net/connection_test.rs",
                 "fn responses_are_sent_in_request_order_while_later_requests_start",
             ),
             link(
-                "net/src/connection_test.rs",
+                "runtime/src/net/connection_test.rs",
                 "fn m46_answers_overtake_each_other",
             ),
         ],
@@ -563,9 +587,12 @@ pub const TABLE: &[Entry] = &[
         invariant: Some(Invariant::DecisionsLast),
         statement: "A deleted topic stays deleted and an altered setting altered, also after a \
                 restart.",
-        asserted: &[link("controller/src/state.rs", "Invariant::DecisionsLast")],
+        asserted: &[link(
+            "rules/src/controller/state.rs",
+            "Invariant::DecisionsLast",
+        )],
         checked: &[link(
-            "controller/src/state_admin_test.rs",
+            "rules/src/controller/state_admin_test.rs",
             "fn m57_and_m58_trip_the_rule_that_decisions_last",
         )],
         tripped_by: &[SeededBug::DeletedTopicReturns, SeededBug::SettingsForgotten],

@@ -134,7 +134,7 @@ fn every_rule_is_cited_where_it_is_decided_and_every_switch_there_has_one_rule()
     let sources = sources();
     for rule in RULES {
         let (file, function) = rule.decided;
-        let path = format!("replication/src/{file}");
+        let path = format!("rules/src/replication/{file}");
         let (_, text) = sources.iter().find(|(name, _)| *name == path).expect(file);
         let cited = text
             .split(|c: char| !c.is_alphanumeric())
@@ -146,7 +146,7 @@ fn every_rule_is_cited_where_it_is_decided_and_every_switch_there_has_one_rule()
         );
     }
     for entry in seeded_bugs::entries() {
-        let file = entry.decided.strip_prefix("replication/src/");
+        let file = entry.decided.strip_prefix("rules/src/replication/");
         if let Some(bug) = entry.bug
             && file.is_some_and(|file| file != "producers.rs")
         {

@@ -13,7 +13,7 @@ pub struct Rule {
     pub id: &'static str,
     /// The rule, in words.
     pub statement: &'static str,
-    /// File and function of `broker/replication` where it is decided.
+    /// File and function of `broker_rules::replication` where it is decided.
     pub decided: (&'static str, &'static str),
     /// The seeded bugs that remove it.
     pub switches: &'static [SeededBug],

@@ -137,7 +137,7 @@ const NOT_IMPLEMENTED: &[Entry] = &[
         number: 6,
         bug: None,
         rule: "acks=all waits for the last record of a batch.",
-        decided: "replica/src/actor.rs",
+        decided: "server/src/replica/actor.rs",
         breaks: &["I17"],
         anomalies: &[],
         nemeses: &["kill"],
@@ -147,7 +147,7 @@ const NOT_IMPLEMENTED: &[Entry] = &[
                 whole, so no high watermark lies within it.",
         ),
         shown: &[link(
-            "replica/src/actor_test.rs",
+            "server/src/replica/actor_test.rs",
             "m06_is_no_bug_here_because_a_watermark_never_lies_within_a_batch",
         )],
     },

@@ -14,49 +14,49 @@ macro_rules! with_seeded_bugs {
         /// M01: consumers read up to the log end offset instead of the high watermark.
         1 HwIsLeo "hw-is-leo" {
             rule: "Consumers read only below the high watermark.",
-            decided: "replica/src/view.rs", breaks: ["I5"], needs: Any,
+            decided: "server/src/replica/view.rs", breaks: ["I5"], needs: Any,
             anomalies: ["vanished", "inconsistent-offsets"], nemeses: ["partition", "kill"],
-            shown: ["replica/src/view_test.rs": "m01_shows_consumers_the_end_of_the_log"],
+            shown: ["server/src/replica/view_test.rs": "m01_shows_consumers_the_end_of_the_log"],
         }
         /// M02: the high watermark that consumers see is refreshed only every 5 s.
         2 HwSync5s "hw-sync-5s" {
             rule: "A consumer sees the newest high watermark.",
-            decided: "replica/src/view.rs", breaks: ["L3"], needs: Any,
+            decided: "server/src/replica/view.rs", breaks: ["L3"], needs: Any,
             anomalies: ["unseen", "watermark-regression"], nemeses: ["none", "kill"],
-            shown: ["replica/src/view_test.rs":
+            shown: ["server/src/replica/view_test.rs":
                         "m02_refreshes_what_consumers_see_every_five_seconds"],
         }
         /// M03: a new leader truncates to the last high watermark it received.
         3 HwFromMetadata "hw-from-metadata" {
             rule: "A new leader keeps its log.",
-            decided: "replication/src/core.rs", breaks: ["I6"], needs: Any,
+            decided: "rules/src/replication/core.rs", breaks: ["I6"], needs: Any,
             anomalies: ["lost-write", "lost-tail"], nemeses: ["kill"],
             shown: ["model/tests/model/main.rs": "m03_hw_from_metadata_is_found",
-                    "replication/src/core_test.rs": "m03_a_new_leader_loses_what_is_committed",
+                    "rules/src/replication/core_test.rs": "m03_a_new_leader_loses_what_is_committed",
                     "model/tests/walk/main.rs": "SeededBug::HwFromMetadata, Durability"],
         }
         /// M04: the high watermark is the leader's own held end; followers are ignored.
         4 HwAtLocalFsync "hw-at-local-fsync" {
             rule: "The high watermark waits for every replica of the maximal ISR.",
-            decided: "replication/src/leader.rs", breaks: ["I2"], needs: Any,
+            decided: "rules/src/replication/leader.rs", breaks: ["I2"], needs: Any,
             anomalies: ["lost-write", "inconsistent-offsets"], nemeses: ["partition", "kill"],
             shown: ["model/tests/model/main.rs": "m04_hw_at_local_fsync_is_found",
-                    "replication/src/leader_seeded_test.rs": "m04_commits_what_nobody_else_has",
+                    "rules/src/replication/leader_seeded_test.rs": "m04_commits_what_nobody_else_has",
                     "model/tests/walk/main.rs": "SeededBug::HwAtLocalFsync, Durability"],
         }
         /// M05: acks=all is acknowledged after the local append.
         5 AcksAllAs1 "acks-all-as-1" {
             rule: "acks=all waits for the high watermark.",
-            decided: "replication/src/leader.rs", breaks: ["I17"], needs: Any,
+            decided: "rules/src/replication/leader.rs", breaks: ["I17"], needs: Any,
             anomalies: ["lost-write", "lost-tail"], nemeses: ["kill"],
-            shown: ["replication/src/leader_test.rs": "m05_acknowledges_what_only_the_leader_holds",
+            shown: ["rules/src/replication/leader_test.rs": "m05_acknowledges_what_only_the_leader_holds",
                     "model/tests/walk/main.rs": "SeededBug::AcksAllAs1, Durability"],
         }
         /// M07: a leader whose AlterPartition gets no response falls back to a quorum of 1.
         7 QuorumFallback1 "quorum-fallback-1" {
             rule: "While an ISR change is unconfirmed, the leader waits for the old and the new \
                 ISR.",
-            decided: "replication/src/leader.rs", breaks: ["I3", "I13"], needs: Any,
+            decided: "rules/src/replication/leader.rs", breaks: ["I3", "I13"], needs: Any,
             anomalies: ["lost-write"], nemeses: ["partition", "kill"],
             shown: ["model/tests/model/main.rs": "m07_quorum_fallback_1_is_found",
                     "model/tests/walk/main.rs": "SeededBug::QuorumFallback1, Durability"],
@@ -64,10 +64,10 @@ macro_rules! with_seeded_bugs {
         /// M08: a follower truncates to its own high watermark, not by epoch (before KIP-101).
         8 TruncateToHw "truncate-to-hw" {
             rule: "A follower truncates by leader epoch, not to its high watermark (KIP-101).",
-            decided: "replication/src/follower.rs", breaks: ["I11"], needs: Any,
+            decided: "rules/src/replication/follower.rs", breaks: ["I11"], needs: Any,
             anomalies: ["lost-write", "replica-divergence"], nemeses: ["delay-watermark", "kill"],
             shown: ["model/tests/model/main.rs": "m08_truncate_to_hw_is_found",
-                    "replication/src/core_test.rs":
+                    "rules/src/replication/core_test.rs":
                         "kip_101_a_restarted_follower_keeps_what_is_committed",
                     "model/tests/walk/main.rs": "SeededBug::TruncateToHw, Durability"],
             sim_flags: &["--ambush", "blips"],
@@ -75,9 +75,9 @@ macro_rules! with_seeded_bugs {
         /// M09: the leader never reports a diverging epoch.
         9 NoTruncate "no-truncate" {
             rule: "A leader tells a follower where their logs diverge.",
-            decided: "replication/src/leader.rs", breaks: ["I8"], needs: Any,
+            decided: "rules/src/replication/leader.rs", breaks: ["I8"], needs: Any,
             anomalies: ["inconsistent-offsets", "replica-divergence"], nemeses: ["partition"],
-            shown: ["replication/src/core_test.rs":
+            shown: ["rules/src/replication/core_test.rs":
                         "m09_never_reports_a_divergence_and_answers_beyond_its_end_with_nothing",
                     "model/tests/walk/main.rs": "SeededBug::NoTruncate, Durability"],
         }
@@ -85,9 +85,9 @@ macro_rules! with_seeded_bugs {
         10 EpochEndOffByOne "epoch-end-off-by-one" {
             rule: "A follower truncates to the lower of its own and the leader's end of an epoch \
                 (KIP-279).",
-            decided: "replication/src/follower.rs", breaks: ["L2"], needs: Any,
+            decided: "rules/src/replication/follower.rs", breaks: ["L2"], needs: Any,
             anomalies: ["not-recovered"], nemeses: ["delay-watermark", "kill"],
-            shown: ["replication/src/core_test.rs":
+            shown: ["rules/src/replication/core_test.rs":
                         "m10_a_follower_that_does_not_look_at_its_own_epochs_never_rejoins",
                     "model/tests/walk/main.rs": "SeededBug::EpochEndOffByOne, Durability"],
             sim_flags: &["--ambush", "blips"],
@@ -95,10 +95,10 @@ macro_rules! with_seeded_bugs {
         /// M11: a fetch from another leader epoch counts as progress (before KIP-320).
         11 NoEpochFence "no-epoch-fence" {
             rule: "A fetch with another leader epoch has no effect (KIP-320).",
-            decided: "replication/src/leader.rs", breaks: ["I10"], needs: Any,
+            decided: "rules/src/replication/leader.rs", breaks: ["I10"], needs: Any,
             anomalies: ["lost-write"], nemeses: ["pause", "partition"],
             shown: ["model/tests/model/main.rs": "kip_320_fetches_of_other_epochs_are_fenced",
-                    "replication/src/leader_test.rs":
+                    "rules/src/replication/leader_test.rs":
                         "m11_takes_a_fetch_of_an_older_epoch_for_progress"],
             why_hidden: Some("a fetch must be in flight during two elections, reach a broker that \
                 leads again, and pass the check for divergence; the model finds it with a delayed \
@@ -107,26 +107,26 @@ macro_rules! with_seeded_bugs {
         /// M12: a deposed leader shrinks its ISR to itself and keeps acknowledging.
         12 ZombieSelfIsr "zombie-self-isr" {
             rule: "A replica stays in the ISR until the controller commits its removal.",
-            decided: "replication/src/leader.rs", breaks: ["I13"], needs: Any,
+            decided: "rules/src/replication/leader.rs", breaks: ["I13"], needs: Any,
             anomalies: ["lost-write", "dual-leader"], nemeses: ["partition"],
             shown: ["model/tests/model/main.rs": "m12_zombie_self_isr_is_found",
-                    "replication/src/leader_test.rs":
+                    "rules/src/replication/leader_test.rs":
                         "m12_goes_on_alone_while_its_proposal_has_no_answer",
                     "model/tests/walk/main.rs": "SeededBug::ZombieSelfIsr, Durability"],
         }
         /// M13: an ISR shrink counts for the high watermark before the controller commits it.
         13 ShrinkBeforeCommit "shrink-before-commit" {
             rule: "A proposed ISR shrink counts only once the controller has committed it.",
-            decided: "replication/src/isr.rs", breaks: ["I13"], needs: Any,
+            decided: "rules/src/replication/isr.rs", breaks: ["I13"], needs: Any,
             anomalies: ["lost-write"], nemeses: ["partition", "kill"],
             shown: ["model/tests/model/main.rs": "m13_shrink_before_commit_is_found",
-                    "replication/src/isr_test.rs": "m13_counts_a_leaver_no_more_before_the_commit",
+                    "rules/src/replication/isr_test.rs": "m13_counts_a_leaver_no_more_before_the_commit",
                     "model/tests/walk/main.rs": "SeededBug::ShrinkBeforeCommit, Durability"],
         }
         /// M14: an ISR expansion counts for the high watermark only after it is confirmed.
         14 ExpandAfterCommit "expand-after-commit" {
             rule: "A replica counts as in sync from the moment that it is proposed for the ISR.",
-            decided: "replication/src/isr.rs", breaks: ["I9", "I13"], needs: Any,
+            decided: "rules/src/replication/isr.rs", breaks: ["I9", "I13"], needs: Any,
             anomalies: ["lost-write"], nemeses: ["delay-watermark", "kill"],
             shown: ["model/tests/model/main.rs": "m14_expand_after_commit_is_found",
                     "model/tests/walk/main.rs": "SeededBug::ExpandAfterCommit, Durability"],
@@ -139,10 +139,10 @@ macro_rules! with_seeded_bugs {
         15 ExpandWithoutLeso "expand-without-leso" {
             rule: "A replica joins the ISR only with every record from before the leader's \
                 epoch.",
-            decided: "replication/src/leader.rs", breaks: ["I7", "I12"], needs: Any,
+            decided: "rules/src/replication/leader.rs", breaks: ["I7", "I12"], needs: Any,
             anomalies: ["lost-write"], nemeses: ["delay-watermark", "kill"],
             shown: ["model/tests/model/main.rs": "m15_expand_without_leso_is_found",
-                    "replication/src/leader_test.rs": "m15_admits_a_joiner_at_a_stale_watermark",
+                    "rules/src/replication/leader_test.rs": "m15_admits_a_joiner_at_a_stale_watermark",
                     "model/tests/walk/main.rs": "SeededBug::ExpandWithoutLeso, Durability"],
             sim_flags: &["--ambush", "fenced-joiner"],
             why_hidden: Some("a replica must return, join the ISR and be elected within the one \
@@ -152,9 +152,9 @@ macro_rules! with_seeded_bugs {
         /// M16: the controller lets a replaced incarnation join the ISR (before KIP-903).
         16 StaleBrokerEpoch "stale-broker-epoch" {
             rule: "A replica joins the ISR only with its current broker epoch (KIP-903).",
-            decided: "controller/src/controller.rs", breaks: ["I12"], needs: Replicated,
+            decided: "rules/src/controller/election.rs", breaks: ["I12"], needs: Replicated,
             anomalies: ["lost-write"], nemeses: ["partition", "lose-unsynced"],
-            shown: ["controller/src/state_seeded_test.rs":
+            shown: ["rules/src/controller/state_seeded_test.rs":
                         "m16_lets_an_incarnation_join_that_has_been_replaced",
                     "model/tests/walk/main.rs": "SeededBug::StaleBrokerEpoch, Durability"],
             sim_flags: &["--ambush", "reborn-joiner"],
@@ -162,28 +162,28 @@ macro_rules! with_seeded_bugs {
         /// M17: `min.insync.replicas` is checked only before the append.
         17 MinIsrOnlyAtAppend "min-isr-only-at-append" {
             rule: "min.insync.replicas is checked again when a write is acknowledged.",
-            decided: "replication/src/leader.rs", breaks: ["I3", "I17"], needs: Replicated,
+            decided: "rules/src/replication/leader.rs", breaks: ["I3", "I17"], needs: Replicated,
             anomalies: ["lost-write", "lost-tail"], nemeses: ["partition", "lose-unsynced"],
-            shown: ["replication/src/leader_seeded_test.rs":
+            shown: ["rules/src/replication/leader_seeded_test.rs":
                         "m17_acknowledges_what_one_replica_holds",
                     "model/tests/walk/main.rs": "SeededBug::MinIsrOnlyAtAppend, Durability"],
         }
         /// M18: the high watermark advances below `min.insync.replicas` (before KIP-966).
         18 HwMovesUnderMinIsr "hw-moves-under-min-isr" {
             rule: "The high watermark does not advance below min.insync.replicas (KIP-966).",
-            decided: "replication/src/leader.rs", breaks: ["I3"], needs: Replicated,
+            decided: "rules/src/replication/leader.rs", breaks: ["I3"], needs: Replicated,
             anomalies: ["vanished"], nemeses: ["partition", "kill"],
-            shown: ["replication/src/leader_seeded_test.rs":
+            shown: ["rules/src/replication/leader_seeded_test.rs":
                         "m18_shows_what_one_replica_holds_and_acknowledges_it_to_acks_1_only",
                     "model/tests/walk/main.rs": "SeededBug::HwMovesUnderMinIsr, Durability"],
         }
         /// M19: any live replica may be elected.
         19 UncleanElection "unclean-election" {
             rule: "Only a member of the ISR or the ELR is elected.",
-            decided: "controller/src/controller.rs", breaks: ["I15", "I6", "I11"], needs: Any,
+            decided: "rules/src/controller/election.rs", breaks: ["I15", "I6", "I11"], needs: Any,
             anomalies: ["lost-write", "inconsistent-offsets"], nemeses: ["partition", "kill"],
-            shown: ["controller/src/state_seeded_test.rs": "m19_elects_somebody_who_left_the_isr",
-                    "controller/src/state_seeded_test.rs": "m19_trips_the_rule_of_clean_elections",
+            shown: ["rules/src/controller/state_seeded_test.rs": "m19_elects_somebody_who_left_the_isr",
+                    "rules/src/controller/state_seeded_test.rs": "m19_trips_the_rule_of_clean_elections",
                     "model/tests/walk/main.rs": "SeededBug::UncleanElection, Durability"],
             // Only an ISR of one leaves two other brokers to hold an election.
             flags: &["--min-insync-replicas", "1"],
@@ -194,9 +194,9 @@ macro_rules! with_seeded_bugs {
         20 LastReplicaStanding "last-replica-standing" {
             rule: "An eligible leader replica is preferred to one that restarted uncleanly \
                 (KIP-966).",
-            decided: "controller/src/controller.rs", breaks: ["I7", "I16"], needs: Replicated,
+            decided: "rules/src/controller/election.rs", breaks: ["I7", "I16"], needs: Replicated,
             anomalies: ["lost-write"], nemeses: ["partition", "lose-unsynced"],
-            shown: ["controller/src/state_seeded_test.rs":
+            shown: ["rules/src/controller/state_seeded_test.rs":
                         "m20_elects_the_last_of_the_isr_again_though_it_lost_its_tail",
                     "model/tests/walk/main.rs": "SeededBug::LastReplicaStanding, Durability"],
             sim_flags: &["--ambush", "last-standing"],
@@ -204,11 +204,11 @@ macro_rules! with_seeded_bugs {
         /// M21: acks=1 is acknowledged before the leader holds the record.
         21 AckBeforeAppend "ack-before-append" {
             rule: "With acks=1, a record is acknowledged only after the leader has stored it.",
-            decided: "replication/src/leader.rs", breaks: ["I17"], needs: Any,
+            decided: "rules/src/replication/leader.rs", breaks: ["I17"], needs: Any,
             anomalies: ["lost-write", "lost-tail"], nemeses: ["kill"],
-            shown: ["replication/src/leader_seeded_test.rs":
+            shown: ["rules/src/replication/leader_seeded_test.rs":
                         "m21_acknowledges_acks_1_before_the_record_is_held",
-                    "replica/src/actor_test.rs": "m21_answers_acks_1_before_the_wal_is_written"],
+                    "server/src/replica/actor_test.rs": "m21_answers_acks_1_before_the_wal_is_written"],
             // The bug affects only acks=1.
             flags: &["--acks", "1", "--replication-factor", "1"],
             // A power loss drops records that are acknowledged but not yet written.
@@ -247,17 +247,17 @@ macro_rules! with_seeded_bugs {
         /// M26: a new leader does not rebuild producer state from the log.
         26 ProducerStateNotRebuilt "producer-state-not-rebuilt" {
             rule: "Producer state is rebuilt from the log.",
-            decided: "replica/src/actor/remembering.rs", breaks: ["I19"], needs: Any,
+            decided: "server/src/replica/actor/remembering.rs", breaks: ["I19"], needs: Any,
             anomalies: ["duplicate"], nemeses: ["kill", "partition"],
-            shown: ["replica/src/actor_test.rs": "m26_a_new_leader_appends_what_it_has_already"],
+            shown: ["server/src/replica/actor_test.rs": "m26_a_new_leader_appends_what_it_has_already"],
         }
         /// M27: producer state is updated only after the next batch has been checked.
         27 CheckThenActSequences "check-then-act-sequences" {
             rule: "A batch's sequence number is recorded before the next batch is checked.",
-            decided: "replica/src/actor.rs", breaks: ["I20"], needs: Any,
+            decided: "server/src/replica/actor.rs", breaks: ["I20"], needs: Any,
             anomalies: ["duplicate", "nonmonotonic-send"],
             nemeses: ["none", "pause", "duplicate-request"],
-            shown: ["replica/src/actor_test.rs": "m27_appends_two_copies_that_come_together"],
+            shown: ["server/src/replica/actor_test.rs": "m27_appends_two_copies_that_come_together"],
             // Duplicates arrive together if the producer retries without waiting.
             sim_flags: &["--ambush", "stutter", "--request-timeout", "120"],
             why_hidden: Some("both copies of a batch must reach the partition within \
@@ -266,9 +266,9 @@ macro_rules! with_seeded_bugs {
         /// M28: one batch per producer is retained for deduplication instead of five.
         28 DedupeWindow1 "dedupe-window-1" {
             rule: "A partition remembers each producer's last five batches.",
-            decided: "replication/src/producers.rs", breaks: ["I20"], needs: Any,
+            decided: "rules/src/replication/producers.rs", breaks: ["I20"], needs: Any,
             anomalies: ["duplicate", "not-recovered"], nemeses: ["partition", "drop-response"],
-            shown: ["replication/src/producers_test.rs":
+            shown: ["rules/src/replication/producers_test.rs":
                         "m28_forgets_a_batch_that_is_still_in_flight"],
             // The oldest of several in-flight batches is retried.
             sim_flags: &["--request-timeout", "500", "--pipeline", "4"],
@@ -277,41 +277,41 @@ macro_rules! with_seeded_bugs {
         /// M29: the response to a duplicate carries the log end offset.
         29 DuplicateNewOffset "duplicate-new-offset" {
             rule: "A duplicate is acknowledged with the offset of the original.",
-            decided: "replica/src/actor.rs", breaks: ["I20"], needs: Any,
+            decided: "server/src/replica/actor.rs", breaks: ["I20"], needs: Any,
             anomalies: ["inconsistent-offsets"], nemeses: ["partition", "drop-response"],
-            shown: ["replica/src/actor_test.rs":
+            shown: ["server/src/replica/actor_test.rs":
                         "m29_answers_a_duplicate_with_an_offset_where_it_is_not"],
         }
         /// M30: batches with an old producer epoch are accepted.
         30 NoProducerEpochFence "no-producer-epoch-fence" {
             rule: "Batches of a lower producer epoch are refused.",
-            decided: "replication/src/producers.rs", breaks: ["I20"], needs: Any,
+            decided: "rules/src/replication/producers.rs", breaks: ["I20"], needs: Any,
             anomalies: ["G1a"], nemeses: ["pause", "delay-request"],
-            shown: ["replication/src/producers_test.rs":
+            shown: ["rules/src/replication/producers_test.rs":
                         "m30_takes_a_batch_of_a_producer_that_has_been_replaced"],
             sim_flags: &["--zombies"],
         }
         /// M31: a read that starts below the last stable offset runs on to the high watermark.
         31 ReadPastLso "read-past-lso" {
             rule: "A read_committed fetch stops at the last stable offset.",
-            decided: "replica/src/view.rs", breaks: ["I5"], needs: Any,
+            decided: "server/src/replica/view.rs", breaks: ["I5"], needs: Any,
             anomalies: ["read-past-lso", "G1a"], nemeses: ["none"],
-            shown: ["replica/src/actor/transactions_test.rs": "m31_reads_an_open_transaction"],
+            shown: ["server/src/replica/actor/transactions_test.rs": "m31_reads_an_open_transaction"],
             flags: &["--transactions", "--transaction-kinds", "all"],
         }
         /// M32: a new last stable offset is published with the previous aborted transactions.
         32 AbortedListLags "aborted-list-lags" {
             rule: "A fetch reads the LSO and the aborted transactions atomically (KAFKA-9807).",
-            decided: "replica/src/view.rs", breaks: ["I21"], needs: Any,
+            decided: "server/src/replica/view.rs", breaks: ["I21"], needs: Any,
             anomalies: ["G1a"], nemeses: ["none"],
-            shown: ["replica/src/actor/transactions_test.rs":
+            shown: ["server/src/replica/actor/transactions_test.rs":
                         "m32_omits_a_transaction_that_was_just_aborted"],
             flags: &["--transactions", "--transaction-kinds", "all"],
         }
         /// M33: a fetch that had to wait lists no aborted transactions.
         33 WokenFetchOmitsAborted "woken-fetch-omits-aborted" {
             rule: "A delayed fetch lists aborted transactions, too (KAFKA-5376).",
-            decided: "api/src/fetch_wait.rs", breaks: ["I21"], needs: Any,
+            decided: "server/src/api/fetch_wait.rs", breaks: ["I21"], needs: Any,
             anomalies: ["G1a"], nemeses: ["none"],
             shown: ["tests/cluster/transactions/seeded.rs":
                         "m33_shows_a_waiting_consumer_aborted_records"],
@@ -320,7 +320,7 @@ macro_rules! with_seeded_bugs {
         /// M34: the coordinator keeps a transaction's partitions in memory only.
         34 OngoingNotStored "ongoing-not-stored" {
             rule: "A transaction's partitions are stored before they get records.",
-            decided: "txn/src/coordinator.rs", breaks: ["I21", "L4"], needs: Any,
+            decided: "rules/src/txn/coordinator.rs", breaks: ["I21", "L4"], needs: Any,
             anomalies: ["hanging-transaction", "lost-write"], nemeses: ["kill"],
             shown: ["model/tests/model/transactions/mod.rs": "SeededBug::OngoingNotStored"],
             flags: &["--transactions", "--transaction-kinds", "all"],
@@ -328,7 +328,7 @@ macro_rules! with_seeded_bugs {
         /// M35: a new coordinator does not write the markers of decided transactions.
         35 PrepareNotResumed "prepare-not-resumed" {
             rule: "A decided transaction is completed after a failover (KAFKA-16352).",
-            decided: "txn/src/coordinator.rs", breaks: ["L4"], needs: Any,
+            decided: "rules/src/txn/coordinator.rs", breaks: ["L4"], needs: Any,
             anomalies: ["hanging-transaction"], nemeses: ["kill"],
             shown: ["model/tests/model/transactions/mod.rs": "SeededBug::PrepareNotResumed"],
             flags: &["--transactions", "--transaction-kinds", "all"],
@@ -336,7 +336,7 @@ macro_rules! with_seeded_bugs {
         /// M36: a late copy of a marker ends the producer's next transaction.
         36 MarkerUnfenced "marker-unfenced" {
             rule: "A marker ends only its own transaction (KAFKA-19446).",
-            decided: "txn/src/partition.rs", breaks: ["I21"], needs: Any,
+            decided: "rules/src/txn/partition.rs", breaks: ["I21"], needs: Any,
             anomalies: ["torn-transaction", "G1a", "lost-write"], nemeses: ["partition"],
             shown: ["model/tests/model/transactions/mod.rs": "SeededBug::MarkerUnfenced"],
             flags: &["--transactions", "--transaction-kinds", "all"],
@@ -344,7 +344,7 @@ macro_rules! with_seeded_bugs {
         /// M37: offsets take effect at TxnOffsetCommit, not at the marker.
         37 TxnOffsetsEarly "txn-offsets-early" {
             rule: "Offsets in a transaction are committed with it.",
-            decided: "group/src/groups/transactions.rs", breaks: ["I21"], needs: Any,
+            decided: "rules/src/group/groups/transactions.rs", breaks: ["I21"], needs: Any,
             anomalies: ["unprocessed-input"], nemeses: ["none"],
             shown: ["model/tests/model/transactions/mod.rs": "SeededBug::TxnOffsetsEarly"],
             flags: &["--transactions", "--transaction-kinds", "all", "--processors", "2"],
@@ -352,7 +352,7 @@ macro_rules! with_seeded_bugs {
         /// M38: an offset commit is acknowledged after the local append.
         38 OffsetCommitUnreplicated "offset-commit-unreplicated" {
             rule: "An offset commit is acknowledged only once it is replicated.",
-            decided: "coordinator/src/coordinator.rs", breaks: ["I23"], needs: Any,
+            decided: "server/src/coordinator/shell.rs", breaks: ["I23"], needs: Any,
             anomalies: ["committed-offset-regression"], nemeses: ["partition"],
             shown: ["tests/cluster/groups.rs": "m38_answers_what_no_follower_has"],
             with_group: true,
@@ -360,7 +360,7 @@ macro_rules! with_seeded_bugs {
         /// M39: any client may commit offsets, including a former member.
         39 GenerationUnfenced "generation-unfenced" {
             rule: "Only a member of the current generation commits offsets.",
-            decided: "group/src/groups.rs", breaks: ["I23"], needs: Any,
+            decided: "rules/src/group/groups.rs", breaks: ["I23"], needs: Any,
             anomalies: ["zombie-commit"], nemeses: ["none"],
             shown: ["model/tests/model/groups/mod.rs": "m39_takes_the_commit_of_a_former_owner"],
             with_group: true,
@@ -369,7 +369,7 @@ macro_rules! with_seeded_bugs {
         /// M40: a new coordinator responds before it has loaded its log.
         40 ServeWhileLoading "serve-while-loading" {
             rule: "A new coordinator responds only after it has loaded its log.",
-            decided: "coordinator/src/coordinator.rs", breaks: ["I22"], needs: Any,
+            decided: "server/src/coordinator/shell.rs", breaks: ["I22"], needs: Any,
             anomalies: ["committed-offset-regression"], nemeses: ["kill"],
             shown: ["tests/cluster/groups.rs": "m40_knows_no_offset_after_a_restart"],
             with_group: true,
@@ -377,7 +377,7 @@ macro_rules! with_seeded_bugs {
         /// M41: SyncGroup returns immediately, with the previous generation's assignment.
         41 DualOwner "dual-owner" {
             rule: "A member gets only the assignment of its own generation.",
-            decided: "group/src/classic.rs", breaks: ["I24"], needs: Any,
+            decided: "rules/src/group/classic.rs", breaks: ["I24"], needs: Any,
             anomalies: ["double-ownership"], nemeses: ["none"],
             shown: ["model/tests/model/groups/mod.rs": "m41_gives_a_partition_two_owners"],
             with_group: true,
@@ -387,26 +387,26 @@ macro_rules! with_seeded_bugs {
         42 LatestBeforeLeso "latest-before-leso" {
             rule: "A new leader reports no latest offset until its high watermark has caught up \
                 (KIP-207).",
-            decided: "replica/src/view.rs", breaks: ["I1"], needs: Any,
+            decided: "server/src/replica/view.rs", breaks: ["I1"], needs: Any,
             anomalies: ["watermark-regression", "stale-watermark"],
             nemeses: ["delay-watermark", "kill"],
-            shown: ["replica/src/view_test.rs": "m42_tells_a_stale_watermark_for_the_end"],
+            shown: ["server/src/replica/view_test.rs": "m42_tells_a_stale_watermark_for_the_end"],
         }
         /// M43: a fetch between the high watermark and the log end offset is out of range.
         43 RangeErrorAboveHw "range-error-above-hw" {
             rule: "A fetch between the high watermark and the log end offset gets no error.",
-            decided: "replica/src/view.rs", breaks: ["I4"], needs: Any,
+            decided: "server/src/replica/view.rs", breaks: ["I4"], needs: Any,
             anomalies: ["poll-skip", "nonmonotonic-poll"], nemeses: ["delay-watermark", "kill"],
-            shown: ["replica/src/view_test.rs": "m43_refuses_a_position_that_is_not_wrong"],
+            shown: ["server/src/replica/view_test.rs": "m43_refuses_a_position_that_is_not_wrong"],
             // The error is visible in where consumers resume.
             sim_flags: &["--ambush", "blips", "--offset-reset", "earliest"],
         }
         /// M44: the high watermark is published before the log it refers to.
         44 TornView "torn-view" {
             rule: "The high watermark and the log are published atomically.",
-            decided: "replica/src/view.rs", breaks: ["I4"], needs: Any,
+            decided: "server/src/replica/view.rs", breaks: ["I4"], needs: Any,
             anomalies: ["late-delivery", "int-poll-skip"], nemeses: ["none"],
-            shown: ["replica/src/view_test.rs":
+            shown: ["server/src/replica/view_test.rs":
                         "m44_shows_a_watermark_beyond_the_log_that_is_beside_it"],
             why_hidden: Some("the next publication follows within the same group commit, and reads \
                 are bounded by the log itself"),
@@ -414,9 +414,9 @@ macro_rules! with_seeded_bugs {
         /// M45: a fetch does not recheck for data after registering for a wakeup.
         45 LostWakeup "lost-wakeup" {
             rule: "A delayed fetch checks for records again after it has begun to wait.",
-            decided: "replica/src/view.rs", breaks: ["L3"], needs: Any,
+            decided: "server/src/replica/view.rs", breaks: ["L3"], needs: Any,
             anomalies: ["unseen"], nemeses: ["none"],
-            shown: ["replica/src/view_test.rs":
+            shown: ["server/src/replica/view_test.rs":
                         "m45_sleeps_through_what_was_published_before_it_registered"],
             // No other append must wake a fetch that missed its records.
             sim_flags: &["--messages", "600", "--partitions", "9", "--fetch-wait", "20000"],
@@ -426,18 +426,18 @@ macro_rules! with_seeded_bugs {
         /// M46: a connection sends responses as they complete, not in request order.
         46 ResponseOutOfOrder "response-out-of-order" {
             rule: "Responses leave a connection in the order of their requests.",
-            decided: "net/src/connection.rs", breaks: ["I25"], needs: Any,
+            decided: "runtime/src/net/connection.rs", breaks: ["I25"], needs: Any,
             anomalies: ["not-recovered"], nemeses: ["none"],
-            shown: ["net/src/connection_test.rs": "m46_answers_overtake_each_other"],
+            shown: ["runtime/src/net/connection_test.rs": "m46_answers_overtake_each_other"],
             // Requests are pipelined on one connection.
             sim_flags: &["--pipeline", "4", "--partitions", "9", "--batch", "40"],
         }
         /// M48: replicas are always placed on brokers 1, 2 and 3.
         48 HardcodedAssignment "hardcoded-assignment" {
             rule: "Replicas are placed on live brokers.",
-            decided: "controller/src/state/topics.rs", breaks: ["L1"], needs: Any,
+            decided: "rules/src/controller/state/topics.rs", breaks: ["L1"], needs: Any,
             anomalies: ["not-recovered"], nemeses: ["none"],
-            shown: ["controller/src/state_seeded_test.rs":
+            shown: ["rules/src/controller/state_seeded_test.rs":
                         "m48_places_replicas_on_brokers_that_there_are_not",
                     "model/tests/walk/main.rs": "SeededBug::HardcodedAssignment, Durability"],
             // The bug is visible only if there is no broker 3.
@@ -446,9 +446,9 @@ macro_rules! with_seeded_bugs {
         /// M49: a lagging follower stays in the ISR.
         49 IsrNeverShrinks "isr-never-shrinks" {
             rule: "A follower that lags is removed from the ISR.",
-            decided: "replication/src/leader.rs", breaks: ["L2", "L3"], needs: Any,
+            decided: "rules/src/replication/leader.rs", breaks: ["L2", "L3"], needs: Any,
             anomalies: ["not-recovered"], nemeses: ["one-way"],
-            shown: ["replication/src/leader_seeded_test.rs":
+            shown: ["rules/src/replication/leader_seeded_test.rs":
                         "m49_waits_for_a_follower_that_never_fetches",
                     "model/tests/walk/main.rs": "SeededBug::IsrNeverShrinks, Durability"],
             why_hidden: Some("writes only wait until the follower is back, and no profile forbids \
@@ -482,37 +482,37 @@ macro_rules! with_seeded_bugs {
         /// M53: acks=all requests outlive their leader epoch and complete in a later one.
         53 WaitersOutliveEpoch "waiters-outlive-epoch" {
             rule: "Waiting acks=all requests fail when the leadership ends.",
-            decided: "replication/src/core.rs", breaks: ["I17"], needs: Any,
+            decided: "rules/src/replication/core.rs", breaks: ["I17"], needs: Any,
             anomalies: ["lost-write"], nemeses: ["partition"],
             shown: ["model/tests/model/main.rs": "m53_waiters_outlive_epoch_is_found",
-                    "replica/src/actor_test.rs":
+                    "server/src/replica/actor_test.rs":
                         "m53_completes_a_request_of_a_leadership_that_has_ended",
                     "model/tests/walk/main.rs": "SeededBug::WaitersOutliveEpoch, Durability"],
         }
         /// M54: a duplicate of an uncommitted batch is acknowledged immediately.
         54 DuplicateAckedEarly "duplicate-acked-early" {
             rule: "A duplicate is acknowledged only once the original is committed.",
-            decided: "replica/src/actor.rs", breaks: ["I17"], needs: Any,
+            decided: "server/src/replica/actor.rs", breaks: ["I17"], needs: Any,
             anomalies: ["lost-write"], nemeses: ["delay-watermark", "kill"],
-            shown: ["replica/src/actor_test.rs":
+            shown: ["server/src/replica/actor_test.rs":
                         "m54_acknowledges_a_duplicate_of_what_is_not_committed"],
             sim_flags: &["--request-timeout", "300"],
         }
         /// M55: a restarted leader resumes in its old leader epoch (KAFKA-18106).
         55 SameEpochResume "same-epoch-resume" {
             rule: "A restarted leader begins a new leader epoch (KAFKA-18106).",
-            decided: "controller/src/state.rs", breaks: ["I1", "I8", "I14", "I16"],
+            decided: "rules/src/controller/state.rs", breaks: ["I1", "I8", "I14", "I16"],
             needs: Replicated,
             anomalies: ["inconsistent-offsets", "replica-divergence"],
             nemeses: ["partition", "lose-unsynced"],
-            shown: ["controller/src/state_seeded_test.rs":
+            shown: ["rules/src/controller/state_seeded_test.rs":
                         "m55_leaves_the_leadership_with_an_incarnation_that_is_gone",
                     "model/tests/walk/main.rs": "SeededBug::SameEpochResume, Durability"],
         }
         /// M56: a pending ISR change is rolled back when its response is lost.
         56 RollbackOnUnknown "rollback-on-unknown" {
             rule: "An ISR change with an unknown outcome stays pending.",
-            decided: "replication/src/isr.rs", breaks: ["I9", "I13"], needs: Any,
+            decided: "rules/src/replication/isr.rs", breaks: ["I9", "I13"], needs: Any,
             anomalies: ["lost-write"], nemeses: ["partition", "kill"],
             shown: ["model/tests/model/main.rs": "m56_rollback_on_unknown_is_found",
                     "model/tests/walk/main.rs": "SeededBug::RollbackOnUnknown, Durability"],
@@ -523,7 +523,7 @@ macro_rules! with_seeded_bugs {
         /// M57: on restart, a broker skips the topic deletions in its metadata log.
         57 DeletedTopicReturns "deleted-topic-returns" {
             rule: "A deleted topic stays deleted after a restart.",
-            decided: "controller/src/state.rs", breaks: ["I27"], needs: Any,
+            decided: "rules/src/controller/state.rs", breaks: ["I27"], needs: Any,
             anomalies: ["deleted-topic-returned"], nemeses: ["kill"],
             shown: ["tests/cluster/topics.rs":
                         "m57_and_m58_undo_at_a_restart_what_was_acknowledged"],
@@ -532,7 +532,7 @@ macro_rules! with_seeded_bugs {
         /// M58: on restart, a broker skips the config changes in its metadata log.
         58 SettingsForgotten "settings-forgotten" {
             rule: "An altered setting survives a restart.",
-            decided: "controller/src/state.rs", breaks: ["I27"], needs: Any,
+            decided: "rules/src/controller/state.rs", breaks: ["I27"], needs: Any,
             anomalies: ["setting-forgotten"], nemeses: ["kill"],
             shown: ["tests/cluster/topics.rs":
                         "m57_and_m58_undo_at_a_restart_what_was_acknowledged"],
@@ -541,16 +541,16 @@ macro_rules! with_seeded_bugs {
         /// M59: a read_committed lookup by timestamp searches up to the high watermark.
         59 TimeSearchPastLso "time-search-past-lso" {
             rule: "A search by time stops at the last stable offset (KAFKA-5522).",
-            decided: "replica/src/view.rs", breaks: ["I5"], needs: Any,
+            decided: "server/src/replica/view.rs", breaks: ["I5"], needs: Any,
             anomalies: ["search-past-lso"], nemeses: ["none"],
-            shown: ["replica/src/actor/transactions_test.rs":
+            shown: ["server/src/replica/actor/transactions_test.rs":
                         "m59_finds_a_record_of_an_open_transaction"],
             flags: &["--transactions", "--transaction-kinds", "all"],
         }
         /// M60: a transaction that times out is aborted without fencing its producer.
         60 TimeoutKeepsEpoch "timeout-keeps-epoch" {
             rule: "A timeout bumps the producer epoch (KAFKA-6119).",
-            decided: "txn/src/coordinator.rs", breaks: ["I21"], needs: Any,
+            decided: "rules/src/txn/coordinator.rs", breaks: ["I21"], needs: Any,
             anomalies: ["torn-transaction", "lost-write"], nemeses: ["none"],
             shown: ["model/tests/model/transactions/mod.rs": "SeededBug::TimeoutKeepsEpoch"],
             flags: &["--transactions", "--transaction-kinds", "all"],
@@ -558,7 +558,7 @@ macro_rules! with_seeded_bugs {
         /// M61: a leader appends a transaction's first batch without asking the coordinator.
         61 FirstBatchUnverified "first-batch-unverified" {
             rule: "The first batch of a transaction is verified (KAFKA-14561).",
-            decided: "txn/src/partition.rs", breaks: ["I21", "L4"], needs: Any,
+            decided: "rules/src/txn/partition.rs", breaks: ["I21", "L4"], needs: Any,
             anomalies: ["hanging-transaction"], nemeses: ["none"],
             shown: ["model/tests/model/transactions/mod.rs": "SeededBug::FirstBatchUnverified"],
             flags: &["--transactions", "--transaction-kinds", "all"],
@@ -566,7 +566,7 @@ macro_rules! with_seeded_bugs {
         /// M62: a batch is appended although its transaction's marker overtook the verification.
         62 LateVerificationAccepted "late-verification-accepted" {
             rule: "A marker voids an earlier verification (KAFKA-14884).",
-            decided: "txn/src/partition.rs", breaks: ["I21", "L4"], needs: Any,
+            decided: "rules/src/txn/partition.rs", breaks: ["I21", "L4"], needs: Any,
             anomalies: ["hanging-transaction", "G1a"], nemeses: ["partition"],
             shown: ["model/tests/model/transactions/mod.rs": "SeededBug::LateVerificationAccepted"],
             flags: &["--transactions", "--transaction-kinds", "all"],
@@ -574,7 +574,7 @@ macro_rules! with_seeded_bugs {
         /// M63: EndTxn of transaction version 2 does not bump the epoch.
         63 EndKeepsEpoch "end-keeps-epoch" {
             rule: "Under KIP-890 each transaction has its own epoch (KAFKA-17754).",
-            decided: "txn/src/coordinator.rs", breaks: ["I21"], needs: Any,
+            decided: "rules/src/txn/coordinator.rs", breaks: ["I21"], needs: Any,
             anomalies: ["torn-transaction", "G1a", "lost-write"], nemeses: ["none"],
             shown: ["model/tests/model/transactions/mod.rs": "SeededBug::EndKeepsEpoch"],
             flags: &["--transactions", "--transaction-kinds", "all"],
@@ -582,7 +582,7 @@ macro_rules! with_seeded_bugs {
         /// M64: a leader refuses the retry of a marker that it has already written.
         64 RepeatedMarkerRefused "repeated-marker-refused" {
             rule: "The retry of a marker succeeds (KAFKA-19999).",
-            decided: "txn/src/partition.rs", breaks: ["L4"], needs: Any,
+            decided: "rules/src/txn/partition.rs", breaks: ["L4"], needs: Any,
             anomalies: ["not-recovered"], nemeses: ["kill"],
             shown: ["model/tests/model/transactions/mod.rs": "SeededBug::RepeatedMarkerRefused"],
             flags: &["--transactions", "--transaction-kinds", "all"],
@@ -590,7 +590,7 @@ macro_rules! with_seeded_bugs {
         /// M65: a new coordinator does not know the producer's previous id and epoch.
         65 PreviousProducerNotStored "previous-producer-not-stored" {
             rule: "The previous producer id and epoch are stored (KAFKA-20310).",
-            decided: "txn/src/stored.rs", breaks: ["L4"], needs: Any,
+            decided: "rules/src/txn/stored.rs", breaks: ["L4"], needs: Any,
             anomalies: ["wrongly-fenced"], nemeses: ["kill"],
             shown: ["model/tests/model/transactions/mod.rs":
                         "SeededBug::PreviousProducerNotStored"],
@@ -599,7 +599,7 @@ macro_rules! with_seeded_bugs {
         /// M66: a marker is acknowledged before the group coordinator has committed its offsets.
         66 MarkerAckedBeforeOffsets "marker-acked-before-offsets" {
             rule: "Offsets apply before their marker is acknowledged (KAFKA-17507).",
-            decided: "coordinator/src/transactions/markers.rs", breaks: ["I21"], needs: Any,
+            decided: "server/src/coordinator/transactions/markers.rs", breaks: ["I21"], needs: Any,
             anomalies: ["double-consume"], nemeses: ["kill"],
             shown: ["tests/cluster/transactions/seeded.rs":
                         "m66_completes_a_transaction_without_its_offsets"],
@@ -608,7 +608,7 @@ macro_rules! with_seeded_bugs {
         /// M67: the offsets of a transaction are lost if their group is empty when it commits.
         67 PendingOffsetsNeedGroup "pending-offsets-need-group" {
             rule: "Pending offsets outlive an empty group (KAFKA-19163).",
-            decided: "group/src/groups/transactions.rs", breaks: ["I21"], needs: Any,
+            decided: "rules/src/group/groups/transactions.rs", breaks: ["I21"], needs: Any,
             anomalies: ["double-consume"], nemeses: ["none"],
             shown: ["model/tests/model/transactions/mod.rs": "SeededBug::PendingOffsetsNeedGroup"],
             flags: &["--transactions", "--transaction-kinds", "all", "--processors", "2"],
@@ -616,72 +616,72 @@ macro_rules! with_seeded_bugs {
         /// M68: a leader cleans with records that may still be truncated.
         68 CleanPastHw "clean-past-hw" {
             rule: "Cleaning stops at the last stable offset (KAFKA-13194).",
-            decided: "replica/src/cleaner/pass.rs", breaks: ["I28"], needs: Any,
+            decided: "server/src/replica/cleaner/pass.rs", breaks: ["I28"], needs: Any,
             anomalies: ["lost-write", "G1a"], nemeses: ["partition"],
-            shown: ["replica/src/actor/compaction_test.rs": "SeededBug::CleanPastHw"],
+            shown: ["server/src/replica/actor/compaction_test.rs": "SeededBug::CleanPastHw"],
             flags: &["--compaction"],
         }
         /// M69: the first cleaning removes tombstones and markers.
         69 TombstonesExpireAtOnce "tombstones-expire-at-once" {
             rule: "Tombstones stay for delete.retention.ms (KAFKA-4529).",
-            decided: "replica/src/cleaner/pass.rs", breaks: ["I28"], needs: Any,
+            decided: "server/src/replica/cleaner/pass.rs", breaks: ["I28"], needs: Any,
             anomalies: ["resurrected-key"], nemeses: ["kill"],
-            shown: ["replica/src/actor/compaction_test.rs": "SeededBug::TombstonesExpireAtOnce"],
+            shown: ["server/src/replica/actor/compaction_test.rs": "SeededBug::TombstonesExpireAtOnce"],
             flags: &["--compaction"],
         }
         /// M70: a marker expires while records still need it.
         70 MarkerRemovedBeforeData "marker-removed-before-data" {
             rule: "A marker stays as long as its records need it (KAFKA-8351).",
-            decided: "replica/src/cleaner/pass.rs", breaks: ["I28"], needs: Any,
+            decided: "server/src/replica/cleaner/pass.rs", breaks: ["I28"], needs: Any,
             anomalies: ["replica-divergence", "hanging-transaction"], nemeses: ["kill"],
-            shown: ["replica/src/actor/compaction_test.rs": "SeededBug::MarkerRemovedBeforeData"],
+            shown: ["server/src/replica/actor/compaction_test.rs": "SeededBug::MarkerRemovedBeforeData"],
             flags: &["--compaction", "--transactions"],
         }
         /// M71: a pass that ends before an abort marker takes its records as committed.
         71 AbortedForgottenInPass "aborted-forgotten-in-pass" {
             rule: "Aborted ranges survive a partial pass (KAFKA-13727).",
-            decided: "replica/src/cleaner/pass.rs", breaks: ["I28"], needs: Any,
+            decided: "server/src/replica/cleaner/pass.rs", breaks: ["I28"], needs: Any,
             anomalies: ["G1a", "lost-write"], nemeses: ["none"],
-            shown: ["replica/src/actor/compaction_test.rs": "SeededBug::AbortedForgottenInPass"],
+            shown: ["server/src/replica/actor/compaction_test.rs": "SeededBug::AbortedForgottenInPass"],
             flags: &["--compaction", "--transactions"],
         }
         /// M72: a record with the key of a marker supersedes it.
         72 MarkerKeyCollides "marker-key-collides" {
             rule: "Markers have no user key (KAFKA-14055).",
-            decided: "replica/src/cleaner/pass.rs", breaks: ["I28"], needs: Any,
+            decided: "server/src/replica/cleaner/pass.rs", breaks: ["I28"], needs: Any,
             anomalies: ["resurrected-key", "hanging-transaction"], nemeses: ["kill"],
-            shown: ["replica/src/actor/compaction_test.rs": "SeededBug::MarkerKeyCollides"],
+            shown: ["server/src/replica/actor/compaction_test.rs": "SeededBug::MarkerKeyCollides"],
             flags: &["--compaction", "--transactions"],
         }
         /// M73: cleaning removes a producer's last batches.
         73 LastBatchOfProducerRemoved "last-batch-of-producer-removed" {
             rule: "A producer's last batch stays, even if empty (KAFKA-5490).",
-            decided: "replica/src/cleaner/pass.rs", breaks: ["I28"], needs: Any,
+            decided: "server/src/replica/cleaner/pass.rs", breaks: ["I28"], needs: Any,
             anomalies: ["sequence-refused"], nemeses: ["kill"],
-            shown: ["replica/src/actor/compaction_test.rs":
+            shown: ["server/src/replica/actor/compaction_test.rs":
                         "SeededBug::LastBatchOfProducerRemoved"],
             flags: &["--compaction"],
         }
         /// M74: a consumer gets nothing where only removed records follow.
         74 LastBatchRemoved "last-batch-removed" {
             rule: "The log's last batch stays, even if empty (KAFKA-17076).",
-            decided: "replica/src/view.rs", breaks: ["I28"], needs: Any,
+            decided: "server/src/replica/view.rs", breaks: ["I28"], needs: Any,
             anomalies: ["reader-stuck"], nemeses: ["none"],
-            shown: ["replica/src/actor/compaction_test.rs": "SeededBug::LastBatchRemoved"],
+            shown: ["server/src/replica/actor/compaction_test.rs": "SeededBug::LastBatchRemoved"],
             flags: &["--compaction"],
         }
         /// M75: tombstones and markers expire by a timer alone, as in Apache Kafka.
         75 RemovalIgnoresReplicas "removal-ignores-replicas" {
             rule: "Tombstones and markers stay until every replica has cleaned past them.",
-            decided: "replica/src/actor/compaction.rs", breaks: ["I28"], needs: Any,
+            decided: "server/src/replica/actor/compaction.rs", breaks: ["I28"], needs: Any,
             anomalies: ["resurrected-key", "G1a"], nemeses: ["kill"],
-            shown: ["replica/src/actor/compaction_test.rs": "SeededBug::RemovalIgnoresReplicas"],
+            shown: ["server/src/replica/actor/compaction_test.rs": "SeededBug::RemovalIgnoresReplicas"],
             flags: &["--compaction"],
         }
         /// M76: a reassignment takes its new replicas to be in sync, and completes at once.
         76 MoveCompletesEarly "move-completes-early" {
             rule: "A reassignment completes only when its new replicas are in the ISR.",
-            decided: "controller/src/reassignment.rs", breaks: ["I7", "I15"], needs: Any,
+            decided: "rules/src/controller/reassignment.rs", breaks: ["I7", "I15"], needs: Any,
             anomalies: ["lost-write", "vanished"], nemeses: ["reassign"],
             shown: ["model/tests/model/main.rs": "SeededBug::MoveCompletesEarly",
                     "model/tests/walk/main.rs": "SeededBug::MoveCompletesEarly, Durability"],
@@ -689,7 +689,7 @@ macro_rules! with_seeded_bugs {
         /// M77: a removed replica stays eligible, although it discards its log.
         77 RemovedReplicaStaysEligible "removed-replica-stays-eligible" {
             rule: "A removed replica leaves the ELR.",
-            decided: "controller/src/reassignment.rs", breaks: ["I7", "I16"], needs: Any,
+            decided: "rules/src/controller/reassignment.rs", breaks: ["I7", "I16"], needs: Any,
             anomalies: ["lost-write", "vanished"], nemeses: ["reassign", "kill"],
             shown: ["model/tests/model/main.rs": "SeededBug::RemovedReplicaStaysEligible",
                     "model/tests/walk/main.rs": "SeededBug::RemovedReplicaStaysEligible"],
@@ -697,7 +697,7 @@ macro_rules! with_seeded_bugs {
         /// M78: a replica that returns continues its old log, whose tombstones may have expired.
         78 ReusedLog "reused-log" {
             rule: "A replica that was removed and returns starts from an empty log.",
-            decided: "replication/src/assignment.rs", breaks: ["I28"], needs: Any,
+            decided: "rules/src/replication/assignment.rs", breaks: ["I28"], needs: Any,
             anomalies: ["resurrected-key", "replica-divergence"], nemeses: ["reassign"],
             shown: ["tests/cluster/reassignment.rs": "SeededBug::ReusedLog"],
             flags: &["--compaction"],
@@ -705,15 +705,15 @@ macro_rules! with_seeded_bugs {
         /// M79: a reassignment ends as long as one in-sync replica remains, as in Apache Kafka.
         79 MoveIgnoresMinIsr "move-ignores-min-isr" {
             rule: "Replicas are removed only if min.insync.replicas complete ones remain.",
-            decided: "controller/src/reassignment.rs", breaks: ["I6", "I7"], needs: Replicated,
+            decided: "rules/src/controller/reassignment.rs", breaks: ["I6", "I7"], needs: Replicated,
             anomalies: ["lost-write", "vanished"], nemeses: ["reassign", "lose-unsynced"],
-            shown: ["controller/src/state_reassignment_test.rs": "SeededBug::MoveIgnoresMinIsr",
+            shown: ["rules/src/controller/state_reassignment_test.rs": "SeededBug::MoveIgnoresMinIsr",
                     "model/tests/walk/main.rs": "SeededBug::MoveIgnoresMinIsr, Durability"],
         }
         /// M80: a new replica knows no producer of the deleted batches, as in Apache Kafka.
         80 NewReplicaForgetsProducers "new-replica-forgets-producers" {
             rule: "A replica that begins at the log start offset gets the producer state there.",
-            decided: "replica/src/actor/following.rs", breaks: ["I20"], needs: Any,
+            decided: "server/src/replica/actor/following.rs", breaks: ["I20"], needs: Any,
             anomalies: ["duplicate"], nemeses: ["reassign"],
             shown: ["tests/cluster/reassignment.rs": "SeededBug::NewReplicaForgetsProducers"],
             why_hidden: Some("a batch must be deleted before its producer retries it"),
@@ -730,9 +730,9 @@ macro_rules! with_seeded_bugs {
         /// M82: once a producer has expired, any first sequence is accepted, as in Apache Kafka.
         82 ExpiryAcceptsAnySequence "expiry-accepts-any-sequence" {
             rule: "The newest producers keep their sequences when they expire (KAFKA-15591).",
-            decided: "replica/src/sequences.rs", breaks: ["I20"], needs: Any,
+            decided: "server/src/replica/sequences.rs", breaks: ["I20"], needs: Any,
             anomalies: ["sequence-refused", "lost-write"], nemeses: ["error-code"],
-            shown: ["replica/src/actor/expiry_test.rs": "SeededBug::ExpiryAcceptsAnySequence"],
+            shown: ["server/src/replica/actor/expiry_test.rs": "SeededBug::ExpiryAcceptsAnySequence"],
             flags: &["--broker-config", "producer-id-expiration-ms=500", "--pipeline", "5",
                      "--new-producer-every", "1"],
         }

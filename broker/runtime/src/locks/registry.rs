@@ -95,7 +95,7 @@ pub const REGISTRY: &[Entry] = &[
     entry(
         Lock::ProducerIds,
         (15, "producer-ids"),
-        "api/src/producer_ids.rs",
+        "server/src/api/producer_ids.rs",
         "The rest of a block of producer ids. Held while another block is reserved, so that \
          callers share the reservation.",
     ),
@@ -143,7 +143,7 @@ pub const REGISTRY: &[Entry] = &[
     entry(
         Lock::DiskRoom,
         (80, "disk-room"),
-        "storage/src/room.rs",
+        "runtime/src/storage/room.rs",
         "Whether writes are waiting for free space. Taken with each write of the metadata \
          database.",
     ),
@@ -193,13 +193,13 @@ pub const REGISTRY: &[Entry] = &[
     entry(
         Lock::ListenerComplaints,
         (150, "listener-complaints"),
-        "net/src/listener.rs",
+        "runtime/src/net/listener.rs",
         "The rate limit of log lines about faulty connections.",
     ),
     entry(
         Lock::TopicIds,
         (160, "topic-ids"),
-        "api/src/lib.rs",
+        "server/src/api/mod.rs",
         "The generator of topic ids. Taken for each new topic.",
     ),
     entry(

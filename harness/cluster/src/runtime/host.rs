@@ -1,4 +1,5 @@
-//! What containers, processes and the drivers of external clusters do differently. Each `NodeId` here is one of the cluster's.
+//! What containers, processes and the drivers of external clusters do differently.
+//! Each `NodeId` here is one of the cluster's.
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};

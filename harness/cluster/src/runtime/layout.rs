@@ -20,7 +20,7 @@ use super::{ClusterSpec, RuntimeError, data, lock, refused};
 use crate::target::Setting;
 use crate::target_file::{Instance, Launch, Process, Site, TargetCluster, TargetFile};
 
-/// A fault on an external cluster gets this long to wear off, or the recovery limit if that is longer.
+/// A fault on an external cluster may take this long to wear off, or the longer recovery limit.
 const EXTERNAL_HEALING_LIMIT: Duration = Duration::from_secs(60);
 
 /// A broker, or one instance of a service.

@@ -1,7 +1,7 @@
 //! Aggregates all runs of a folder into one `index.html`, `junit.xml` and `summary.md`.
 //!
-//! `overview` groups the runs that [`harness_run::results::stored`] found, using `failures`, `bugs`,
-//! `missing` and `trends`. `page` (with `charts` and `coverage`) and `summary` render the result.
+//! `overview` groups the runs that [`stored`] found, using `failures`, `bugs`, `missing` and
+//! `trends`. `page` (with `charts` and `coverage`) and `summary` render the result.
 //! [`Publisher`] keeps these files current while a command runs, and gives its exit code.
 
 mod args;

@@ -2,6 +2,7 @@
 //! are declared beside the code that reads them.
 
 mod cluster;
+mod declarations;
 mod faults;
 mod names;
 mod odd_list;
@@ -14,4 +15,4 @@ pub use harness_workload::workloads::*;
 pub use odd_list::{ODDITIES, OddList};
 pub use topic_settings::DRAWN_TOPIC_SETTINGS;
 pub use values::{BUGS, Broker, Choice, NemesisList, parse_setting};
-pub use {cluster::*, faults::*, results::*};
+pub use {cluster::*, declarations::*, faults::*, results::*};

@@ -11,10 +11,7 @@ use serde_json::{Value as Json, json};
 
 use super::Responders;
 use super::native::Message;
-use super::outcome::{code_name, code_text};
-
-/// The error code of an operation whose client was killed.
-pub(crate) const CLIENT_CRASHED: &str = "_CLIENT_CRASHED";
+use super::outcome::{CLIENT_CRASHED, code_name, code_text};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Outgoing {

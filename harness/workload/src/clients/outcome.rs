@@ -14,8 +14,10 @@ use serde_json::{Value as Json, json};
 use tokio::time::Instant;
 
 use super::Responders;
-use crate::clients::messages::CLIENT_CRASHED;
 use harness_base::history::Kind;
+
+/// The error code of an operation whose client was killed.
+pub(crate) const CLIENT_CRASHED: &str = "_CLIENT_CRASHED";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DeliveryOutcome {

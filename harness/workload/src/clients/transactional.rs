@@ -8,7 +8,7 @@ use super::tasks::{self, KILLED, unless_killed};
 use super::transaction_log::APIS;
 use super::transaction_outcome::{Ended, TransactionError};
 use super::{BatchOutcome, ClientSettings, Library, Member, Outgoing};
-use crate::clients::messages::CLIENT_CRASHED;
+use crate::clients::outcome::CLIENT_CRASHED;
 use harness_base::history::Kind;
 use harness_kafka::kafka::TransactionVersion;
 

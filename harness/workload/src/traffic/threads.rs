@@ -1,6 +1,6 @@
 //! One thread for each client of the main phase that runs in a [`crate::clients::subprocess`]. Each
-//! new occupant of its slot does the same work on a new thread, while a paused predecessor may still
-//! be running.
+//! new occupant of its slot does the same work on a new thread, while a paused predecessor may
+//! still be running.
 
 use std::io;
 use std::thread::{Builder, JoinHandle, scope};

@@ -8,12 +8,15 @@ pub(super) const LATEST_STAYS: Entry = Entry {
     statement: "Compaction changes no key's latest committed value, and no producer's state, on \
                 any replica.",
     asserted: &[
-        link("replica/src/cleaner/pass.rs", "fn filter"),
-        link("replica/src/actor/compaction.rs", "fn cleaned_everywhere"),
+        link("server/src/replica/cleaner/pass.rs", "fn filter"),
+        link(
+            "server/src/replica/actor/compaction.rs",
+            "fn cleaned_everywhere",
+        ),
     ],
     checked: &[
         link(
-            "replica/src/actor/compaction_test.rs",
+            "server/src/replica/actor/compaction_test.rs",
             "fn each_key_keeps_its_latest_record_at_its_offset_in_every_codec",
         ),
         link(

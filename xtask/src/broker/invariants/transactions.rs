@@ -18,7 +18,7 @@ pub(super) const ATOMIC: Entry = Entry {
     invariant: Some(Invariant::TransactionsAtomic),
     statement: "A transaction is committed as a whole or aborted as a whole.",
     asserted: &[link(
-        "txn/src/partition.rs",
+        "rules/src/txn/partition.rs",
         "Invariant::TransactionsAtomic",
     )],
     checked: IN_THE_MODEL,

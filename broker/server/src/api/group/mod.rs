@@ -1,4 +1,4 @@
-//! The group APIs. [`broker_rules::group`] has the logic; this module handles the protocol versions.
+//! The group APIs. [`broker_rules::group`] has the logic; this module handles their versions.
 
 pub mod admin;
 pub mod members;

@@ -35,9 +35,7 @@ use nemesis_core::agent::disk::PointRequest;
 use nemesis_core::agent::{AgentCommand, AgentReply};
 use nemesis_core::cluster::ProcessCommand;
 use nemesis_core::journal::Lease;
-use nemesis_core::{
-    Capability, Cluster, DiskOrder, FaultKind, NodeId, NodeState, Platform, Service,
-};
+use nemesis_core::{Capability, DiskOrder, FaultKind, NodeId, NodeState, Platform, Service};
 use serde_json::{Value as Json, json};
 
 use self::containers::{Container, FILES, PROJECT};

@@ -18,7 +18,7 @@ use super::protocol::{
 };
 use super::slot::ClientSlot;
 use crate::clients::health::Health;
-use crate::clients::messages::CLIENT_CRASHED;
+use crate::clients::outcome::CLIENT_CRASHED;
 use crate::clients::{
     AssignmentChange, BatchOutcome, ClientSettings, Ended, Feature, NotCommitted, Outgoing,
     Received, TransactionError,

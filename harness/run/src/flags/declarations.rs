@@ -5,10 +5,6 @@ use std::time::Duration;
 use checker_base::duration::Limits;
 use checker_history::declarations;
 use harness_base::flag::Flag;
-use harness_cluster::target::DurabilityName;
-
-use crate::config::Config;
-use crate::flags;
 
 const VISIBILITY_DELAYS: Limits = Limits::milliseconds(0, 60_000).plausible_from_milliseconds(50);
 const SEARCH_TOLERANCES: Limits =
@@ -36,14 +32,4 @@ harness_base::flags! {
         Flag::duration(declarations::SEARCH_TOLERANCE, SEARCH_TOLERANCES)
             .default("0")
             .of_cluster();
-}
-
-impl Config {
-    pub(crate) fn is_leaderless(&self) -> bool {
-        self.workload.get(&LEADERLESS)
-    }
-
-    pub(crate) fn has_shared_storage(&self) -> bool {
-        self.resolved(&flags::DURABILITY) == DurabilityName::Shared
-    }
 }
