@@ -5,9 +5,7 @@ mod mock_broker;
 use std::path::Path;
 use std::process::Command;
 
-use harness_kafka::security::{
-    self, Authority, Connector, Failure, Issued, Properties, SettingError, Stream,
-};
+use harness_kafka::security::{self, Authority, Issued};
 use mock_broker::{assert_contains, by_tls, connector, trusting};
 use test_needs::needs;
 
