@@ -1,7 +1,7 @@
 //! Uses loom to check that no interleaving of publishing and waiting loses a wake-up.
 //!
-//! It checks the shipped file, `server/src/replica/publication.rs`, compiled a second time against the
-//! primitives of [`sync`].
+//! It checks the shipped file, `server/src/replica/publication.rs`, compiled a second time against
+//! the primitives of [`sync`].
 
 #[path = "../../server/src/replica/publication.rs"]
 mod publication;

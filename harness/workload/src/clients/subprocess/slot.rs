@@ -19,7 +19,6 @@ use super::librdkafka::note_own_failure;
 use super::work::Work;
 use crate::clients::ClientSettings;
 use crate::clients::library_client::LibraryClient;
-use harness_base::interrupt;
 use harness_base::process::Process;
 use harness_base::signals;
 use harness_base::threads::lock;
@@ -139,11 +138,8 @@ impl ClientSlot {
         }
         let connection = Arc::new(match self.library() {
             Some(client) => start_adapter(client).inspect_err(|why| client.report_mistake(why))?,
-            None => start_librdkafka(settings).inspect_err(|why| {
-                if !interrupt::is_interrupted() {
-                    note_own_failure(&settings.options.limits, why);
-                }
-            })?,
+            None => start_librdkafka(settings)
+                .inspect_err(|why| note_own_failure(&settings.options.limits, why))?,
         });
         let mut state = self.state();
         state.work = Some(connection.work.clone());
@@ -189,7 +185,8 @@ fn unstarted(error: io::Error) -> String {
 fn start_librdkafka(settings: &ClientSettings) -> Result<Connection, String> {
     let connection = Connection::to_librdkafka(settings).map_err(unstarted)?;
     let limit = settings.options.limits.start();
-    connection.await_announcement(&limit.wait(&interrupt::is_interrupted))?;
+    // The final read after an interrupt needs clients too.
+    connection.await_announcement(&limit.wait(&|| false))?;
     Ok(connection)
 }
 
