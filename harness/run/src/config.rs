@@ -171,10 +171,8 @@ pub struct ClientConfig {
 
 /// The cluster of `--kubernetes` and `--selector`.
 pub fn selected_pods(settings: &Settings, durability: DurabilityName) -> Option<Selection> {
-    let (namespace, selector) = (
-        settings.get(&flags::KUBERNETES)?,
-        settings.get(&flags::SELECTOR)?,
-    );
+    let namespace = settings.get(&flags::KUBERNETES)?;
+    let selector = settings.get(&flags::SELECTOR)?;
     let mut selection = Selection::new(namespace, selector, settings.get(&flags::HARNESS_IMAGE));
     selection.pod_patch = settings.get(&flags::POD_PATCH);
     selection.scheduling_timeout = settings.get(&flags::SCHEDULING_TIMEOUT);
@@ -278,7 +276,8 @@ impl Config {
         if let Some(selection) = self.selected_pods() {
             return OpenDriver::of_pods(selection, &self.access, lock, &self.limits()).map(Some);
         }
-        let (file, compose) = (self.get(&flags::DRIVER), self.get(&flags::COMPOSE));
+        let file = self.get(&flags::DRIVER);
+        let compose = self.get(&flags::COMPOSE);
         let copy = CopyOptions {
             for_disks: FaultKind::every().any(|kind| kind.needs_data() && self.has_fault(kind)),
             may_reach_outside: self.workload.get(&ALLOW_OUTSIDE_ACCESS),
@@ -287,7 +286,7 @@ impl Config {
             file.as_deref(),
             compose
                 .as_deref()
-                .map(|it| (it, self.text(&flags::COMPOSE_PROJECT))),
+                .map(|path| (path, self.text(&flags::COMPOSE_PROJECT))),
             &self.access,
             (lock, copy),
             &self.limits(),

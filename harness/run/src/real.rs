@@ -319,7 +319,8 @@ impl RealCluster {
                 (testbed, Some(journal))
             }
             ClusterSource::Bootstrap(at) => {
-                let (clients, proxied) = (&config.clients(), needs_wire);
+                let clients = &config.clients();
+                let proxied = needs_wire;
                 let testbed =
                     Testbed::external(at, clients, &config.get(&flags::OUT), proxied, &limits)
                         .await;

@@ -160,7 +160,8 @@ pub fn planned(config: &Config, source: Option<&ClusterSource>, faults: usize) -
         for name in ["trickles", "slow-consumers", "rate"] {
             all[name] = json!(0);
         }
-        (all["producers"], all["batch"]) = (json!(1), json!(spec.resolved(&flags::MESSAGES)));
+        all["producers"] = json!(1);
+        all["batch"] = json!(spec.resolved(&flags::MESSAGES));
     }
     all
 }

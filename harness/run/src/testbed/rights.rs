@@ -65,7 +65,8 @@ impl Missing {
         }
         let each = self.required.iter();
         let each = each.map(|(resource, all)| format!("{} on {resource}", all.join(", ")));
-        let (denied, prefix) = (Vec::from_iter(each).join("; "), &config.get(&flags::PREFIX));
+        let denied = Vec::from_iter(each).join("; ");
+        let prefix = &config.get(&flags::PREFIX);
         let prefixed = match denied.contains(&format!(" {prefix}")) {
             true => format!(", prefixed ones for `{prefix}`"),
             false => String::new(),

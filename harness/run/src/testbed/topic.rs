@@ -68,7 +68,8 @@ impl Testbed {
         config: &Config,
         shutdown: &ShutdownSignal,
     ) -> anyhow::Result<Topic> {
-        let (asked, brokers) = (config.get(&flags::BROKERS), self.brokers.ids().len());
+        let asked = config.get(&flags::BROKERS);
+        let brokers = self.brokers.ids().len();
         if config.explicit.contains("brokers") && asked as usize != brokers {
             bail!("--brokers {asked} cannot be applied: the cluster has {brokers}");
         }
