@@ -17,6 +17,7 @@ use broker_rules::config::settings;
 use broker_rules::config::settings::{SETTINGS, Setting};
 use broker_rules::config::{BrokerConfig, Voter, check};
 use broker_rules::controller::image::Endpoint;
+use user_file::SourceError;
 
 /// Wrong usage of the command line (`sysexits.h`).
 pub(crate) const EXIT_USAGE: i32 = 64;
@@ -456,29 +457,28 @@ fn read_file(
         error,
     };
     let text = user_file::read_text(path, user_file::SETTINGS_MIB_MAX).map_err(unreadable)?;
-    let malformed = |error| CliError::Config(vec![format!("{shown}: {error}")]);
+    let error_at = |at, what: String| SourceError::new(&shown, &text, at, what);
+    let malformed = |error: toml::de::Error| {
+        let what = format!("invalid TOML: {}", error.message().trim());
+        let error = error_at(error.span().unwrap_or(0..0), what);
+        CliError::Config(vec![error.to_string()])
+    };
     let table = DeTable::parse(&text).map_err(malformed)?;
     let mut flat = Vec::new();
     flatten("", table.get_ref(), &mut flat).map_err(malformed)?;
     let mut found = BTreeMap::new();
     for (key, value) in flat {
-        let line = text[..key.span().start].matches('\n').count() + 1;
-        let (shown, key) = (format!("{shown}:{line}"), key.into_inner());
+        let (at, key) = (key.span(), key.into_inner());
+        let place = |what| error_at(at.clone(), what).without_line().to_string();
         let Some(setting) = settings::find(&key) else {
             let near = settings::nearest(&key);
-            problems.push(format!(
-                "{shown}: {key} is no setting (did you mean {near}?)"
-            ));
+            problems.push(place(format!("{key} is no setting (did you mean {near}?)")));
             continue;
         };
-        let origin = format!("{shown}: {key}");
-        if found
-            .insert(setting.name, Given { value, origin })
-            .is_some()
-        {
-            problems.push(format!(
-                "{shown}: {key} is set twice, under two of its names"
-            ));
+        let origin = place(key.clone());
+        let earlier = found.insert(setting.name, Given { value, origin });
+        if earlier.is_some() {
+            problems.push(place(format!("{key} is set twice, under two of its names")));
         }
     }
     Ok(found)

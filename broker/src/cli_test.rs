@@ -77,7 +77,7 @@ fn all_invalid_values_are_reported_with_their_origin() {
         "--id: \"x\"",
         "environment variable BROKER_NUM_PARTITIONS: \"none\"",
         "durability: \"sometimes\" is neither fsync nor replicated",
-        ":2: no-such-thing is no setting (did you mean",
+        ":2:1: no-such-thing is no setting (did you mean",
         path,
     ] {
         assert!(text.contains(part), "{part} is missing in: {text}");

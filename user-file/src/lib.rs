@@ -1,6 +1,8 @@
 //! Reads a file that a user has named, for all three programs. By mistake it may be huge, a device,
 //! or a pipe that nobody writes to.
 
+mod error;
+
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};
 use std::path::Path;
@@ -8,6 +10,8 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use encoding_rs_io::DecodeReaderBytesBuilder;
+
+pub use error::{SourceError, clip, clip_middle};
 
 /// The size limit of settings, certificates and keys. Parsing TOML can take a hundred times as
 /// much memory.

@@ -1,5 +1,7 @@
 //! Formats text and numbers for display: escaping, durations, counts.
 
+pub use user_file::{clip, clip_middle};
+
 use serde_json::Value as Json;
 
 /// Escapes text for HTML and SVG, between tags or in a quoted attribute.
@@ -61,26 +63,6 @@ fn push_visible(out: &mut String, c: char) {
         | '\u{ffff}' => out.push('\u{fffd}'),
         _ => out.push(c),
     }
-}
-
-/// Truncates text to `most` characters, and adds an ellipsis if it was longer.
-pub fn clip(text: &str, most: usize) -> String {
-    match text.char_indices().nth(most) {
-        Some((cut, _)) => format!("{}…", &text[..cut]),
-        None => text.to_owned(),
-    }
-}
-
-/// Like [`clip`], but keeps the beginning and the end, for names that differ there.
-pub fn clip_middle(text: &str, most: usize) -> String {
-    let count = text.chars().count();
-    if count <= most {
-        return text.to_owned();
-    }
-    let end = most / 2;
-    let first: String = text.chars().take(most - end).collect();
-    let last: String = text.chars().skip(count - end).collect();
-    format!("{first}…{last}")
 }
 
 /// Formats a count with thin spaces between groups of three digits: `104 212`.

@@ -15,7 +15,7 @@ pub(super) fn failures(history: &History, faults: &[Fault]) -> Vec<String> {
     let observed = history.observed(TESTBED_FAILURE);
     let mut failures: Vec<String> = observed.map(|one| one.message().to_owned()).collect();
     failures.extend(history.notes_that_mean(Consequence::Infrastructure));
-    // Histories of older harness versions record only nemesis failures, as nemesis steps.
+    // A failure of the nemesis itself is a step of a fault with this name.
     let steps = history.nemesis.iter();
     let failed = steps.filter(|step| step.fault == "nemesis" && step.failed);
     let why = failed.filter_map(|step| step.error.as_ref()?.get("message")?.as_str());

@@ -2,9 +2,9 @@
 
 mod values;
 
+use std::io;
 use std::ops::Range;
 use std::path::Path;
-use std::{fmt, io};
 
 use crate::secrets;
 use serde::de::{DeserializeOwned, IntoDeserializer as _};
@@ -12,13 +12,9 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use checker_base::suggest::nearest;
-use checker_base::text::{clip, clip_middle};
+pub use user_file::SourceError;
 pub use values::{OneOrMany, Scalar, Within, items};
 
-/// The most characters that an error quotes of a line.
-const EXCERPT: usize = 160;
-/// The most characters of an error's message, which may quote a value.
-const MESSAGE_MAX: usize = 2_000;
 /// What serde calls a type, and what a user does.
 const TYPES: [(&str, &str); 11] = [
     ("a sequence", "a list such as [\"a\", \"b\"]"),
@@ -67,67 +63,14 @@ pub struct Text<'a> {
     pub text: &'a str,
 }
 
-/// An error in a file. Displayed as `FILE:LINE:COLUMN: what`, followed by the line.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SourceError {
-    pub file: String,
-    /// Counted from 1.
-    pub line: usize,
-    /// In characters, counted from 1.
-    pub column: usize,
-    /// The problem, and how to fix it.
-    pub what: String,
-    /// The line, unless it may hold a secret.
-    shown: Option<String>,
-    width: usize,
-}
-
-impl SourceError {
-    /// For a file of commands, whose passwords cannot all be recognised.
-    pub fn without_line(self) -> Self {
-        Self {
-            shown: None,
-            ..self
-        }
-    }
-}
-
-impl fmt::Display for SourceError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (file, line, column) = (&self.file, self.line, self.column);
-        let what = clip_middle(&self.what, MESSAGE_MAX);
-        write!(f, "{file}:{line}:{column}: {what}")?;
-        let Some(shown) = &self.shown else {
-            return Ok(());
-        };
-        let gutter = line.to_string().len();
-        writeln!(f, "\n{:gutter$} |", "")?;
-        let skipped = if column > EXCERPT {
-            column - EXCERPT / 4
-        } else {
-            0
-        };
-        let rest = String::from_iter(shown.chars().skip(skipped));
-        let cut = if skipped > 0 { "…" } else { "" };
-        writeln!(f, "{line} | {cut}{}", clip(&rest, EXCERPT))?;
-        let before = " ".repeat(column - 1 - skipped + cut.chars().count());
-        let width = self.width.min(EXCERPT - before.len());
-        write!(f, "{:gutter$} | {before}{}", "", "^".repeat(width))
-    }
-}
-
-impl std::error::Error for SourceError {}
-
 impl<'a> Text<'a> {
     /// The whole file, for a format whose keys are not fixed.
     pub fn parse(&self) -> Result<DeTable<'a>, SourceError> {
-        match DeTable::parse(self.text) {
-            Ok(table) => Ok(table.into_inner()),
-            Err(error) => {
-                let at = error.span().unwrap_or(0..0);
-                Err(self.error_at(at, format!("invalid TOML: {}", error.message().trim())))
-            }
-        }
+        let table = DeTable::parse(self.text).map(Spanned::into_inner);
+        table.map_err(|error| {
+            let what = format!("invalid TOML: {}", error.message().trim());
+            self.error_at(error.span().unwrap_or(0..0), what)
+        })
     }
 
     /// The whole file. An unknown key gets a suggestion.
@@ -203,25 +146,9 @@ impl<'a> Text<'a> {
 
     /// An error at a byte range.
     pub fn error_at(&self, at: Range<usize>, what: impl Into<String>) -> SourceError {
-        let start = at.start.min(self.text.len());
-        let before = self.text.get(..start).unwrap_or_default();
-        let begins = before.rfind('\n').map_or(0, |newline| newline + 1);
-        let shown = self.text.get(begins..).unwrap_or_default();
-        let shown = shown.lines().next().unwrap_or_default();
-        let column = before[begins..].chars().count() + 1;
-        let marked = self.text.get(start..at.end.min(self.text.len()));
-        let marked = marked.and_then(|text| text.lines().next());
+        let error = SourceError::new(self.name, self.text, at, what);
         // In a malformed line, nobody knows where a secret ends.
-        let is_public = secrets::publishable(shown) == shown;
-        SourceError {
-            file: self.name.to_owned(),
-            line: before.matches('\n').count() + 1,
-            column,
-            what: what.into(),
-            // A tab counts as one column.
-            shown: is_public.then(|| shown.replace('\t', " ")),
-            width: marked.map_or(1, |text| text.chars().count().max(1)),
-        }
+        error.without_line_if(|line| secrets::publishable(line) != line)
     }
 
     /// The line on which a byte range starts, counted from 1.
@@ -247,56 +174,9 @@ impl<'a> Text<'a> {
     }
 }
 
-/// A scalar as a command-line argument; `None` for arrays, tables and dates.
-pub fn word(value: &Spanned<DeValue<'_>>) -> Option<String> {
-    match value.get_ref() {
-        DeValue::String(text) => Some(text.to_string()),
-        // Kept as written, minus underscores: the flag's own parser reads the number.
-        DeValue::Integer(number) if number.radix() == 10 => Some(number.as_str().replace('_', "")),
-        DeValue::Integer(number) => {
-            let digits = number.as_str();
-            let read = i64::from_str_radix(digits, number.radix()).ok()?;
-            Some(read.to_string())
-        }
-        DeValue::Float(number) => Some(number.as_str().replace('_', "")),
-        DeValue::Boolean(yes) => Some(yes.to_string()),
-        DeValue::Datetime(_) | DeValue::Array(_) | DeValue::Table(_) => None,
-    }
-}
-
-/// The type of a value, for error messages.
-pub fn type_name(value: &Spanned<DeValue<'_>>) -> &'static str {
-    match value.get_ref() {
-        DeValue::String(_) => "a string",
-        DeValue::Integer(_) => "a number",
-        DeValue::Float(_) => "a fraction",
-        DeValue::Boolean(_) => "true or false",
-        DeValue::Datetime(_) => "a date",
-        DeValue::Array(_) => "a list",
-        DeValue::Table(_) => "a table",
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn an_error_quotes_only_the_surroundings_of_its_place() {
-        let text = &format!("{0}X{0}", "é".repeat(50_000));
-        let error = Text { name: "f", text }
-            .error_at(100_000..text.len(), text.as_str())
-            .to_string();
-        let lines = Vec::from_iter(error.lines());
-        let column = |line: usize, mark| {
-            lines[line]
-                .chars()
-                .position(|it| it == mark)
-                .expect("shown")
-        };
-        assert_eq!(column(2, 'X'), column(3, '^'));
-        assert!(error.len() < 5_000, "{}", error.len());
-    }
 
     #[test]
     fn an_error_is_shown_with_its_line_and_column() {

@@ -112,10 +112,7 @@ fn a_mistake_in_a_file_is_told_with_its_line_and_the_mend() {
         "{value}"
     );
     let sort = mistake("overlap = 1\n");
-    assert!(
-        sort.contains(":1:11: `overlap` takes true or false"),
-        "{sort}"
-    );
+    assert!(sort.contains(":1:11: expected true or false"), "{sort}");
     let bench = mistake("[bench]\nsises = [1]\n");
     assert!(
         bench.contains(":2:1:") && bench.contains("`sizes`"),

@@ -14,7 +14,7 @@ use toml::de::{DeString, DeTable, DeValue};
 
 use super::Entry;
 use checker_base::suggest::nearest;
-use harness_base::source::{SourceError, Text, Within, type_name};
+use harness_base::source::{SourceError, Text, Within};
 
 const TIMES: [&str; 2] = ["at-ms", "for-ms"];
 /// The same in a chain.
@@ -37,11 +37,7 @@ pub(super) fn read(
     chain_ms: Option<Milliseconds>,
 ) -> Result<Entry, SourceError> {
     let DeValue::Table(table) = written.get_ref() else {
-        let what = format!(
-            "a fault must be a table, but this is {}",
-            type_name(written)
-        );
-        return Err(text.error_at(written.span(), what));
+        return Err(text.error_at(written.span(), "a fault must be a table"));
     };
     let times = chain_ms.map_or(&TIMES[..], |_| &CHAIN_TIMES);
     let mut fields: Map<String, Json> = text.deserialize_part(written)?;
@@ -210,7 +206,10 @@ impl Reader<'_, '_> {
         let mut found = None;
         for value in self.table.values() {
             leaves(value, &mut |leaf| {
-                let word = harness_base::source::word(leaf).unwrap_or_default();
+                let scalar = self.text.deserialize_part(leaf);
+                let word = scalar
+                    .and_then(|scalar| self.text.word(&scalar))
+                    .unwrap_or_default();
                 if found.is_none() && (word == meant || string == Some(&word)) {
                     found = Some((leaf.span(), word));
                 }

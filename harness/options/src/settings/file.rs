@@ -9,7 +9,7 @@ use toml::de::{DeTable, DeValue};
 use super::{
     COMMANDS, Layer, Origin, RUN, Setting, complaint, flag, flags, is_list, is_pairs, is_switch,
 };
-use harness_base::source::{SourceError, Text, type_name, word};
+use harness_base::source::{Scalar, SourceError, Text};
 
 /// Parses `harness.toml`.
 pub fn layer(clap: &Command, name: &str, text: &str) -> Result<Layer, SourceError> {
@@ -112,51 +112,38 @@ fn values(
     arg: &Arg,
     value: &Spanned<DeValue<'_>>,
 ) -> Result<Vec<String>, SourceError> {
-    let long = arg.get_long().unwrap_or_default();
-    let refused = |value: &Spanned<DeValue<'_>>, wanted: &str| {
-        let what = format!("`{long}` takes {wanted}, but this is {}", type_name(value));
-        Err(text.error_at(value.span(), what))
-    };
     if is_switch(arg) {
-        return match value.get_ref() {
-            DeValue::Boolean(yes) => Ok(vec![yes.to_string()]),
-            _ => refused(value, "true or false"),
-        };
+        let is_on: bool = text.deserialize_part(value)?;
+        return Ok(vec![is_on.to_string()]);
     }
     match value.get_ref() {
-        DeValue::Array(list) => {
-            let mut words = Vec::new();
-            for value in list.iter() {
-                match word(value) {
-                    Some(word) => words.push(word),
-                    None => return refused(value, "strings or numbers"),
-                }
-            }
+        DeValue::Array(_) => {
+            let list: Vec<Scalar> = text.deserialize_part(value)?;
+            let words = list.iter().map(|item| text.word(item));
+            let words = words.collect::<Result<Vec<_>, _>>()?;
             Ok(if is_list(arg) {
                 words
             } else {
                 vec![words.join(",")]
             })
         }
-        DeValue::Table(table) if is_pairs(arg) => {
-            let mut pairs = Vec::new();
-            flatten("", table, &mut pairs);
-            Ok(pairs)
-        }
-        _ => match word(value) {
-            Some(word) => Ok(vec![word]),
-            None => refused(value, "one value"),
-        },
+        DeValue::Table(table) if is_pairs(arg) => pairs(text, "", table),
+        DeValue::Table(_) => Err(text.error_at(value.span(), "expected one value")),
+        _ => Ok(vec![text.word(&text.deserialize_part(value)?)?]),
     }
 }
 
 /// Flattens nested tables, since TOML parses `a.b = 1` as a table within a table.
-fn flatten(prefix: &str, table: &DeTable<'_>, pairs: &mut Vec<String>) {
+fn pairs(text: Text<'_>, prefix: &str, table: &DeTable<'_>) -> Result<Vec<String>, SourceError> {
+    let mut all = Vec::new();
     for (key, value) in table {
         let name = format!("{prefix}{}", key.get_ref());
-        match value.get_ref() {
-            DeValue::Table(inner) => flatten(&format!("{name}."), inner, pairs),
-            _ => pairs.push(format!("{name}={}", word(value).unwrap_or_default())),
+        if let Some(inner) = value.get_ref().as_table() {
+            all.extend(pairs(text, &format!("{name}."), inner)?);
+        } else {
+            let word = text.word(&text.deserialize_part(value)?)?;
+            all.push(format!("{name}={word}"));
         }
     }
+    Ok(all)
 }
