@@ -39,8 +39,6 @@ pub enum DiskFault {
 /// Starts, signals and enters the nodes of a [`HostedCluster`](super::hosted::HostedCluster).
 #[async_trait]
 pub trait Host: Send + Sync {
-    const KIND: RuntimeKind;
-
     /// A node with its present addresses, where a restart may change them.
     fn locate(&self, node: &Node) -> Node {
         *node
@@ -61,6 +59,38 @@ pub trait Host: Send + Sync {
         ))
     }
 
+    /// See [`nemesis_core::Cluster::agent`].
+    async fn run_agent(
+        &self,
+        node: NodeId,
+        command: &AgentCommand,
+    ) -> Result<AgentReply, ClusterError>;
+
+    /// Runs a command of the target file in a node's network, with its files and environment.
+    /// Returns its exit code, which is 0 if there is no such command, or `None` after `limit`.
+    async fn run_task(
+        &self,
+        _node: NodeId,
+        _task: Task,
+        _limit: Duration,
+    ) -> Result<Option<i64>, ClusterError> {
+        Ok(Some(0))
+    }
+
+    /// See [`nemesis_core::Cluster::reach`].
+    async fn connect(
+        &self,
+        node: &Node,
+        listener: Listener,
+        limit: Duration,
+    ) -> Result<Option<Duration>, ClusterError>;
+}
+
+/// What a platform offers beside its nodes' processes: releases, clocks, data and its own removal.
+#[async_trait]
+pub trait Facilities: Host {
+    const KIND: RuntimeKind;
+
     /// Makes a stopped node's next start follow its current description.
     async fn recreate(&self, _node: NodeId) -> Result<(), ClusterError> {
         Ok(())
@@ -80,24 +110,6 @@ pub trait Host: Send + Sync {
     /// See [`nemesis_core::Cluster::firewall`].
     fn own_firewall(&self) -> Option<&dyn Firewall> {
         None
-    }
-
-    /// See [`nemesis_core::Cluster::agent`].
-    async fn run_agent(
-        &self,
-        node: NodeId,
-        command: &AgentCommand,
-    ) -> Result<AgentReply, ClusterError>;
-
-    /// Runs a command of the target file in a node's network, with its files and environment.
-    /// Returns its exit code, which is 0 if there is no such command, or `None` after `limit`.
-    async fn run_task(
-        &self,
-        _node: NodeId,
-        _task: Task,
-        _limit: Duration,
-    ) -> Result<Option<i64>, ClusterError> {
-        Ok(Some(0))
     }
 
     /// Describes each agent that is dead or frozen.
@@ -124,14 +136,6 @@ pub trait Host: Send + Sync {
 
     /// As the brokers see them.
     fn addresses_of_clients(&self) -> Vec<Ipv4Addr>;
-
-    /// See [`nemesis_core::Cluster::reach`].
-    async fn connect(
-        &self,
-        node: &Node,
-        listener: Listener,
-        limit: Duration,
-    ) -> Result<Option<Duration>, ClusterError>;
 
     /// Empties the data of a stopped node, and returns its size.
     async fn replace_data(&self, node: NodeId) -> Result<u64, ClusterError>;

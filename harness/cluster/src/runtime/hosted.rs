@@ -1,5 +1,5 @@
-//! A real cluster, which the harness starts or drives. It owns the layout, the disks and the
-//! proxies, and leaves it to its [`Host`] to start, signal and enter a node.
+//! A real cluster, which the harness starts or drives. It owns the layout, the agents' rules, the
+//! disks and the proxies, and leaves it to its [`Host`] to start, signal and enter a node.
 
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::path::{Path, PathBuf};
@@ -17,10 +17,11 @@ use nemesis_core::{
 };
 
 use super::exits::Exits;
-use super::host::{DiskFault, Host, NodeSignal};
+use super::host::{DiskFault, Facilities, Host, NodeSignal};
 use super::layout::Layout;
 use super::plan::{self, Disks, Node, Program};
 use super::proxies::ClientProxies;
+use super::rules::Rules;
 use super::{Healed, Runtime, RuntimeError, RuntimeKind, data, patience, refused, startup};
 use crate::target_file::Task;
 
@@ -30,6 +31,7 @@ pub struct HostedCluster<P> {
     /// Between clients and brokers, in runs with request faults.
     pub(super) kafka_proxies: ClientProxies,
     pub(super) disks: Disks,
+    pub(super) rules: Rules,
     /// The proxies, disks and clocks are no longer used; see [`Runtime::detach`].
     pub(super) detached: AtomicBool,
     /// The state of its containers, processes or driver.
@@ -43,6 +45,7 @@ impl<P> HostedCluster<P> {
             nodes,
             kafka_proxies: ClientProxies::default(),
             disks: Disks::default(),
+            rules: Rules::default(),
             detached: AtomicBool::new(false),
             platform,
         }
@@ -83,7 +86,7 @@ impl<P> HostedCluster<P> {
 #[async_trait]
 impl<P: Send + Sync> Cluster for HostedCluster<P>
 where
-    Self: Host,
+    Self: Facilities,
 {
     fn nodes(&self) -> Vec<NodeId> {
         self.layout.brokers()
@@ -172,7 +175,8 @@ where
         node: NodeId,
         command: &AgentCommand,
     ) -> Result<AgentReply, ClusterError> {
-        self.run_agent(self.node(node)?.id, command).await
+        let execution = self.run_agent(self.node(node)?.id, command);
+        self.rules.record(node, command, execution).await
     }
 
     async fn reach(
@@ -286,7 +290,7 @@ where
 #[async_trait]
 impl<P: Send + Sync> Runtime for HostedCluster<P>
 where
-    Self: Host,
+    Self: Facilities,
 {
     fn kind(&self) -> RuntimeKind {
         Self::KIND

@@ -28,6 +28,7 @@ mod plan;
 mod probing;
 mod processes;
 mod proxies;
+mod rules;
 mod startup;
 
 use std::collections::BTreeSet;

@@ -23,7 +23,7 @@ use tokio::time::timeout;
 
 use super::changes;
 use super::exits::LogStart;
-use super::host::{Host, NodeSignal};
+use super::host::{Facilities, Host, NodeSignal};
 use super::hosted::HostedCluster;
 use super::in_image::ImageDefaults;
 use super::layout::{Dirs, Layout};
@@ -231,8 +231,6 @@ fn signal_group(leader: &Process, signal: Signal) {
 
 #[async_trait]
 impl<N: Network> Host for ProcessCluster<N> {
-    const KIND: RuntimeKind = N::KIND;
-
     async fn start_process(&self, id: NodeId) -> Result<(), ClusterError> {
         let (spec, node) = (&self.layout.spec, self.node(id)?);
         let data = data::of_node(&spec.dir, id);
@@ -335,6 +333,20 @@ impl<N: Network> Host for ProcessCluster<N> {
         Ok(process.ended().flatten().map(i64::from))
     }
 
+    async fn connect(
+        &self,
+        node: &Node,
+        listener: Listener,
+        limit: Duration,
+    ) -> Result<Option<Duration>, ClusterError> {
+        Ok(self.platform.network.reach(node, listener, limit).await)
+    }
+}
+
+#[async_trait]
+impl<N: Network> Facilities for ProcessCluster<N> {
+    const KIND: RuntimeKind = N::KIND;
+
     async fn apply_change(&self, change: ClusterChange) -> Result<(), ClusterError> {
         changes::change(self, &self.layout, change).await
     }
@@ -374,15 +386,6 @@ impl<N: Network> Host for ProcessCluster<N> {
 
     fn addresses_of_clients(&self) -> Vec<Ipv4Addr> {
         vec![N::CLIENTS]
-    }
-
-    async fn connect(
-        &self,
-        node: &Node,
-        listener: Listener,
-        limit: Duration,
-    ) -> Result<Option<Duration>, ClusterError> {
-        Ok(self.platform.network.reach(node, listener, limit).await)
     }
 
     async fn replace_data(&self, node: NodeId) -> Result<u64, ClusterError> {

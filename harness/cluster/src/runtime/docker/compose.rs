@@ -511,7 +511,7 @@ impl Driver for ComposeDriver {
                 Session::copied(launcher, original, (run, agent), connector).await?
             }
             Err(why) if run.needs_disks() => return Err(why.clone()),
-            _ => Session::attached(launcher, self.found.clone()),
+            _ => Session::attached(launcher, self.found.clone(), run),
         };
         let agents = session.agents.clone();
         *lock(&self.session) = Some(Arc::new(session));

@@ -25,7 +25,7 @@ use super::launcher::{AgentImage, Launcher};
 use super::signals::PausedBy;
 use super::{Containers, POLL, agent, clocks, engine, heal, logs, signals};
 use crate::runtime::exits::LogStart;
-use crate::runtime::host::{Host, NodeSignal};
+use crate::runtime::host::{Facilities, Host, NodeSignal};
 use crate::runtime::plan::{API_VERSIONS, KILL_TIMEOUT, Node};
 use crate::runtime::proxies::ClientProxies;
 use crate::runtime::{
@@ -35,8 +35,6 @@ use crate::target_file::Task;
 
 #[async_trait]
 impl Host for Containers {
-    const KIND: RuntimeKind = RuntimeKind::Docker;
-
     async fn start_process(&self, node: NodeId) -> Result<(), ClusterError> {
         lock(&self.platform.signalled).remove(&node);
         self.init(node).await?;
@@ -93,12 +91,6 @@ impl Host for Containers {
         })
     }
 
-    /// Its volumes and its sidecar stay.
-    async fn recreate(&self, node: NodeId) -> Result<(), ClusterError> {
-        self.remove(node, &self.broker(node)).await?;
-        self.create(node).await
-    }
-
     async fn run_agent(
         &self,
         node: NodeId,
@@ -125,6 +117,42 @@ impl Host for Containers {
             Some(line) => self.run_beside(node, (task.key(), line), limit).await,
             None => Ok(Some(0)),
         }
+    }
+
+    async fn connect(
+        &self,
+        node: &Node,
+        listener: Listener,
+        limit: Duration,
+    ) -> Result<Option<Duration>, ClusterError> {
+        let to = match listener {
+            Listener::Client => self.kafka_proxies.bypass(node),
+            Listener::Admin => node.admin,
+            other => SocketAddr::from((node.ip, self.ports().of(other))),
+        };
+        let begin = Instant::now();
+        let reaching = async {
+            let mut stream = tokio::net::TcpStream::connect(to).await?;
+            if !self.platform.access.is_direct() {
+                // The engine's proxy accepts every connection, so only a response counts.
+                stream.write_all(API_VERSIONS.as_bytes()).await?;
+                stream.read_u8().await?;
+            }
+            Ok::<_, std::io::Error>(())
+        };
+        let reached = timeout(limit, reaching).await;
+        Ok(matches!(reached, Ok(Ok(()))).then(|| begin.elapsed()))
+    }
+}
+
+#[async_trait]
+impl Facilities for Containers {
+    const KIND: RuntimeKind = RuntimeKind::Docker;
+
+    /// Its volumes and its sidecar stay.
+    async fn recreate(&self, node: NodeId) -> Result<(), ClusterError> {
+        self.remove(node, &self.broker(node)).await?;
+        self.create(node).await
     }
 
     async fn apply_change(&self, change: ClusterChange) -> Result<(), ClusterError> {
@@ -179,31 +207,6 @@ impl Host for Containers {
 
     fn addresses_of_clients(&self) -> Vec<Ipv4Addr> {
         vec![self.platform.access.client_address(self.platform.subnet)]
-    }
-
-    async fn connect(
-        &self,
-        node: &Node,
-        listener: Listener,
-        limit: Duration,
-    ) -> Result<Option<Duration>, ClusterError> {
-        let to = match listener {
-            Listener::Client => self.kafka_proxies.bypass(node),
-            Listener::Admin => node.admin,
-            other => SocketAddr::from((node.ip, self.ports().of(other))),
-        };
-        let begin = Instant::now();
-        let reaching = async {
-            let mut stream = tokio::net::TcpStream::connect(to).await?;
-            if !self.platform.access.is_direct() {
-                // The engine's proxy accepts every connection, so only a response counts.
-                stream.write_all(API_VERSIONS.as_bytes()).await?;
-                stream.read_u8().await?;
-            }
-            Ok::<_, std::io::Error>(())
-        };
-        let reached = timeout(limit, reaching).await;
-        Ok(matches!(reached, Ok(Ok(()))).then(|| begin.elapsed()))
     }
 
     async fn replace_data(&self, node: NodeId) -> Result<u64, ClusterError> {

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddrV4};
 
-use nemesis_core::agent::{AgentCommand, ProbeResult};
+use nemesis_core::agent::{AgentCommand, AgentReply, ProbeResult};
 
 /// A container's addresses, by network.
 pub type Addresses = BTreeMap<String, Ipv4Addr>;
@@ -28,8 +28,22 @@ impl AddressBook {
         }
     }
 
+    /// Sends a command to the agent of the node `at`, and translates it and its reply.
+    pub async fn send(
+        &self,
+        at: Ipv4Addr,
+        command: &AgentCommand,
+        agent: impl AsyncFnOnce(AgentCommand) -> Result<AgentReply, String>,
+    ) -> Result<AgentReply, String> {
+        let mut reply = agent(self.translate(at, command)).await?;
+        if let AgentCommand::Probe(probe) = command {
+            reply.probes = self.results(at, &probe.to, reply.probes);
+        }
+        Ok(reply)
+    }
+
     /// The command for the agent of the node `at`. A probe goes over every shared network.
-    pub fn translate(&self, at: Ipv4Addr, command: &AgentCommand) -> AgentCommand {
+    fn translate(&self, at: Ipv4Addr, command: &AgentCommand) -> AgentCommand {
         let sockets = |to: &SocketAddrV4| {
             let (addresses, port) = (self.seen_from(at, *to.ip()), to.port());
             Vec::from_iter(addresses.into_iter().map(|ip| SocketAddrV4::new(ip, port)))
@@ -61,7 +75,7 @@ impl AddressBook {
 
     /// Reduces the results of a translated probe to one for each address in `to`: the one that got
     /// furthest, so that a link counts as cut only if it is cut on every network.
-    pub fn results(
+    fn results(
         &self,
         at: Ipv4Addr,
         to: &[SocketAddrV4],
@@ -79,24 +93,6 @@ impl AddressBook {
         };
         to.iter().filter_map(best).collect()
     }
-}
-
-/// Records what a command leaves in effect. Half-open connections do not outlive a namespace.
-pub fn remember(rules: &mut BTreeMap<String, AgentCommand>, command: &AgentCommand) {
-    let tag = match command {
-        AgentCommand::Cut(it) => &it.tag,
-        AgentCommand::Silence(it) => &it.tag,
-        AgentCommand::Delay(it) => &it.tag,
-        AgentCommand::Impair(it) => &it.tag,
-        AgentCommand::Reset(it) => &it.tag,
-        AgentCommand::Press(it) => &it.tag,
-        AgentCommand::Intercept(it) => &it.tag,
-        AgentCommand::Heal { tag } => {
-            return rules.retain(|own, _| tag.as_ref().is_some_and(|tag| tag != own));
-        }
-        _ => return,
-    };
-    rules.insert(tag.clone(), command.clone());
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{Broker, Driven};
 use crate::runtime::plan::API_VERSIONS;
-use crate::runtime::{lock, probing, refused};
+use crate::runtime::{probing, refused};
 
 /// The time that an agent may add to a probe.
 const AGENT_MARGIN: Duration = Duration::from_secs(5);
@@ -60,15 +60,7 @@ impl Driven {
                 ..AgentReply::default()
             });
         }
-        if let Some(tag) = tag_of_rules(request) {
-            lock(&self.platform.rules).insert((node, tag.to_owned()));
-        }
-        let response = self.send(node, request).await?;
-        if let (AgentCommand::Heal { tag }, true) = (request, response.ok) {
-            let is_healed = |own: &String| tag.as_ref().is_none_or(|tag| tag == own);
-            lock(&self.platform.rules).retain(|(at, own)| *at != node || !is_healed(own));
-        }
-        Ok(response)
+        self.send(node, request).await
     }
 
     async fn send(&self, node: NodeId, request: &AgentCommand) -> Result<AgentReply, ClusterError> {
@@ -98,7 +90,7 @@ impl Driven {
         limit: Duration,
     ) -> Result<ProbeResult, ClusterError> {
         let node = broker.node;
-        if lock(&self.platform.rules).iter().all(|(at, _)| *at != node) {
+        if self.rules.of_network().iter().all(|(at, _)| *at != node) {
             return Ok(self.probe(broker, limit).await);
         }
         let to = self.endpoint(node, Listener::Client)?;
@@ -135,7 +127,8 @@ impl Driven {
 
     /// Describes each agent that has rules and does not respond. No traffic depends on the others.
     pub(super) async fn silent_agents(&self) -> Vec<String> {
-        let nodes = BTreeSet::from_iter(lock(&self.platform.rules).iter().map(|(node, _)| *node));
+        let nodes = self.rules.of_network().into_iter().map(|(node, _)| node);
+        let nodes: BTreeSet<NodeId> = nodes.collect();
         let request = AgentCommand::Status;
         let mut failures = Vec::new();
         for node in nodes {
@@ -150,26 +143,14 @@ impl Driven {
 
     /// Removes the rules that faults have left, so that the brokers can shut down gracefully.
     pub(super) async fn remove_rules(&self) {
-        let rules = std::mem::take(&mut *lock(&self.platform.rules));
+        let rules = self.rules.of_network();
         let heal = |(node, tag)| async move {
             // The driver's tear-down ends an agent that cannot be reached.
             let command = AgentCommand::Heal { tag: Some(tag) };
-            let _ = timeout(AGENT_MARGIN, self.send(node, &command)).await;
+            let _ = timeout(AGENT_MARGIN, self.agent(node, &command)).await;
         };
         join_all(rules.into_iter().map(heal)).await;
     }
-}
-
-fn tag_of_rules(command: &AgentCommand) -> Option<&str> {
-    Some(match command {
-        AgentCommand::Cut(it) => &it.tag,
-        AgentCommand::Silence(it) => &it.tag,
-        AgentCommand::Delay(it) => &it.tag,
-        AgentCommand::Impair(it) => &it.tag,
-        AgentCommand::Reset(it) | AgentCommand::Strand(it) => &it.tag,
-        AgentCommand::Intercept(it) => &it.tag,
-        _ => return None,
-    })
 }
 
 fn api_versions(to: SocketAddrV4, limit: Duration) -> AgentCommand {

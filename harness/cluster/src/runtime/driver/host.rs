@@ -13,7 +13,7 @@ use nemesis_core::{Cluster, ClusterChange, ClusterError, Firewall, Listener, Nod
 use tokio::time::{Instant, sleep};
 
 use super::{Driven, EFFECT_TIMEOUT, POLL, command_failed};
-use crate::runtime::host::{DiskFault, Host, NodeSignal};
+use crate::runtime::host::{DiskFault, Facilities, Host, NodeSignal};
 use crate::runtime::plan::Node;
 use crate::runtime::{RuntimeError, RuntimeKind, data, lock, refused};
 
@@ -39,8 +39,6 @@ impl Driven {
 
 #[async_trait]
 impl Host for Driven {
-    const KIND: RuntimeKind = RuntimeKind::External;
-
     fn locate(&self, node: &Node) -> Node {
         let mut located = *node;
         if let Some(network) = self.platform.driver.network(node.id) {
@@ -96,6 +94,38 @@ impl Host for Driven {
         self.state_after(node, Duration::ZERO).await
     }
 
+    async fn run_agent(
+        &self,
+        node: NodeId,
+        request: &AgentCommand,
+    ) -> Result<AgentReply, ClusterError> {
+        self.ask_agent(node, request).await
+    }
+
+    async fn connect(
+        &self,
+        node: &Node,
+        listener: Listener,
+        limit: Duration,
+    ) -> Result<Option<Duration>, ClusterError> {
+        let (node, begin) = (node.id, Instant::now());
+        if self.is_service(node) {
+            let running = self.state(node).await? == NodeState::Running;
+            return Ok(running.then(|| begin.elapsed()));
+        }
+        if listener != Listener::Client {
+            let why = "clients reach only the client port";
+            return Err(refused(format!("probing the {listener} port"), node, why));
+        }
+        let probe = self.probe(self.broker(node)?, limit).await;
+        Ok(probe.answer_us.map(|_| begin.elapsed()))
+    }
+}
+
+#[async_trait]
+impl Facilities for Driven {
+    const KIND: RuntimeKind = RuntimeKind::External;
+
     async fn apply_change(&self, change: ClusterChange) -> Result<(), ClusterError> {
         let broker = match change {
             ClusterChange::Upgrade(node) | ClusterChange::Downgrade(node) => {
@@ -124,14 +154,6 @@ impl Host for Driven {
         self.platform.firewall.as_deref()
     }
 
-    async fn run_agent(
-        &self,
-        node: NodeId,
-        request: &AgentCommand,
-    ) -> Result<AgentReply, ClusterError> {
-        self.ask_agent(node, request).await
-    }
-
     async fn failed_agents(&self) -> Vec<String> {
         self.silent_agents().await
     }
@@ -156,25 +178,6 @@ impl Host for Driven {
 
     fn addresses_of_clients(&self) -> Vec<Ipv4Addr> {
         self.platform.driver.client_addresses()
-    }
-
-    async fn connect(
-        &self,
-        node: &Node,
-        listener: Listener,
-        limit: Duration,
-    ) -> Result<Option<Duration>, ClusterError> {
-        let (node, begin) = (node.id, Instant::now());
-        if self.is_service(node) {
-            let running = self.state(node).await? == NodeState::Running;
-            return Ok(running.then(|| begin.elapsed()));
-        }
-        if listener != Listener::Client {
-            let why = "clients reach only the client port";
-            return Err(refused(format!("probing the {listener} port"), node, why));
-        }
-        let probe = self.probe(self.broker(node)?, limit).await;
-        Ok(probe.answer_us.map(|_| begin.elapsed()))
     }
 
     /// The directories on a disk are mounted into the broker's container, so they must stay.

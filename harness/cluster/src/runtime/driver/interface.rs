@@ -19,6 +19,7 @@ use super::file::NodeEntry;
 use super::{Holder, Survival};
 use crate::runtime::host::DiskFault;
 use crate::runtime::plan::Disks;
+use crate::runtime::rules::Rules;
 
 /// The run for which a driver is set up.
 #[derive(Clone, Debug)]
@@ -33,6 +34,8 @@ pub struct DriverRun {
     pub kinds: Vec<FaultKind>,
     /// The limits of the run.
     pub limits: Limits,
+    /// The cluster's, which exists only after its driver has been set up.
+    pub(crate) rules: Rules,
 }
 
 impl DriverRun {
@@ -43,6 +46,7 @@ impl DriverRun {
             journal: journal.to_owned(),
             kinds,
             limits: Limits::default(),
+            rules: Rules::default(),
         }
     }
 

@@ -20,7 +20,7 @@ pub(super) mod ports;
 mod shell;
 pub(super) mod survival;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -115,8 +115,6 @@ pub struct External {
     started: Mutex<Vec<NodeId>>,
     /// A broker that was to be paused had already exited.
     found_down: AtomicBool,
-    /// The nodes on which faults have rules, with the faults' tags.
-    rules: Mutex<BTreeSet<(NodeId, String)>>,
     /// What each broker had logged before the run, which is no evidence about the run.
     earlier_logs: BTreeMap<NodeId, Vec<u8>>,
 }
@@ -209,13 +207,13 @@ impl Driven {
             tls: access.connector.clone().filter(|it| it.has_tls()),
             started: Mutex::default(),
             found_down: AtomicBool::new(false),
-            rules: Mutex::default(),
             earlier_logs: BTreeMap::new(),
         };
         let layout = Layout::external(spec, &ids, external).in_run(&run.limits);
         Ok(Self {
             kafka_proxies,
             disks,
+            rules: run.rules.clone(),
             ..Self::new(layout, nodes, platform)
         })
     }

@@ -22,6 +22,7 @@ use crate::runtime::docker::POLL;
 use crate::runtime::docker::compose::agents::Agents;
 use crate::runtime::docker::compose::containers::{self, Container};
 use crate::runtime::docker::launcher::Launcher;
+use crate::runtime::rules::Rules;
 use crate::runtime::{patience, refused};
 
 struct Node {
@@ -77,7 +78,11 @@ impl Services {
         let place = |node: &Node| (node.service.node, node.container.clone(), node.address);
         Ok(Self {
             docker: launcher.docker.clone(),
-            agents: Agents::new(launcher.clone(), nodes.iter().map(place).collect()),
+            agents: Agents::new(
+                launcher.clone(),
+                nodes.iter().map(place).collect(),
+                Rules::default(),
+            ),
             nodes,
             limits: limits.clone(),
         })
@@ -140,7 +145,8 @@ impl Cluster for Services {
         node: NodeId,
         request: &AgentCommand,
     ) -> Result<AgentReply, ClusterError> {
-        let reply = self.agents.execute(node, request).await;
+        let execution = self.agents.execute(node, request);
+        let reply = self.agents.rules.record(node, request, execution).await;
         reply.map_err(|why| refused(format!("the agent's `{}`", request.name()), node, why))
     }
 

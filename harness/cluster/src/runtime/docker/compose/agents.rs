@@ -25,8 +25,9 @@ use tokio::sync::Mutex;
 use super::containers::{self, inspect};
 use crate::runtime::docker::launcher::{Launcher, Network, Sidecar};
 use crate::runtime::docker::signals;
-use crate::runtime::driver::addresses::{AddressBook, remember};
+use crate::runtime::driver::addresses::AddressBook;
 use crate::runtime::lock;
+use crate::runtime::rules::Rules;
 
 /// How often to look for containers that have exited or restarted by themselves.
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
@@ -46,8 +47,6 @@ struct State {
     agent: Option<Sidecar>,
     /// When the container that the agent joined was started; `None` for a stand-in.
     started_at: Option<String>,
-    /// The commands of the faults in effect, by tag.
-    rules: BTreeMap<String, AgentCommand>,
 }
 
 /// The agents of one run. None starts before the first command.
@@ -55,6 +54,7 @@ pub struct Agents {
     launcher: Launcher,
     /// Sorted by address.
     nodes: Vec<Node>,
+    pub rules: Rules,
     book: std::sync::Mutex<AddressBook>,
     /// Held while an agent is replaced, and taken before any node's state. True after the run.
     closed: Mutex<bool>,
@@ -63,7 +63,11 @@ pub struct Agents {
 
 impl Agents {
     /// `nodes`: each node's container and fixed address.
-    pub fn new(launcher: Launcher, nodes: Vec<(NodeId, String, Ipv4Addr)>) -> Arc<Self> {
+    pub fn new(
+        launcher: Launcher,
+        nodes: Vec<(NodeId, String, Ipv4Addr)>,
+        rules: Rules,
+    ) -> Arc<Self> {
         let node = |(id, container, address)| Node {
             id,
             container,
@@ -75,6 +79,7 @@ impl Agents {
         Arc::new(Self {
             launcher,
             nodes,
+            rules,
             book: std::sync::Mutex::default(),
             closed: Mutex::default(),
             in_use: AtomicBool::new(false),
@@ -88,16 +93,6 @@ impl Agents {
         }
         let all = self.nodes.iter().map(|node| self.refresh(node));
         try_join_all(all).await.map(drop)
-    }
-
-    /// Whether a fault is in effect on any node.
-    pub async fn have_rules(&self) -> bool {
-        for node in &self.nodes {
-            if !node.state.lock().await.rules.is_empty() {
-                return true;
-            }
-        }
-        false
     }
 
     fn node(&self, id: NodeId) -> Result<&Node, String> {
@@ -120,8 +115,7 @@ impl Agents {
                 true => self.attach().await?,
                 false => self.refresh(node).await?,
             }
-            let mut state = node.state.lock().await;
-            remember(&mut state.rules, request);
+            let state = node.state.lock().await;
             let name = state.agent.as_ref().map(|agent| agent.name.clone());
             let name = name.ok_or(format!("container {} keeps restarting", node.container))?;
             // Only commands that change rules must not overlap the replacement of the agent.
@@ -147,12 +141,8 @@ impl Agents {
         request: &AgentCommand,
     ) -> Result<AgentReply, String> {
         let book = lock(&self.book).clone();
-        let translated = book.translate(node.address, request);
-        let mut response = self.launcher.execute(agent, &translated).await?;
-        if let AgentCommand::Probe(probe) = request {
-            response.probes = book.results(node.address, &probe.to, response.probes);
-        }
-        Ok(response)
+        let execute = async |command| self.launcher.execute(agent, &command).await;
+        book.send(node.address, request, execute).await
     }
 
     /// Reads the counters of the processes that listen on a port of a node.
@@ -172,10 +162,7 @@ impl Agents {
             return containers::act(docker, container, ProcessCommand::Start).await;
         }
         self.replace_below(node).await?;
-        let mut has_rules = false;
-        for any in &self.nodes {
-            has_rules |= !any.state.lock().await.rules.is_empty();
-        }
+        let has_rules = !self.rules.is_empty();
         if let Some(stand_in) = node.state.lock().await.agent.take() {
             self.launcher.remove(stand_in).await?;
         }
@@ -276,7 +263,7 @@ impl Agents {
         let Some(agent) = &state.agent else {
             return Ok(());
         };
-        for command in state.rules.values() {
+        for command in &self.rules.to_restore(node.id) {
             let response = self.send(node, &agent.name, command).await?;
             // The proxy refuses a port that does not respond, as that of a stopped broker.
             if !matches!(command, AgentCommand::Intercept(_)) {

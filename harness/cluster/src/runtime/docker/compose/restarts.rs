@@ -108,7 +108,7 @@ impl Restarts {
             }
         }
         match &started.agents {
-            Some(agents) => agents.have_rules().await,
+            Some(agents) => !agents.rules.is_empty(),
             None => false,
         }
     }

@@ -52,7 +52,7 @@ pub struct Session {
 
 impl Session {
     /// For the user's own containers.
-    pub fn attached(launcher: Launcher, project: Arc<Project>) -> Self {
+    pub fn attached(launcher: Launcher, project: Arc<Project>, run: &DriverRun) -> Self {
         let node = |(id, index): (NodeId, usize)| {
             let name = project.containers[index].name.clone();
             Some((id, name, project.address(index)?))
@@ -64,7 +64,7 @@ impl Session {
             .filter(|container| project.is_broker(container) || project.is_supporting(container))
             .map(|container| container.id.clone());
         Self {
-            agents: Agents::new(launcher, nodes),
+            agents: Agents::new(launcher, nodes, run.rules.clone()),
             _watched: ids.map(Subject::Container).map(starvation::watch).collect(),
             project,
             disks: Disks::default(),
@@ -114,7 +114,7 @@ impl Session {
             Ok(project) => Ok(Self {
                 disks,
                 owner: Some(run.clone()),
-                ..Self::attached(launcher, Arc::new(project))
+                ..Self::attached(launcher, Arc::new(project), run)
             }),
             Err(why) => match remove(&launcher.docker, run, &disks).await {
                 Ok(()) => Err(template.definition.failure(&why)),

@@ -37,6 +37,7 @@ use self::survey::{Node, Topology};
 use super::file::NodeEntry;
 use super::{Driver, DriverRun, Holder, NodeEvent, NodeNetwork, Survival};
 use crate::runtime::lock;
+use crate::runtime::rules::Rules;
 
 pub use selection::{Purpose, RIGHTS, Selection};
 
@@ -79,7 +80,7 @@ pub(super) async fn heal(stored: &Json, open: &[Lease]) -> Result<Vec<String>, S
         return Ok(Vec::new());
     }
     notice!("waiting until the pods of {selection} have recovered from a killed run");
-    let attached = Attached::to(&topology).await?;
+    let attached = Attached::to(&topology, Rules::default()).await?;
     let recovered = attached.recover().await;
     attached.close().await;
     recovered?;
@@ -231,11 +232,11 @@ impl Driver for PodDriver {
         lines
     }
 
-    async fn set_up(&self, _run: &DriverRun) -> Result<(), String> {
+    async fn set_up(&self, run: &DriverRun) -> Result<(), String> {
         let Some(topology) = &self.topology else {
             return Ok(());
         };
-        let attached = Attached::to(topology).await?;
+        let attached = Attached::to(topology, run.rules.clone()).await?;
         *lock(&self.attached) = Some(attached.clone());
         attached.until_complete().await
     }

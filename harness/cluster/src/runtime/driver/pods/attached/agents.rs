@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 use super::super::containers::Duty;
 use super::super::objects::{Container, Pod};
 use super::{Attached, Member, RETRY_BACKOFF, SCHEDULING_TIME, State};
-use crate::runtime::driver::addresses::{AddressBook, Addresses, remember};
+use crate::runtime::driver::addresses::{AddressBook, Addresses};
 use crate::runtime::driver::exec::session::Session;
 use crate::runtime::{lock, probing};
 
@@ -174,9 +174,8 @@ impl Attached {
 
     /// Applies a node's faults with the current addresses, and returns how many it has applied.
     async fn apply_rules(&self, member: &Member, agent: &Agent) -> Result<usize, String> {
-        let rules = lock(&member.state).rules.clone();
         let mut applied = 0;
-        for command in rules.into_values() {
+        for command in self.rules.to_restore(member.node.id) {
             // A proxy needs a broker that responds, and keeps the senders that it began with.
             if matches!(command, AgentCommand::Intercept(_)) {
                 self.note(format!(
@@ -206,12 +205,8 @@ impl Attached {
             )
         };
         let book = AddressBook(self.members.iter().map(entry).collect());
-        let translated = book.translate(member.node.address, request);
-        let mut reply = agent.session.send(&translated).await?;
-        if let AgentCommand::Probe(probe) = request {
-            reply.probes = book.results(member.node.address, &probe.to, reply.probes);
-        }
-        Ok(reply)
+        let execute = async |command| agent.session.send(&command).await;
+        book.send(member.node.address, request, execute).await
     }
 
     /// Reads the counters of the processes that listen on a port of a node.
@@ -247,7 +242,6 @@ impl Attached {
         for _ in 0..ATTEMPTS {
             let agents = try_join_all(involved.iter().map(|member| member.agent(kind))).await?;
             let changing = member.changing_rules.lock().await;
-            remember(&mut lock(&member.state).rules, request);
             let _changing = destinations.is_empty().then_some(changing);
             let reply = self.send(member, &agents[0], request).await;
             let are_unchanged = involved.iter().zip(&agents).all(|(member, before)| {

@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
 use nemesis_core::NodeId;
-use nemesis_core::agent::AgentCommand;
 use serde::Deserialize;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::sync::Notify;
@@ -25,6 +24,7 @@ use super::selection::{RETRY_BACKOFF, Selection};
 use super::survey::{Node, Topology};
 use crate::runtime::driver::NodeEvent;
 use crate::runtime::lock;
+use crate::runtime::rules::Rules;
 
 /// The time that Kubernetes gets to bring a container back. It exceeds the longest back-off.
 pub const SCHEDULING_TIME: Duration = Duration::from_secs(330);
@@ -46,8 +46,6 @@ struct State {
     agents: BTreeMap<AgentKind, Arc<Agent>>,
     /// Why an agent could not be started, until one has been.
     agent_error: Option<String>,
-    /// The commands of the network faults in effect, by tag.
-    rules: BTreeMap<String, AgentCommand>,
     outage: Option<Outage>,
     /// The server of the current container has not responded yet.
     is_starting: bool,
@@ -99,6 +97,7 @@ impl Member {
 pub struct Attached {
     topology: Topology,
     members: Vec<Member>,
+    rules: Rules,
     began: Instant,
     has_new_address: Notify,
     /// Why the pods cannot be seen, while they cannot.
@@ -115,7 +114,7 @@ struct WatchEvent {
 
 impl Attached {
     /// Starts the watch and the agents, which run until [`Attached::close`].
-    pub async fn to(topology: &Topology) -> Result<Arc<Self>, String> {
+    pub async fn to(topology: &Topology, rules: Rules) -> Result<Arc<Self>, String> {
         let member = |node: &Node| {
             let mut state = State::default();
             state.pod.metadata.name.clone_from(&node.pod);
@@ -128,6 +127,7 @@ impl Attached {
         let attached = Arc::new(Self {
             topology: topology.clone(),
             members: topology.nodes.iter().map(member).collect(),
+            rules,
             began: Instant::now(),
             has_new_address: Notify::new(),
             watch_error: Mutex::default(),
@@ -287,10 +287,7 @@ impl Attached {
             .members
             .iter()
             .filter(|member| member.node.service.is_some());
-        let has_rules = self
-            .members
-            .iter()
-            .any(|member| !lock(&member.state).rules.is_empty());
+        let has_rules = !self.rules.is_empty();
         services.any(|member| {
             let state = lock(&member.state);
             has_rules || state.outage.is_some() || state.rolled_pod.is_some()
