@@ -11,6 +11,7 @@ use super::Sources;
 use super::groups::{Family, Group, interrupting};
 use super::meanwhile::Meanwhile;
 use super::scope::Scope;
+use checker_history::Moment;
 
 /// The most faults in one story.
 const FAULTS_MAX: usize = 3;
@@ -46,7 +47,8 @@ enum Bearing {
     Remote,
     HitsParty,
     HitsSends,
-    /// It restarted a broker, caused an election or cut off the new leader in the incident's time.
+    /// It restarted a broker, deposed a leader or a coordinator, or cut off the new leader in the
+    /// incident's time.
     Upheaval,
     /// It deposed the old leader, or interrupted the application.
     Prime,
@@ -193,6 +195,11 @@ fn bearing(
         .restarts
         .iter()
         .any(|restart| restart.position == fault.position);
+    let has_deposed_coordinator = |&(broker, seen): &(i64, Moment)| {
+        let hits_it = fault.brokers().contains(&broker);
+        fault.can_depose() && hits_it && fault.began.seq <= seen.seq && scope.overlaps(fault)
+    };
+    let mut coordinators = meanwhile.deposed_coordinators.iter();
     match scope.change {
         Some(change) if fault.began.seq > change.new.first.seq => Bearing::Remote,
         Some(change) if fault.is_power_loss() && fault.brokers().contains(&change.new.broker) => {
@@ -201,6 +208,7 @@ fn bearing(
         _ if prime == Some(fault.began.seq) => Bearing::Prime,
         Some(change) if fault.cuts_replication_of(change.new.broker) => Bearing::Upheaval,
         _ if has_restarted || meanwhile.elections.iter().any(has_elected) => Bearing::Upheaval,
+        _ if coordinators.any(has_deposed_coordinator) => Bearing::Upheaval,
         None if is_of_sends && fault.api().is_some_and(|api| api == "Produce") => {
             Bearing::HitsSends
         }

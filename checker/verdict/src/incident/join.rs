@@ -74,7 +74,13 @@ impl Draft {
                 scope.brokers.push(broker);
             }
         }
-        let meanwhile = Meanwhile::of(sources, key, &scope);
+        let mut meanwhile = Meanwhile::of(sources, key, &scope);
+        // A transaction that its coordinator has aborted looks like records that were never stored.
+        if is_party || self.fate() == Some(Fate::NeverPolled) {
+            let coordinators = inspected.coordinators();
+            let deposed = coordinators.flat_map(|one| one.deposed(span_of_coordinator));
+            meanwhile.deposed_coordinators = deposed.collect();
+        }
         let Suspects {
             all: suspects,
             doubt,

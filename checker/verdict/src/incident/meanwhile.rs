@@ -14,6 +14,8 @@ const TOLD_MAX: usize = 4;
 pub(super) struct Meanwhile<'a> {
     pub elections: Vec<Change>,
     pub restarts: Vec<&'a Fault>,
+    /// The coordinators that were replaced, each with the event that showed it.
+    pub deposed_coordinators: Vec<(i64, Moment)>,
     exits: Vec<Exit>,
 }
 
@@ -28,6 +30,7 @@ impl<'a> Meanwhile<'a> {
         let exits = sources.timeline.exits.iter().copied();
         Self {
             elections: elections.collect(),
+            deposed_coordinators: Vec::new(),
             restarts: restarts
                 .filter(|fault| fault.acts_between(from, to))
                 .collect(),

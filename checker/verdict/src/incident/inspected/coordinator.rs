@@ -110,6 +110,11 @@ impl<'a> Coordinator<'a> {
         moves
     }
 
+    /// The brokers that lost the role in that time, each with the event that showed it.
+    pub fn deposed(&self, span: (Moment, Moment)) -> impl Iterator<Item = (i64, Moment)> + use<> {
+        self.moves(span).into_iter().map(|it| (it.old, it.seen))
+    }
+
     pub fn has_moved(&self, span: (Moment, Moment)) -> bool {
         !self.moves(span).is_empty()
     }
