@@ -133,7 +133,7 @@ impl Accounts {
                 let mut removed = None;
                 let ruling = ruling(facts, losses, key.key, number, || {
                     removed = removal.of(number);
-                    removed?.dismissal
+                    removed?.dismissal()
                 });
                 let Some(ruling) = ruling else {
                     accounts.read_back += 1;
@@ -142,8 +142,8 @@ impl Accounts {
                 let fate = Fate::of(ruling);
                 let shared = Shared::of(ruling, &mut reasons_for_losses);
                 let group = groups.entry((fate, shared)).or_insert_with(|| {
-                    if let (Some(about), Ruling::Excused(_)) = (removed, ruling) {
-                        findings.count_ruling(Kind::Unseen, 0, about, ruling);
+                    if let (Some(claim), Ruling::Excused(_)) = (removed, ruling) {
+                        findings.count_ruling(Kind::Unseen, 0, claim, ruling);
                     }
                     Group {
                         key: key.key,

@@ -17,7 +17,7 @@ use crate::facts::Facts;
 use crate::findings::Findings;
 use crate::findings::losses::ProvenLosses;
 use crate::list_facts::Lists;
-use crate::lookup::{Claim, Listed, Lookup};
+use crate::lookup::{Confirmed, Listed, Lookup};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, Rule, rule};
 use crate::timeline::watermarks::Watermarks;
@@ -82,7 +82,7 @@ impl Anomaly {
 pub type Hint = fn(&History, &[&Map<String, Json>]) -> Option<String>;
 
 /// Verifies a finding's claims against the raw history ([`crate::recheck`]).
-pub(crate) type Recheck = fn(&Lookup, &Listed) -> Claim;
+pub(crate) type Recheck = fn(&Lookup, &Listed) -> Confirmed;
 
 /// An anomaly in logs.
 #[derive(Clone, Copy, Debug)]

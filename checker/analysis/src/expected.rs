@@ -13,7 +13,7 @@ use crate::facts::acknowledged;
 
 /// A message's claim to an offset. The greater claim wins.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-struct Claim {
+struct Confirmed {
     acknowledged: bool,
     /// The event that last showed it there.
     last_seen: u32,
@@ -27,15 +27,15 @@ pub fn expected_messages(
     offsets: impl IntoIterator<Item = (KeyId, i64)>,
 ) -> BTreeMap<(KeyId, i64), Value> {
     let wanted: FxHashSet<(KeyId, i64)> = offsets.into_iter().collect();
-    let mut claims: FxHashMap<((KeyId, i64), Value), Claim> = FxHashMap::default();
+    let mut claims: FxHashMap<((KeyId, i64), Value), Confirmed> = FxHashMap::default();
     let mut sighting = 0;
     let mut see = |place: (KeyId, i64), value: Value, acknowledged: bool, seq: u32| {
         if wanted.contains(&place) {
             sighting += 1;
-            let claim = claims.entry((place, value)).or_default();
-            claim.acknowledged |= acknowledged;
-            claim.last_seen = claim.last_seen.max(seq);
-            claim.sighting = sighting;
+            let require = claims.entry((place, value)).or_default();
+            require.acknowledged |= acknowledged;
+            require.last_seen = require.last_seen.max(seq);
+            require.sighting = sighting;
         }
     };
     for op in history.ops().iter().filter(|op| op.function.is_data()) {
@@ -55,7 +55,7 @@ pub fn expected_messages(
         }
     }
     let mut claims: Vec<_> = claims.into_iter().collect();
-    claims.sort_unstable_by_key(|&(_, claim)| claim);
+    claims.sort_unstable_by_key(|&(_, require)| require);
     let mut expected = BTreeMap::new();
     for ((place, value), _) in claims {
         expected.insert(place, value);

@@ -10,28 +10,14 @@ use std::collections::BTreeMap;
 
 use checker_history::{History, KeyId};
 
-pub(crate) use crate::excuses::About;
-use crate::excuses::{Excuse, Lack, Ruling};
+pub(crate) use crate::excuses::Claim;
+use crate::excuses::{Excuse, Judge, Lack, Ruling, rule};
 use crate::kind::Kind;
 use deferred::Deferred;
 pub use finding::{Details, End, Finding, Isolation, REASON, Role};
 
 /// How many reasons of one excuse, for one type, are kept to be rechecked.
 const REASONS_KEPT: usize = 64;
-
-/// Decides which findings are allowed. Profiles implement this.
-pub trait Judge: Sync {
-    /// Whether a finding of that type is allowed.
-    fn allows(&self, kind: Kind, about: Option<About>) -> bool;
-
-    /// The same with the reason.
-    fn rule(&self, kind: Kind, about: Option<&About>) -> Ruling {
-        match self.allows(kind, about.copied()) {
-            true => Ruling::Allowed,
-            false => Ruling::Forbidden,
-        }
-    }
-}
 
 /// The findings of one type that have the same excuse, or that lack the same evidence.
 #[derive(Clone, Debug, Default)]
@@ -40,11 +26,11 @@ pub struct Case {
     /// The number of findings.
     pub total: u64,
     /// The first of them.
-    pub examples: Vec<(About, Ruling)>,
+    pub examples: Vec<(Claim, Ruling)>,
 }
 
 impl Case {
-    fn add(&mut self, total: u64, example: (About, Ruling)) {
+    fn add(&mut self, total: u64, example: (Claim, Ruling)) {
         self.total += total;
         if self.examples.len() < REASONS_KEPT {
             self.examples.push(example);
@@ -163,52 +149,46 @@ impl<'j> Findings<'j> {
     pub fn add(
         &mut self,
         kind: Kind,
-        about: impl Into<About>,
+        claim: impl Into<Claim>,
         detail: impl FnOnce() -> Finding,
     ) -> Ruling {
-        self.add_several(kind, 1, Some(about.into()), detail)
+        self.add_several(kind, 1, claim.into(), detail)
     }
 
     /// The ruling that such a finding would get.
-    pub fn rule(&self, kind: Kind, about: &About) -> Ruling {
-        (about.dismissal).unwrap_or_else(|| self.judge.rule(kind, Some(about)))
+    pub fn rule(&self, kind: Kind, claim: &Claim) -> Ruling {
+        rule(self.judge, kind, claim)
     }
 
     /// Adds a finding that concerns no single key and counts as `total` findings.
     pub(crate) fn add_whole(&mut self, kind: Kind, total: u64, detail: impl FnOnce() -> Finding) {
-        self.add_several(kind, total, None, detail);
+        self.add_several(kind, total, Claim::of_run(), detail);
     }
 
-    /// Adds a finding that counts as `total` findings; `about` describes the most severe of them.
+    /// Adds a finding that counts as `total` findings; `claim` is about the most severe of them.
     #[inline]
     pub(crate) fn add_several(
         &mut self,
         kind: Kind,
         total: u64,
-        about: Option<About>,
+        claim: Claim,
         detail: impl FnOnce() -> Finding,
     ) -> Ruling {
-        let ruling = match &about {
-            Some(about) => self.rule(kind, about),
-            None => self.judge.rule(kind, None),
-        };
-        if let Some(about) = about.filter(|about| Deferred::is_needed(about, ruling)) {
+        let ruling = self.rule(kind, &claim);
+        if Deferred::is_needed(&claim, ruling) {
             self.deferred.push(Deferred {
                 kind,
                 total,
-                about,
+                claim,
                 provisional: ruling,
                 finding: detail(),
             });
             return ruling;
         }
         let is_explained = !matches!(ruling, Ruling::Forbidden | Ruling::Allowed);
-        let about = is_explained.then(|| about.unwrap_or(About::from(KeyId(0))));
-        if let Some(about) = about {
-            self.count_ruling(kind, total, about, ruling);
-            if about.dismissal.is_some() {
-                return ruling;
-            }
+        self.count_ruling(kind, total, claim, ruling);
+        if claim.dismissal().is_some() {
+            return ruling;
         }
         let found = match ruling {
             Ruling::Forbidden => self.forbidden.entry(kind).or_default(),
@@ -218,27 +198,29 @@ impl<'j> Findings<'j> {
         if found.listed.len() < self.limit {
             let place = found.listed.len();
             found.listed.push(detail());
-            (self.undescribed).extend(about.map(|about| (kind, place, about.key, ruling)));
+            if is_explained {
+                self.undescribed.push((kind, place, claim.key, ruling));
+            }
         }
         ruling
     }
 
     /// Counts findings that are excused or not judged, without listing them.
-    pub(crate) fn count_ruling(&mut self, kind: Kind, total: u64, about: About, ruling: Ruling) {
+    pub(crate) fn count_ruling(&mut self, kind: Kind, total: u64, claim: Claim, ruling: Ruling) {
         let case = match ruling {
             Ruling::Excused(reason) => self.excused.entry((reason.excuse, kind)).or_default(),
             Ruling::NotJudged(lack) => self.not_judged.entry((lack, kind)).or_default(),
             Ruling::Forbidden | Ruling::Allowed => return,
         };
-        case.add(total, (about, ruling));
+        case.add(total, (claim, ruling));
     }
 
     /// Counts a finding if it is no anomaly or cannot be judged, and returns whether that is so.
-    pub(crate) fn dismisses(&mut self, kind: Kind, about: About) -> bool {
-        if let Some(ruling) = about.dismissal {
-            self.count_ruling(kind, 1, about, ruling);
+    pub(crate) fn dismisses(&mut self, kind: Kind, claim: Claim) -> bool {
+        if let Some(ruling) = claim.dismissal() {
+            self.count_ruling(kind, 1, claim, ruling);
         }
-        about.dismissal.is_some()
+        claim.dismissal().is_some()
     }
 
     /// Adds to each allowed finding its reason. It must be called before [`Findings::absorb`].

@@ -20,8 +20,8 @@
 
 pub mod accounts;
 pub mod anomalies;
-mod claim;
 pub mod comparisons;
+mod confirmed;
 pub mod consume_counts;
 pub mod coverage;
 pub mod cycles;
@@ -53,9 +53,9 @@ pub use evidence::reported_watermarks::ReportedWatermarks;
 pub use evidence::retention;
 pub use evidence::settings::acknowledges_one_copy;
 pub use evidence::timeouts::limit_of_check;
-pub use excuses::About;
+pub use excuses::{Claim, Judge, Strict};
 pub use findings::losses::ProvenLosses;
-pub use findings::{Case, Details, End, Finding, Findings, Found, Isolation, Judge, REASON, Role};
+pub use findings::{Case, Details, End, Finding, Findings, Found, Isolation, REASON, Role};
 pub use kind::Kind;
 pub use run::{Evidence, run};
 pub use timeline::watermarks::{KeyResponses, ListOffsetsResponse, Watermarks};

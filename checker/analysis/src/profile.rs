@@ -62,7 +62,7 @@ pub static PROFILES: &[Profile] = &[
 /// The guarantee to cite for clauses that only give the reason for an exception.
 static PROMISES: &[(Allowed, &str, &str)] = &[
     (
-        Allowed::Rebalanced,
+        Allowed::REBALANCED,
         "a consumer continues where it stopped, or at the committed offset after a rebalance",
         source::GROUPS,
     ),
@@ -154,11 +154,10 @@ impl Profile {
             return format!("{why} ({source})");
         }
         let excuse = match clause.allowed {
-            Allowed::BeforeKip890 => {
+            Allowed::BEFORE_KIP_890 => {
                 "permitted by the protocol only before KIP-890, where an earlier transaction's \
                  EndTxn request may have arrived late"
             }
-            _ if self.id == ProfileId::OneCopy => "allowed only if a crash may have lost the copy",
             other => other.says(),
         };
         format!("{why} ({source}); {excuse}")

@@ -1,69 +1,87 @@
 //! The vocabulary for an anomaly's guarantee: when the anomaly is allowed, why, and the source. A
 //! rule changes only with its source.
 
+use crate::excuses::Excuse;
+
 /// When a type is allowed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Allowed {
-    /// Never.
     Never,
-    /// Always.
     Always,
     /// Consumers used subscribe.
     Subscribed,
-    /// Consumers used subscribe, and a rebalance that moved the consumer cannot be ruled out.
-    Rebalanced,
     /// Write dependencies were inferred from offsets (`--ww-deps`).
     WriteDependencies,
     /// The cycle includes a write dependency (`--ww-deps`), or consumers used read_uncommitted.
     NotIsolated,
-    /// Producers were not idempotent, by the run's settings, and a retry cannot be ruled out.
-    NotIdempotent,
-    /// A transaction sent the message, and consumers used read_uncommitted.
-    ReadUncommitted,
-    /// The message was never delivered and left no hole, and an election may have lost it before it
-    /// was committed.
-    LeaderChangedUnread,
-    /// The partition's leader crashed, or was elected uncleanly, in the time that it concerns.
-    LeaderChanged,
-    /// The same, or a rebalance may have moved the consumer.
-    LeaderChangedOrRebalanced,
-    /// The message was never delivered.
-    Unread,
     /// Polls were not required to be snapshots (`--strict-reads`).
     UnlessStrictReads,
-    /// A transaction sent the message under the protocol before KIP-890, which permits the anomaly:
-    /// the run's `transaction-version` is 0 or 1, and an earlier EndTxn request of that producer
-    /// epoch may have arrived late.
-    BeforeKip890,
-    /// The broker may have crashed since it had that state, or is not known to have had it.
-    CrashedOrReplaced,
+    /// The history shows a reason for one of these excuses.
+    For {
+        excuses: &'static [Excuse],
+        says: &'static str,
+    },
 }
 
 impl Allowed {
+    pub const REBALANCED: Self = Self::For {
+        excuses: &[Excuse::Rebalance],
+        says: "allowed where a rebalance may explain it",
+    };
+    pub const RETRIED: Self = Self::For {
+        excuses: &[
+            Excuse::NotIdempotent,
+            Excuse::EpochBump,
+            Excuse::ForgottenProducer,
+        ],
+        says: "allowed without idempotence, where a retry may explain it",
+    };
+    pub const READ_UNCOMMITTED: Self = Self::For {
+        excuses: &[Excuse::ReadUncommitted],
+        says: "allowed under read_uncommitted",
+    };
+    pub const UNREPLICATED: Self = Self::For {
+        excuses: &[
+            Excuse::Unreplicated,
+            Excuse::Unsynced,
+            Excuse::MoveOfOnlyReplica,
+            Excuse::UncleanElection,
+        ],
+        says: "allowed if the leader changed before it was committed or polled",
+    };
+    pub const ONLY_COPY: Self = Self::For {
+        excuses: &[Excuse::OnlyCopy, Excuse::UncleanElection],
+        says: "allowed only if a crash may have lost the copy",
+    };
+    pub const UNREAD: Self = Self::For {
+        excuses: &[Excuse::NoAcknowledgement],
+        says: "allowed if no consumer polled it",
+    };
+    pub const BEFORE_KIP_890: Self = Self::For {
+        excuses: &[Excuse::LateAbort, Excuse::LateCommit],
+        says: "forbidden, but permitted by the protocol before KIP-890",
+    };
+    pub const CRASHED_OR_REPLACED: Self = Self::For {
+        excuses: &[Excuse::LogStartInCrash, Excuse::LogStartOfNewLeader],
+        says: "allowed after a crash, or on another leader",
+    };
+
+    pub(crate) fn names(self, excuse: Excuse) -> bool {
+        matches!(self, Self::For { excuses, .. } if excuses.contains(&excuse))
+    }
+
     /// The description that `checker profiles` prints.
     pub fn says(self) -> &'static str {
         match self {
             Allowed::Never => "forbidden",
             Allowed::Always => "allowed",
             Allowed::Subscribed => "allowed under subscribe",
-            Allowed::Rebalanced => "allowed where a rebalance may explain it",
             Allowed::WriteDependencies => "allowed with --ww-deps",
             Allowed::NotIsolated => {
                 "allowed with a write-write dependency, or under read_uncommitted"
             }
-            Allowed::NotIdempotent => "allowed without idempotence, where a retry may explain it",
-            Allowed::ReadUncommitted => "allowed under read_uncommitted",
-            Allowed::LeaderChangedUnread => {
-                "allowed if the leader changed before it was committed or polled"
-            }
-            Allowed::LeaderChanged => "allowed if the leader changed",
-            Allowed::LeaderChangedOrRebalanced => {
-                "allowed if the leader changed, or where a rebalance may explain it"
-            }
-            Allowed::CrashedOrReplaced => "allowed after a crash, or on another leader",
-            Allowed::Unread => "allowed if no consumer polled it",
             Allowed::UnlessStrictReads => "allowed without --strict-reads",
-            Allowed::BeforeKip890 => "forbidden, but permitted by the protocol before KIP-890",
+            Allowed::For { says, .. } => says,
         }
     }
 }

@@ -25,14 +25,14 @@ pub fn kafka(history: &History, findings: &Findings) -> Result<(), CheckError> {
 /// Confirms the reasons that were kept for each excuse.
 fn reasons(history: &History, findings: &Findings) -> Result<(), CheckError> {
     for (_, kind, case) in findings.excused() {
-        for (about, ruling) in &case.examples {
+        for (claim, ruling) in &case.examples {
             let Ruling::Excused(reason) = ruling else {
                 continue;
             };
-            confirm(history, about, reason).map_err(|claim| CheckError::Witness {
+            confirm(history, claim, reason).map_err(|unmet| CheckError::Witness {
                 anomaly: kind.name(),
-                claim,
-                detail: serde_json::json!(ruling.describe(history, about.key)).to_string(),
+                claim: unmet,
+                detail: serde_json::json!(ruling.describe(history, claim.key)).to_string(),
             })?;
         }
     }

@@ -22,10 +22,10 @@ use crate::evidence::full_reads::FullReads;
 use crate::evidence::reach;
 use crate::evidence::reported_watermarks::ReportedWatermarks;
 use crate::evidence::timeouts::stated_recovery_limit;
-use crate::excuses::{Excuses, Lack, Ruling};
+use crate::excuses::{Excuses, Judge, Lack, Ruling};
 use crate::facts::{Dialect, Facts};
+use crate::findings::Findings;
 use crate::findings::losses::ProvenLosses;
-use crate::findings::{Findings, Judge};
 use crate::kind::Kind;
 use crate::realtime_lag::RealtimeLag;
 
@@ -54,7 +54,7 @@ impl Evidence {
         let excuses = Excuses::new(facts, self.accounts.recovery_limit);
         let mut removal = excuses.final_removal(key, &self.passes);
         accounts::ruling(facts, &self.claims, key, number, || {
-            removal.of(number)?.dismissal
+            removal.of(number)?.dismissal()
         })
     }
 

@@ -4,20 +4,12 @@ use checker_base::Options;
 use checker_history::History;
 use checker_history::script::script;
 
+use crate::Strict;
 use crate::facts::{Dialect, Facts};
-use crate::findings::{About, Findings};
+use crate::findings::{Claim, Findings};
 use crate::kind::Kind;
 use crate::profile::AppliedProfile;
 use crate::{Judge, recheck, run};
-
-/// Forbids everything.
-struct Strict;
-
-impl Judge for Strict {
-    fn allows(&self, _: Kind, _: Option<About>) -> bool {
-        false
-    }
-}
 
 /// The findings for a script, in the checker's own dialect.
 pub(crate) fn own(text: &str) -> Findings<'static> {

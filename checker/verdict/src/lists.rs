@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use checker_analysis::list_append::Demand;
 use checker_analysis::models;
-use checker_analysis::{Findings, Judge as _, Kind};
+use checker_analysis::{Findings, Kind};
 use checker_history::{History, RunKind};
 use serde_json::Value as Json;
 
@@ -134,7 +134,7 @@ pub fn clause(kind: Kind, demand: &Demand) -> String {
         return why.to_owned();
     }
     let violates_a_model = models::prohibited(&demand.models).contains(kind.name());
-    if demand.models.is_empty() || !violates_a_model && !demand.allows(kind, None) {
+    if demand.models.is_empty() || !violates_a_model && !demand.allows(kind) {
         return "--anomalies forbids it".to_owned();
     }
     let models = demand.named(", ");

@@ -226,11 +226,11 @@ impl Explained {
         let not_judged = findings.not_judged().map(|(_, kind, case)| (kind, case));
         let cases = not_judged.chain(excused).filter(|(_, case)| case.total > 0);
         let explained = cases.filter_map(|(kind, case)| {
-            let (about, ruling) = case.examples.first()?;
+            let (claim, ruling) = case.examples.first()?;
             Some(Explained {
                 anomaly: kind.name().to_owned(),
                 count: case.total,
-                reason: ruling.describe(history, about.key)?,
+                reason: ruling.describe(history, claim.key)?,
             })
         });
         explained.collect()

@@ -14,7 +14,7 @@ use crate::evidence::full_reads::FullReads;
 use crate::findings::Findings;
 use crate::findings::losses::ProvenLosses;
 use crate::kind::Kind;
-use crate::lookup::{Claim, Listed, Lookup, claim};
+use crate::lookup::{Confirmed, Listed, Lookup, require};
 use crate::promise::{Allowed, rule, source};
 use crate::wording::has;
 
@@ -66,9 +66,9 @@ fn find_in(pipeline: &Pipeline, findings: &mut Findings) {
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     match finding.key {
-        Some(_) => claim(
+        Some(_) => require(
             pipeline::outputs_of(raw, finding)? == 0,
             "no output names it",
         ),

@@ -36,10 +36,10 @@ use crate::excuses::late_end_txn::blaming;
 use crate::excuses::removal::Reading;
 use crate::facts::Facts;
 use crate::facts::compaction::END;
-use crate::findings::{About, Details, Findings};
+use crate::findings::{Claim, Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::groups::{began_at, offsets_of};
-use crate::lookup::{Claim, Listed, Lookup, claim, integer};
+use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, has};
@@ -64,13 +64,13 @@ const IN_LOGS: InLogs = InLogs {
     ),
     exceptions: &[
         rule(
-            Allowed::LeaderChanged,
+            Allowed::ONLY_COPY,
             "a committed offset may be beyond the messages that replaced the lost ones",
             source::KIP_966,
         )
         .under(ProfileId::OneCopy),
         rule(
-            Allowed::BeforeKip890,
+            Allowed::BEFORE_KIP_890,
             "a delayed commit of an earlier transaction may commit the offsets of an aborted one",
             source::KIP_890,
         )
@@ -157,12 +157,12 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
             if failed_commit.is_none() && progress.assume_unknown_delivery(entry, delivered + 1) {
                 continue;
             }
-            let about = About::from(key).missed(facts.history.op(entry.op).completed.seq);
-            let about = match &failed_commit {
-                Some(commit) => blaming(facts, about, &commit.maybe_ended_late),
-                None => about,
+            let claim = Claim::from(key).missed(facts.history.op(entry.op).completed.seq);
+            let claim = match &failed_commit {
+                Some(commit) => blaming(facts, claim, &commit.maybe_ended_late),
+                None => claim,
             };
-            findings.add(Kind::CommittedOffsetOverrun, about, || {
+            findings.add(Kind::CommittedOffsetOverrun, claim, || {
                 let details = Details::new(facts.history)
                     .key(key)
                     .group(group.to_owned())
@@ -492,18 +492,18 @@ fn failed_commit(
 }
 
 /// Confirms that the committed offset is above everything delivered to the group before.
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let op = raw.op(finding, "op").ok_or("somebody committed it")?;
     let offset = integer(finding, "offset");
     let conclusive = offsets_of(raw, op, finding).contains(&offset)
         || (op.function.is_data() && began_at(raw, op, finding) == offset);
-    claim(
+    require(
         conclusive && offset.is_some(),
         "that offset was committed, or a consumer resumed there",
     )?;
     let (delivered, skipped) = (integer(finding, "delivered"), integer(finding, "passed-by"));
-    claim(delivered < offset, "it is above what was polled")?;
-    claim(
+    require(delivered < offset, "it is above what was polled")?;
+    require(
         skipped.is_none_or(|skipped| delivered < Some(skipped) && Some(skipped) < offset),
         "the skipped offset lies in between",
     )

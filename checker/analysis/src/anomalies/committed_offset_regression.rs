@@ -18,7 +18,7 @@ use crate::excuses::late_end_txn::blaming;
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::groups::{began_at, offsets_of};
-use crate::lookup::{Claim, Listed, Lookup, claim, integer};
+use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, has, operations_of};
@@ -42,13 +42,13 @@ const IN_LOGS: InLogs = InLogs {
     ),
     exceptions: &[
         rule(
-            Allowed::Always,
+            Allowed::ONLY_COPY,
             "the group's offsets may also have been on the lost disk",
             source::KIP_966,
         )
         .under(ProfileId::OneCopy),
         rule(
-            Allowed::BeforeKip890,
+            Allowed::BEFORE_KIP_890,
             "a delayed abort of an earlier transaction may abort a later one, including its \
              offsets",
             source::KIP_890,
@@ -85,11 +85,11 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
                     && !auto_committed(offsets, (group, key), (proof, observed))
             });
             let Some(higher) = higher else { continue };
-            let about = match late.explain(higher, observed) {
-                Some(ruling) => late.about(higher, observed).dismissed(Some(ruling)),
-                None => blaming(facts, late.about(higher, observed), &[higher.op]),
+            let claim = match late.explain(higher, observed) {
+                Some(ruling) => late.claim(higher, observed).dismissed(Some(ruling)),
+                None => blaming(facts, late.claim(higher, observed), &[higher.op]),
             };
-            findings.add(Kind::CommittedOffsetRegression, about, || {
+            findings.add(Kind::CommittedOffsetRegression, claim, || {
                 Details::new(facts.history)
                     .key(key)
                     .group(group.to_owned())
@@ -125,16 +125,16 @@ fn auto_committed(
 
 /// Confirms that an offset was known to be committed, and that a later offset fetch returned a
 /// lower one or a consumer resumed at a lower one.
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let [earlier, later] = raw.ops(finding, "ops")[..] else {
         return Err("it names two operations");
     };
-    claim(
+    require(
         earlier.outcome == Outcome::Ok && earlier.completed.seq < later.completed.seq,
         "the first completed before the second was invoked",
     )?;
     let (from, to) = (integer(finding, "from"), integer(finding, "to"));
-    claim(
+    require(
         from.is_some() && offsets_of(raw, earlier, finding).contains(&from),
         "the first has that offset",
     )?;
@@ -143,11 +143,11 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let mut offsets = offsets.map(|offset| offset.filter(|&offset| offset >= 0));
     let fetched = requested && later.outcome == Outcome::Ok && offsets.any(|offset| offset == to);
     let resumed = later.function.is_data() && began_at(raw, later, finding) == to;
-    claim(
+    require(
         fetched || (resumed && to.is_some()),
         "that offset was returned, or a consumer resumed there",
     )?;
-    claim(to < from, "it is lower")
+    require(to < from, "it is lower")
 }
 
 fn describe(witness: &Json) -> String {

@@ -11,7 +11,7 @@ use crate::evidence::topics;
 use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::lookup::logs::contradiction_holds;
-use crate::lookup::{Claim, Listed, Lookup};
+use crate::lookup::{Confirmed, Listed, Lookup};
 use crate::promise::{Allowed, rule};
 use crate::wording::{field, operations_of};
 
@@ -54,7 +54,7 @@ fn find(context: &Context, findings: &mut Findings) {
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     contradiction_holds(raw, finding, |wanted, reported| {
         (wanted.exists, reported.exists) == (Some(false), Some(true))
     })

@@ -15,7 +15,7 @@ use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::list_append::detail::elements;
 use crate::list_facts::{KeyLists, Lists};
-use crate::lookup::{Claim, Listed, Lookup, claim};
+use crate::lookup::{Confirmed, Listed, Lookup, require};
 use crate::wording::{field, operations_of};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -91,9 +91,9 @@ fn find_in_order(lists: &Lists, key: &KeyLists, order: &[u32], findings: &mut Fi
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     match raw.ops(finding, "txns")[..] {
-        [first, second] => claim(
+        [first, second] => require(
             first.outcome == Outcome::Fail && second.outcome == Outcome::Ok,
             "a committed transaction follows an aborted one",
         ),

@@ -14,9 +14,9 @@ use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
 use crate::evidence::group_offsets::GroupOffsets;
 use crate::excuses::late_end_txn::blaming;
 use crate::facts::NONE;
-use crate::findings::{About, Details, Findings};
+use crate::findings::{Claim, Details, Findings};
 use crate::kind::Kind;
-use crate::lookup::{Claim, Listed, Lookup, claim, integers};
+use crate::lookup::{Confirmed, Listed, Lookup, integers, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, message, operations_of};
@@ -40,13 +40,13 @@ const IN_LOGS: InLogs = InLogs {
     ),
     exceptions: &[
         rule(
-            Allowed::Always,
+            Allowed::ONLY_COPY,
             "the group's offsets may also have been on the lost disk",
             source::KIP_966,
         )
         .under(ProfileId::OneCopy),
         rule(
-            Allowed::BeforeKip890,
+            Allowed::BEFORE_KIP_890,
             "a delayed EndTxn of an earlier transaction may end a later one, including its offsets",
             source::KIP_890,
         )
@@ -120,9 +120,10 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
         } else {
             &by
         };
-        let about = About::from(key).between(history.op(by[0]).invoked.seq, last.completed.seq);
-        let about = blaming(facts, about, ended);
-        findings.add(Kind::DoubleConsume, about, || {
+        let claim =
+            Claim::of_coordinator(key).between(history.op(by[0]).invoked.seq, last.completed.seq);
+        let claim = blaming(facts, claim, ended);
+        findings.add(Kind::DoubleConsume, claim, || {
             Details::new(history)
                 .key(key)
                 .value(facts.key(key).messages[number as usize].value)
@@ -134,14 +135,14 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let seen = raw.message(finding)?;
     let listed = finding
         .details
         .get("ops")
         .map_or(0, |ops| integers(ops).count());
     let ops = raw.ops(finding, "ops");
-    claim(
+    require(
         ops.len() > 1 && ops.len() == listed,
         "several operations consumed it",
     )?;
@@ -150,7 +151,7 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
             .iter()
             .any(|&(id, _)| raw.history.op(id).index == op.index)
     };
-    claim(ops.iter().all(polled_it), "each polled it")
+    require(ops.iter().all(polled_it), "each polled it")
 }
 
 fn describe(witness: &Json) -> String {

@@ -15,7 +15,7 @@ use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::groups::offsets_of;
-use crate::lookup::{Claim, Listed, Lookup, claim, integer, text};
+use crate::lookup::{Confirmed, Listed, Lookup, integer, require, text};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule, source};
 use crate::wording::{field, operations_of};
@@ -145,17 +145,17 @@ fn shows_ownership(op: &Op, kind: RunKind, len: u32) -> bool {
 }
 
 /// Confirms that two members received or committed the same key in one generation.
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let members = finding.details.get("members").and_then(Json::as_array);
     let members = members.ok_or("it has members")?;
     let generation = integer(finding, "generation");
     let ops = raw.ops(finding, "ops");
-    claim(
+    require(
         members.len() > 1 && ops.len() == members.len(),
         "it names an operation for each of several members",
     )?;
     let distinct = (1..members.len()).all(|at| !members[..at].contains(&members[at]));
-    claim(distinct, "they are different members")?;
+    require(distinct, "they are different members")?;
     let owns = members.iter().zip(ops).all(|(member, op)| {
         let offsets = offsets_of(raw, op, finding);
         let is_member = raw.history.detail(op).is_some_and(|detail| {
@@ -169,7 +169,7 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
             .any(|&kind| raw.touches(op, kind, finding.key));
         is_member && (concerned || !offsets.is_empty())
     });
-    claim(
+    require(
         owns,
         "each acted for the key as a member of that generation",
     )

@@ -13,7 +13,7 @@ use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::samples;
-use crate::lookup::{Claim, Listed, Lookup, claim, integer};
+use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule, source};
 use crate::wording::{field, operations_of};
@@ -82,24 +82,24 @@ fn find(context: &Context, findings: &mut Findings) {
 }
 
 /// Confirms that two responses name different leaders for one epoch.
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let epoch = integer(finding, "epoch").ok_or("it has an epoch")?;
     let leaders = finding.details.get("leaders").and_then(Json::as_array);
     let leaders = leaders.ok_or("it has leaders")?;
     let ops = raw.ops(finding, "ops");
-    claim(
+    require(
         leaders.len() > 1 && ops.len() == leaders.len(),
         "it names a response for each of several leaders",
     )?;
     let distinct = (1..leaders.len()).all(|at| !leaders[..at].contains(&leaders[at]));
-    claim(distinct, "they are different brokers")?;
+    require(distinct, "they are different brokers")?;
     let reported = leaders.iter().zip(ops).all(|(leader, op)| {
         samples(raw, op, finding).any(|sample| {
             let leads = sample.leader.or(sample.asked);
             sample.epoch == Some(epoch) && leads == leader.as_i64()
         })
     });
-    claim(reported, "the response says so")
+    require(reported, "the response says so")
 }
 
 fn describe(witness: &Json) -> String {

@@ -12,7 +12,7 @@ use crate::facts::Dialect;
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::seen_at;
-use crate::lookup::{Claim, Listed, Lookup, claim};
+use crate::lookup::{Confirmed, Listed, Lookup, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, value};
@@ -32,13 +32,13 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
-        Allowed::NotIdempotent,
+        Allowed::RETRIED,
         "an idempotent producer's message is stored once",
         source::KIP_98,
     ),
     exceptions: &[
         rule(
-            Allowed::NotIdempotent,
+            Allowed::RETRIED,
             "idempotence requires acks=all; without it a retry may be stored again",
             source::IDEMPOTENCE,
         )
@@ -96,8 +96,8 @@ fn find(context: &Context, findings: &mut Findings) {
                 .map(|&(_, offset)| offset)
                 .collect();
             let message = &key.messages[number as usize];
-            let about = context.excuses.of_duplicate(key.key, message, &offsets);
-            findings.add(Kind::Duplicate, about, || {
+            let claim = context.excuses.of_duplicate(key.key, message, &offsets);
+            findings.add(Kind::Duplicate, claim, || {
                 Details::new(facts.history)
                     .key(key.key)
                     .value(message.value)
@@ -109,15 +109,15 @@ fn find(context: &Context, findings: &mut Findings) {
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let seen = raw.message(finding)?;
     let offsets: Vec<i64> = finding.details["offsets"]
         .as_array()
         .map_or_else(Vec::new, |all| {
             all.iter().filter_map(Json::as_i64).collect()
         });
-    claim(offsets.len() > 1, "it has several offsets")?;
-    claim(
+    require(offsets.len() > 1, "it has several offsets")?;
+    require(
         offsets.iter().all(|&offset| seen_at(seen, offset)),
         "it was seen at each of them",
     )

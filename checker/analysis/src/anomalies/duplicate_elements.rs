@@ -12,7 +12,7 @@ use crate::kind::Kind;
 use crate::list_append::detail::{detail, element};
 use crate::list_facts::KeyLists;
 use crate::lookup::lists::named_read;
-use crate::lookup::{Claim, Listed, Lookup, claim};
+use crate::lookup::{Confirmed, Listed, Lookup, require};
 use crate::wording::{field, micro_op, some};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -70,13 +70,13 @@ fn repeated(seen: &[u32]) -> Vec<u32> {
         .collect()
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let read = named_read(raw, finding)?;
     let list = read.list.as_array().ok_or("it is a list")?;
     let twice = list
         .iter()
         .any(|one| list.iter().filter(|other| *other == one).count() > 1);
-    claim(twice, "it contains an element twice")
+    require(twice, "it contains an element twice")
 }
 
 fn describe(witness: &Json) -> String {

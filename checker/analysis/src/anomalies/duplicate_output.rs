@@ -10,7 +10,7 @@ use crate::evidence::full_reads::FullReads;
 use crate::findings::Findings;
 use crate::findings::losses::ProvenLosses;
 use crate::kind::Kind;
-use crate::lookup::{Claim, Listed, Lookup, claim};
+use crate::lookup::{Confirmed, Listed, Lookup, require};
 use crate::promise::{Allowed, rule, source};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -54,8 +54,8 @@ fn find_in(pipeline: &Pipeline, findings: &mut Findings) {
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
-    claim(
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
+    require(
         pipeline::outputs_of(raw, finding)? > 1,
         "several outputs name it",
     )

@@ -7,7 +7,7 @@ use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Counted, InLists, InLogs, ListSearch, Search, Tag};
-use crate::lookup::{Claim, Listed, Lookup, claim};
+use crate::lookup::{Confirmed, Listed, Lookup, require};
 use crate::promise::{Allowed, ProfileId, rule, source};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -43,16 +43,16 @@ const IN_LOGS: InLogs = InLogs {
     ..InLogs::found_by(Search::Cycles, recheck)
 };
 
-fn recheck(raw: &Lookup, _: &Listed) -> Claim {
+fn recheck(raw: &Lookup, _: &Listed) -> Confirmed {
     no_flow(raw, RunKind::Send, RunKind::Poll)
 }
 
-fn recheck_in_lists(raw: &Lookup, _: &Listed) -> Claim {
+fn recheck_in_lists(raw: &Lookup, _: &Listed) -> Confirmed {
     no_flow(raw, RunKind::Append, RunKind::Read)
 }
 
 /// Confirms that no ok operation read a value whose only ok writer is another operation.
-fn no_flow(raw: &Lookup, write: RunKind, read: RunKind) -> Claim {
+fn no_flow(raw: &Lookup, write: RunKind, read: RunKind) -> Confirmed {
     let history = raw.history;
     let ok = || history.iter().filter(|(_, op)| op.outcome == Outcome::Ok);
     let mut writers: FxHashMap<(KeyId, Value), Option<OpId>> = FxHashMap::default();
@@ -76,7 +76,7 @@ fn no_flow(raw: &Lookup, write: RunKind, read: RunKind) -> Claim {
             writer.is_some_and(|writer| writer.is_some_and(|writer| writer != id))
         })
     });
-    claim(!flows, "no client read another client's write")
+    require(!flows, "no client read another client's write")
 }
 
 fn describe(_: &Json) -> String {

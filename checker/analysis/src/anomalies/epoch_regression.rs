@@ -10,7 +10,7 @@ use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::regression_holds;
-use crate::lookup::{Claim, Listed, Lookup};
+use crate::lookup::{Confirmed, Listed, Lookup};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule, source};
 use crate::timeline::watermarks::ListOffsetsResponse;
@@ -67,12 +67,12 @@ fn find(context: &Context, findings: &mut Findings) {
             let Some(earlier) = own.rfind(|it| it.sample.epoch > Some(epoch)) else {
                 return;
             };
-            let about = context.excuses.of_older_epoch(earlier, response);
+            let claim = context.excuses.of_older_epoch(earlier, response);
             let step = (earlier.completed, epoch);
-            if about.dismissal.is_none() && reported.insert(broker, step) == Some(step) {
+            if claim.dismissal().is_none() && reported.insert(broker, step) == Some(step) {
                 return;
             }
-            findings.add(Kind::EpochRegression, about, || {
+            findings.add(Kind::EpochRegression, claim, || {
                 Details::new(facts.history)
                     .key(key)
                     .asked(response.sample.asked)
@@ -85,7 +85,7 @@ fn find(context: &Context, findings: &mut Findings) {
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     regression_holds(raw, finding, [|sample| sample.epoch; 2])
 }
 

@@ -18,7 +18,7 @@ use serde_json::Value as Json;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
-use crate::lookup::{Claim, Listed, Lookup, claim, text};
+use crate::lookup::{Confirmed, Listed, Lookup, require, text};
 use crate::promise::{Allowed, rule};
 use crate::wording::{field, has};
 use causes::Causes;
@@ -116,7 +116,7 @@ fn details<'h>(history: &'h History, error: &ReceivedError, needed: &[Cause]) ->
         .op(Some(error.op))
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let op = raw.op(finding, "op").ok_or("it names an operation")?;
     let detail = raw.history.detail(op).ok_or("it has an error")?;
     let value = detail.other.get("value");
@@ -129,7 +129,7 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
         let mut counted = error["messages"].as_object().into_iter().flatten();
         error["code"].as_str().is_some_and(is_code) || counted.any(|(name, _)| is_code(name))
     };
-    claim(
+    require(
         has_code(error) || has_code(&error["cause"]),
         "it got that error",
     )

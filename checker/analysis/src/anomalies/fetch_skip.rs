@@ -18,7 +18,7 @@ use crate::facts::Facts;
 use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::lookup::reads::{raw_read, was_stored};
-use crate::lookup::{Claim, Listed, Lookup, claim, integer};
+use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::promise::{Allowed, rule};
 use crate::wording::{field, message};
 
@@ -74,10 +74,14 @@ fn find(context: &Context, findings: &mut Findings) {
             });
         }
         if let Some((offset, message)) = skipped {
-            findings.add(Kind::FetchSkip, context.about_read(fetch, offset), || {
-                let details = context.read_details(fetch, offset);
-                details.value(message.value).finish()
-            });
+            findings.add(
+                Kind::FetchSkip,
+                context.claim_of_read(fetch, offset),
+                || {
+                    let details = context.read_details(fetch, offset);
+                    details.value(message.value).finish()
+                },
+            );
         }
     }
 }
@@ -93,16 +97,16 @@ fn uncommitted_messages(facts: &Facts) -> BTreeMap<(KeyId, i64), u32> {
         .collect()
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let (fetch, offset) = (
         raw_read(raw, raw.op(finding, "op"))?,
         integer(finding, "offset"),
     );
-    claim(
+    require(
         (Some(fetch.at)..fetch.offset).contains(&offset),
         "the fetch passed that offset",
     )?;
-    claim(
+    require(
         fetch.records.iter().all(|it| Some(it.0) != offset),
         "it returned nothing there",
     )?;

@@ -18,7 +18,7 @@ use crate::facts::random_reads::Read;
 use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::lookup::reads::{raw_read, was_stored};
-use crate::lookup::{Claim, Listed, Lookup, claim};
+use crate::lookup::{Confirmed, Listed, Lookup, require};
 use crate::promise::{Allowed, rule};
 use crate::wording::{field, message};
 
@@ -102,13 +102,17 @@ fn find(context: &Context, findings: &mut Findings) {
                 .is_some_and(|it| history.op(it).precedes(first))
         });
         if let Some((offset, _)) = due {
-            findings.add(Kind::FetchStuck, context.about_read(last, offset), || {
-                let details = context.read_details(last, offset).ops(&[attempts[0].op]);
-                details
-                    .json("waited", waited)
-                    .json("response", response(history, last))
-                    .finish()
-            });
+            findings.add(
+                Kind::FetchStuck,
+                context.claim_of_read(last, offset),
+                || {
+                    let details = context.read_details(last, offset).ops(&[attempts[0].op]);
+                    details
+                        .json("waited", waited)
+                        .json("response", response(history, last))
+                        .finish()
+                },
+            );
         }
     }
 }
@@ -122,10 +126,10 @@ fn response<'h>(history: &'h History, fetch: &Read) -> Option<&'h str> {
     error["code"].as_str().filter(|it| ERRORS.contains(it))
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let first = raw_read(raw, raw.ops(finding, "ops").pop())?;
     let last = raw_read(raw, raw.op(finding, "op"))?;
-    claim(
+    require(
         first.at == last.at && first.offset.max(last.offset) <= Some(last.at),
         "neither fetch made progress",
     )?;

@@ -11,7 +11,7 @@ use crate::kind::Kind;
 use crate::list_append::detail::{detail, element};
 use crate::list_facts::Lists;
 use crate::lookup::lists::named_read;
-use crate::lookup::{Claim, Listed, Lookup, claim};
+use crate::lookup::{Confirmed, Listed, Lookup, require};
 use crate::wording::{field, micro_op};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -59,9 +59,9 @@ fn future(lists: &Lists, op: &Op) -> Option<(Run, u32)> {
         })
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let read = named_read(raw, finding)?;
-    claim(
+    require(
         read.shows_element() && read.element_is_of(raw, read.op),
         "it read what it appends",
     )

@@ -16,13 +16,13 @@ use crate::definition::{
 };
 use crate::excuses::late_end_txn::blaming;
 use crate::facts::{Dialect, Message, NONE};
-use crate::findings::{About, Details, Findings};
+use crate::findings::{Claim, Details, Findings};
 use crate::kind::Kind;
 use crate::list_append::detail::{detail, element};
 use crate::list_facts::Lists;
 use crate::lookup::lists::named_read;
 use crate::lookup::logs::among;
-use crate::lookup::{Claim, Listed, Lookup, claim};
+use crate::lookup::{Confirmed, Listed, Lookup, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, has, message, micro_op};
@@ -46,13 +46,13 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
-        Allowed::ReadUncommitted,
+        Allowed::READ_UNCOMMITTED,
         "a write that definitely failed is never read",
         "Adya 1999, G1a",
     ),
     exceptions: &[
         rule(
-            Allowed::BeforeKip890,
+            Allowed::BEFORE_KIP_890,
             "a delayed commit of an earlier transaction may commit a later one that is then \
              aborted",
             source::KIP_890,
@@ -96,10 +96,10 @@ fn find(context: &Context, findings: &mut Findings) {
                     && is_witness
                     && (facts.dialect == Dialect::Jepsen || reported.insert((run.key, number)))
                 {
-                    let about = blaming(facts, About::from(run.key), message.writer().as_slice());
-                    findings.add(Kind::G1a, about, || {
+                    let claim = blaming(facts, Claim::from(run.key), message.writer().as_slice());
+                    findings.add(Kind::G1a, claim, || {
                         let mut details = Details::new(facts.history);
-                        if about.transactional && facts.dialect == Dialect::Own {
+                        if claim.transactional && facts.dialect == Dialect::Own {
                             details = details.aborted(true);
                         }
                         details
@@ -158,25 +158,25 @@ fn aborted(lists: &Lists) -> Vec<Vec<u32>> {
     aborted
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let seen = raw.message(finding)?;
     let failed = seen
         .sends
         .iter()
         .any(|&(id, _)| raw.history.op(id).outcome == Outcome::Fail);
-    claim(failed, "a send of it failed")?;
+    require(failed, "a send of it failed")?;
     let reader = raw.op(finding, "reader");
-    claim(among(raw, reader, &seen.polls), "the reader polled it")
+    require(among(raw, reader, &seen.polls), "the reader polled it")
 }
 
-fn recheck_in_lists(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck_in_lists(raw: &Lookup, finding: &Listed) -> Confirmed {
     let read = named_read(raw, finding)?;
     let writer = raw.op(finding, "writer").ok_or("somebody appended it")?;
-    claim(
+    require(
         writer.outcome == Outcome::Fail && read.element_is_of(raw, writer),
         "it was aborted",
     )?;
-    claim(
+    require(
         read.shows_element() && read.op.outcome == Outcome::Ok,
         "and read",
     )

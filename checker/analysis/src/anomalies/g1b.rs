@@ -11,7 +11,7 @@ use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::list_append::detail::{detail, element};
 use crate::lookup::lists::{appends, named_read};
-use crate::lookup::{Claim, Listed, Lookup, claim};
+use crate::lookup::{Confirmed, Listed, Lookup, require};
 use crate::wording::{field, micro_op};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -51,7 +51,7 @@ fn find(context: &ListContext, findings: &mut Findings) {
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let read = named_read(raw, finding)?;
     let writer = raw.op(finding, "writer").ok_or("somebody appended it")?;
     let of_key = raw
@@ -59,11 +59,11 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
         .runs(writer)
         .iter()
         .filter(|run| appends(raw, run, read.key));
-    claim(
+    require(
         read.element_is_of(raw, writer) && of_key.count() > 1,
         "its writer appended more than that",
     )?;
-    claim(read.shows_element(), "it was read")
+    require(read.shows_element(), "it was read")
 }
 
 fn describe(witness: &Json) -> String {

@@ -12,10 +12,10 @@ use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::timeouts::{self, Timer};
-use crate::findings::{About, Details, Findings};
+use crate::findings::{Claim, Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::samples;
-use crate::lookup::{Claim, Listed, Lookup, claim, integer};
+use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::timeline::watermarks::{KeyResponses, ListOffsetsResponse};
@@ -41,7 +41,7 @@ const IN_LOGS: InLogs = InLogs {
         source::KIP_98,
     ),
     exceptions: &[rule(
-        Allowed::Always,
+        Allowed::ONLY_COPY,
         "the transaction's state or its marker may have been on the lost disk",
         source::KIP_966,
     )
@@ -87,8 +87,10 @@ fn find(context: &Context, findings: &mut Findings) {
             let ended = op.completed.seq.min(first.completed);
             (context.excuses).wrong_clock(op.invoked.seq, ended, too_late)
         });
-        let about = About::from(key).missed(last.completed).dismissed(excuse);
-        findings.add(Kind::HangingTransaction, about, || {
+        let claim = Claim::of_coordinator(key)
+            .missed(last.completed)
+            .dismissed(excuse);
+        findings.add(Kind::HangingTransaction, claim, || {
             Details::new(history)
                 .key(key)
                 .lso(last.sample.last_stable)
@@ -164,20 +166,20 @@ fn stuck<'r>(
     None
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let [first, last] = raw.ops(finding, "ops")[..] else {
         return Err("it names two ListOffsets requests");
     };
     let (stable, end) = (integer(finding, "lso"), integer(finding, "high-watermark"));
-    claim(
+    require(
         samples(raw, first, finding).any(|it| it.high_watermark == end),
         "the first returned that high watermark",
     )?;
-    claim(
+    require(
         stable < end && samples(raw, last, finding).any(|it| it.last_stable == stable),
         "the second returned a last stable offset below it",
     )?;
-    claim(
+    require(
         Some(last.invoked.time - first.completed.time) >= integer(finding, "timeout"),
         "the timeout lies between them",
     )

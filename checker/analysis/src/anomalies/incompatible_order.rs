@@ -12,7 +12,7 @@ use crate::kind::Kind;
 use crate::list_append::detail::elements;
 use crate::list_facts::{KeyLists, Lists, Read};
 use crate::lookup::lists::reads;
-use crate::lookup::{Claim, Listed, Lookup, claim, text};
+use crate::lookup::{Confirmed, Listed, Lookup, require, text};
 use crate::wording::field;
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -65,7 +65,7 @@ fn first_contradiction(lists: &Lists, key: &KeyLists) -> Option<[Read; 2]> {
 }
 
 /// Confirms that neither of the two reads is a prefix of the other.
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let values = finding.details.get("values").and_then(Json::as_array);
     let lists = values.and_then(|all| Some((all.first()?.as_array()?, all.get(1)?.as_array()?)));
     let (a, b) = lists.ok_or("it has two lists")?;
@@ -76,8 +76,8 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let has = |op: &Op, list: &[Json]| {
         reads(raw, op, key).any(|read| read.as_array().is_some_and(|read| read == list))
     };
-    claim(has(first, a) && has(second, b), "each was read")?;
-    claim(
+    require(has(first, a) && has(second, b), "each was read")?;
+    require(
         !b.starts_with(a) && !a.starts_with(b),
         "neither is a prefix of the other",
     )

@@ -13,7 +13,7 @@ use crate::evidence::presence::proven_at;
 use crate::findings::losses::ProvenLosses;
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
-use crate::lookup::{Claim, Listed, Lookup, claim, integer};
+use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, message};
@@ -36,7 +36,7 @@ const IN_LOGS: InLogs = InLogs {
         "this checker: stalled, not invalid",
     ),
     exceptions: &[rule(
-        Allowed::LeaderChanged,
+        Allowed::ONLY_COPY,
         "the message may be lost under these settings",
         source::KIP_966,
     )
@@ -90,9 +90,9 @@ fn find(
         let Some((drain, offset, message)) = incomplete.find_map(first_unreached) else {
             continue;
         };
-        let about = context.excuses.of_message(key.key, message);
-        let about = about.missed(history.op(drain.op).completed.seq);
-        findings.add(Kind::IncompleteRead, about, || {
+        let claim = context.excuses.of_message(key.key, message);
+        let claim = claim.missed(history.op(drain.op).completed.seq);
+        findings.add(Kind::IncompleteRead, claim, || {
             Details::new(history)
                 .key(key.key)
                 .value(message.value)
@@ -105,7 +105,7 @@ fn find(
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let op = raw.op(finding, "op").ok_or("it names a final read")?;
     let (offset, reached) = (integer(finding, "offset"), integer(finding, "reached"));
     let mut drains = raw.history.drains.iter();
@@ -114,12 +114,12 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
             && Some(drain.key) == finding.key
             && Some(drain.to) == reached
     });
-    claim(
+    require(
         ended_there && reached <= offset,
         "the final read ended before it",
     )?;
     let mut polls = raw.message(finding)?.polls.iter();
-    claim(
+    require(
         polls.any(|&(_, at)| at == offset),
         "it was read at that offset",
     )

@@ -9,11 +9,12 @@ use serde_json::{Map, Value as Json};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::presence::known_since;
 use crate::evidence::survivors::Acknowledgement;
+use crate::excuses::Lost;
 use crate::facts::Message;
-use crate::findings::{About, Details, Findings};
+use crate::findings::{Claim, Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::seen_at;
-use crate::lookup::{Claim, Listed, Lookup, claim, integer};
+use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::field;
@@ -38,19 +39,19 @@ const IN_LOGS: InLogs = InLogs {
     ),
     exceptions: &[
         rule(
-            Allowed::LeaderChangedUnread,
+            Allowed::UNREPLICATED,
             "the offset of a lost message is reused",
             source::ACKS,
         )
         .under(ProfileId::Acks1),
         rule(
-            Allowed::LeaderChangedUnread,
+            Allowed::UNREPLICATED,
             "the offset of a lost message is reused",
             source::ACKS,
         )
         .under(ProfileId::AtMostOnce),
         rule(
-            Allowed::LeaderChanged,
+            Allowed::ONLY_COPY,
             "the offset of a lost message is reused",
             source::KIP_966,
         )
@@ -96,17 +97,21 @@ fn find(context: &Context, findings: &mut Findings) {
                 .filter(|_| !facts.history.has_late_invocations())
                 .unwrap_or(0);
             let stored = stored.map(|writer| writer.completed.seq).min();
-            let about = About::message(key.key, delivered > 1).stored(stored.unwrap_or(u32::MAX));
-            let about = about.between(sent, replaced).at(key.log.offsets.at(index));
+            let claim =
+                Claim::of_message(key.key, delivered > 1).stored(stored.unwrap_or(u32::MAX));
+            let claim = claim.between(sent, replaced).at(key.log.offsets.at(index));
             let is_of_one_term =
-                acknowledgement.is_some_and(|known| is_of_one_term(context, known, &about));
-            let about = About {
+                acknowledgement.is_some_and(|known| is_of_one_term(context, known, &claim));
+            let claim = Claim {
                 acknowledgement,
-                inexcusable: is_of_one_term,
-                is_beyond_truncation: is_of_one_term,
-                ..about
+                lost: if is_of_one_term {
+                    Lost::Middle
+                } else {
+                    Lost::Tail
+                },
+                ..claim
             };
-            findings.add(Kind::InconsistentOffsets, about, || {
+            findings.add(Kind::InconsistentOffsets, claim, || {
                 Details::new(facts.history)
                     .key(key.key)
                     .offset(key.log.offsets.at(index))
@@ -138,26 +143,26 @@ fn common_acknowledgement<'m>(
 
 /// Whether the broker was the leader throughout, so that it truncated nothing. After a restart, it
 /// may report its old epoch again.
-fn is_of_one_term(context: &Context, acknowledgement: Acknowledgement, about: &About) -> bool {
+fn is_of_one_term(context: &Context, acknowledgement: Acknowledgement, claim: &Claim) -> bool {
     let Acknowledgement { broker, epochs } = acknowledgement;
     if epochs.lowest != epochs.highest {
         return false;
     }
-    let responses = &context.watermarks.of(about.key).answers;
-    let later = &responses[responses.partition_point(|other| other.completed < about.missed)..];
+    let responses = &context.watermarks.of(claim.key).answers;
+    let later = &responses[responses.partition_point(|other| other.completed < claim.missed)..];
     let mut own = later
         .iter()
         .filter(|response| response.sample.asked == Some(broker));
-    let confirmation = own.find(|response| response.invoked > about.missed);
+    let confirmation = own.find(|response| response.invoked > claim.missed);
     let until = confirmation.map_or(u32::MAX, |response| response.completed);
     let faults = &context.excuses.risks().disturbances;
     faults
-        .restarts(Some(broker), about.sent, until)
+        .restarts(Some(broker), claim.sent, until)
         .next()
         .is_none()
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let offset = integer(finding, "offset").ok_or("it has an offset")?;
     let values = finding.details["values"]
         .as_array()
@@ -169,8 +174,8 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let all = seen
         .collect::<Option<Vec<_>>>()
         .ok_or("its values are in the history")?;
-    claim(all.len() > 1, "there are several of them")?;
-    claim(
+    require(all.len() > 1, "there are several of them")?;
+    require(
         all.into_iter().all(|seen| seen_at(seen, offset)),
         "each was seen there",
     )

@@ -30,7 +30,7 @@ const IN_LOGS: InLogs = InLogs {
         source::DESIGN,
     ),
     exceptions: &[rule(
-        Allowed::LeaderChanged,
+        Allowed::ONLY_COPY,
         "a consumer resets its position if that offset no longer exists",
         source::KIP_966,
     )
@@ -50,9 +50,9 @@ fn find(context: &Context, _: &Jumps, findings: &mut Findings) {
     let facts = context.facts;
     let jumps = context.jumps_within_polls();
     for (jump, rebalance) in jumps.filter(|(jump, _)| jump.delta() < 1) {
-        let about = context.excuses.of_jump(jump);
-        let about = about.dismissed(rebalance.map(Ruling::Excused));
-        findings.add(Kind::IntNonmonotonicPoll, about, || jump.within(facts));
+        let claim = context.excuses.of_jump(jump);
+        let claim = claim.dismissed(rebalance.map(Ruling::Excused));
+        findings.add(Kind::IntNonmonotonicPoll, claim, || jump.within(facts));
     }
 }
 

@@ -24,19 +24,19 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
-        Allowed::NotIdempotent,
+        Allowed::RETRIED,
         "the messages of a batch are stored in the order in which they were sent",
         source::IN_FLIGHT,
     ),
     exceptions: &[
         rule(
-            Allowed::NotIdempotent,
+            Allowed::RETRIED,
             "without sequence numbers, a retry may be stored after later messages",
             source::IN_FLIGHT,
         )
         .under(ProfileId::Acks1),
         rule(
-            Allowed::LeaderChanged,
+            Allowed::ONLY_COPY,
             "an earlier message may be lost, and a later one may get a lower offset",
             source::KIP_966,
         )
@@ -62,8 +62,8 @@ const IN_LOGS: InLogs = InLogs {
 fn find(context: &Context, jumps: &Jumps, findings: &mut Findings) {
     let facts = context.facts;
     for jump in jumps.within_sends.iter().filter(|jump| jump.delta() < 1) {
-        let about = context.excuses.of_reordered_batch(jump);
-        findings.add(Kind::IntNonmonotonicSend, about, || jump.within(facts));
+        let claim = context.excuses.of_reordered_batch(jump);
+        findings.add(Kind::IntNonmonotonicSend, claim, || jump.within(facts));
     }
 }
 

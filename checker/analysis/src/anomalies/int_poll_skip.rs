@@ -4,7 +4,7 @@
 //! more than one index apart. An assignment during the operation may explain one such jump
 //! ([`crate::excuses::rebalances`]).
 
-use super::poll_skip::{about_skip, describe, recheck, skipped};
+use super::poll_skip::{claim_of_skip, describe, recheck, skipped};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::jumps::Jumps;
 use crate::excuses::Ruling;
@@ -31,7 +31,7 @@ const IN_LOGS: InLogs = InLogs {
         source::DESIGN,
     ),
     exceptions: &[rule(
-        Allowed::LeaderChanged,
+        Allowed::ONLY_COPY,
         "a consumer's position may be beyond the messages that replaced the lost ones",
         source::KIP_966,
     )
@@ -51,13 +51,13 @@ fn find(context: &Context, _: &Jumps, findings: &mut Findings) {
     let facts = context.facts;
     let jumps = context.jumps_within_polls();
     for (jump, rebalance) in jumps.filter(|(jump, _)| jump.delta() > 1) {
-        let about = context.excuses.of_jump(jump);
-        let about = match rebalance {
-            Some(reason) => Some(about.dismissed(Some(Ruling::Excused(reason)))),
-            None => about_skip(context, jump, about),
+        let claim = context.excuses.of_jump(jump);
+        let claim = match rebalance {
+            Some(reason) => Some(claim.dismissed(Some(Ruling::Excused(reason)))),
+            None => claim_of_skip(context, jump, claim),
         };
-        if let Some(about) = about {
-            findings.add(Kind::IntPollSkip, about, || {
+        if let Some(claim) = claim {
+            findings.add(Kind::IntPollSkip, claim, || {
                 Details::new(facts.history)
                     .key(jump.key)
                     .values("values", [jump.from.0.value, jump.to.0.value])

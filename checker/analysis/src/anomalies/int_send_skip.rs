@@ -12,7 +12,7 @@ use crate::evidence::jumps::Jumps;
 use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::lookup::logs::jump_holds;
-use crate::lookup::{Claim, Listed, Lookup};
+use crate::lookup::{Confirmed, Listed, Lookup};
 use crate::promise::{Allowed, rule, source};
 use crate::wording::{field, operations_of, pair, some};
 
@@ -50,7 +50,7 @@ fn find(context: &Context, jumps: &Jumps, findings: &mut Findings) {
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     jump_holds(raw, finding, RunKind::Send, |delta| delta > 1)
 }
 

@@ -13,7 +13,7 @@ use crate::kind::Kind;
 use crate::list_append::detail::{detail, elements};
 use crate::list_facts::Lists;
 use crate::lookup::lists::named_read;
-use crate::lookup::{Claim, Listed, Lookup};
+use crate::lookup::{Confirmed, Listed, Lookup};
 use crate::wording::{few, field, micro_op};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -114,7 +114,7 @@ fn correction(lists: &Lists, previous: Option<&Run>, appended: &[u32], read: &Ru
     Some(Json::Array(expected))
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     named_read(raw, finding).map(drop)
 }
 

@@ -14,7 +14,7 @@ use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
 use crate::facts::Offsets;
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
-use crate::lookup::{Claim, Listed, Lookup, claim, integer};
+use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule, source};
 use crate::wording::{field, value};
@@ -110,12 +110,12 @@ fn limit(offsets: &Offsets) -> Option<i64> {
 
 /// Confirms that the operation has the offset, and that it is negative, absurd, or follows an
 /// impossible gap.
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     const ABSURD: i64 = 1 << 53;
     const GAP: i64 = 1 << 32;
     let op = raw.op(finding, "op").ok_or("an operation has it")?;
     let offset = integer(finding, "offset").ok_or("it has an offset")?;
-    claim(
+    require(
         offsets(raw, op, finding).any(|one| one == offset),
         "the operation has that offset",
     )?;
@@ -132,7 +132,7 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
         below[0] == offset || below.windows(2).any(|pair| pair[1] - pair[0] > GAP)
     };
     let there = gap(|op| op.outcome == Outcome::Ok) || gap(|op| op.outcome != Outcome::Open);
-    claim(there, "there is a gap before it")
+    require(there, "there is a gap before it")
 }
 
 /// The offsets that an operation's sends and polls returned for the finding's key.

@@ -17,7 +17,7 @@ use crate::evidence::visibility_delay::VisibilityDelay;
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::samples;
-use crate::lookup::{Claim, Listed, Lookup, claim, integer};
+use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule};
 use crate::timeline::watermarks::{KeyResponses, ListOffsetsResponse};
@@ -37,7 +37,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
-        Allowed::CrashedOrReplaced,
+        Allowed::CRASHED_OR_REPLACED,
         "deleted records stay deleted, unless the broker crashes or another one takes over",
         "KIP-107 (DeleteRecords)",
     ),
@@ -97,8 +97,8 @@ fn find_within_terms(
         }
         let leader = (later.sample.asked, later.term);
         let span = (earlier.invoked, later.completed);
-        let about = context.excuses.of_lower_log_start(key, leader, span, true);
-        findings.add(Kind::LogStartRegression, about, || {
+        let claim = context.excuses.of_lower_log_start(key, leader, span, true);
+        findings.add(Kind::LogStartRegression, claim, || {
             Details::new(history)
                 .key(key)
                 .from(earlier.sample.log_start)
@@ -170,21 +170,22 @@ fn find_after_requests(context: &Context, findings: &mut Findings) {
             let deleted = deletion.op.completed.seq;
             let of_deposed =
                 excuses.of_deletion_by_successor(key, response.term, deleted, response.sample.op);
-            if let Some(about) = of_deposed.filter(|_| !had_it) {
-                findings.add(Kind::LogStartRegression, about, details);
+            if let Some(claim) = of_deposed.filter(|_| !had_it) {
+                findings.add(Kind::LogStartRegression, claim, details);
                 continue;
             }
-            let about = excuses.of_lower_log_start(key, leader, span, had_it);
-            if reported.is_some_and(|(at, worst)| at == start && worst >= about.inexcusable) {
+            let claim = excuses.of_lower_log_start(key, leader, span, had_it);
+            let stands = !claim.has_grounds();
+            if reported.is_some_and(|(at, worst)| at == start && worst >= stands) {
                 continue;
             }
-            reported = Some((start, about.inexcusable));
-            findings.add(Kind::LogStartRegression, about, details);
+            reported = Some((start, stands));
+            findings.add(Kind::LogStartRegression, claim, details);
         }
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let [request, response] = raw.ops(finding, "ops")[..] else {
         return Err("it names two operations");
     };
@@ -195,15 +196,15 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
         .filter(|it| it.op.index == request.index);
     let is_requested = deletions.any(|it| (Some(it.key), Some(it.before)) == (finding.key, from));
     let is_reported = samples(raw, request, finding).any(|sample| sample.log_start == from);
-    claim(
+    require(
         is_requested || is_reported,
         "the first deleted up to that offset, or reported it",
     )?;
-    claim(
+    require(
         request.outcome == Outcome::Ok && request.precedes(response),
         "it was acknowledged before the second",
     )?;
-    claim(
+    require(
         to < from && samples(raw, response, finding).any(|it| it.log_start == to),
         "the second returned a lower log start offset",
     )

@@ -16,7 +16,7 @@ use crate::facts::NONE;
 use crate::findings::losses::ProvenLosses;
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
-use crate::lookup::{Claim, Listed, Lookup, claim};
+use crate::lookup::{Confirmed, Listed, Lookup, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, message};
@@ -41,7 +41,7 @@ const IN_LOGS: InLogs = InLogs {
         source::DESIGN,
     ),
     exceptions: &[rule(
-        Allowed::Unread,
+        Allowed::UNREAD,
         "the producer did not wait for an acknowledgement",
         source::ACKS,
     )
@@ -79,8 +79,8 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
                 {
                     continue;
                 }
-                let about = context.excuses.of_message(key, message).missed(gone_at);
-                let ruling = findings.add(Kind::LostPartition, about, || {
+                let claim = context.excuses.of_message(key, message).missed(gone_at);
+                let ruling = findings.add(Kind::LostPartition, claim, || {
                     let first = log.first(message);
                     Details::new(history)
                         .key(key)
@@ -90,28 +90,28 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
                         .op(Some(recovery.id))
                         .finish()
                 });
-                losses.missed(&about, number, ruling);
+                losses.missed(&claim, number, ruling);
             }
         }
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let (seen, recovery) = (raw.message(finding)?, observed::named(raw, finding)?);
     let unknown = observed::unknown_partitions(raw.history, &recovery);
-    claim(
+    require(
         finding.key.is_some_and(|key| unknown.contains(&key)),
         "its partition was said not to exist",
     )?;
     let op = |&(id, _): &(OpId, _)| raw.history.op(id);
     let gone_at = recovery.op.completed.seq;
     let mut all = seen.sends.iter().chain(&seen.polls).map(op);
-    claim(
+    require(
         all.any(|op| op.completed.seq < gone_at),
         "it existed before",
     )?;
     let mut polls = seen.polls.iter().map(op);
-    claim(
+    require(
         !polls.any(|op| op.outcome == Outcome::Ok && op.invoked.seq > gone_at),
         "no consumer got it afterwards",
     )

@@ -31,7 +31,7 @@ use crate::findings::losses::ProvenLosses;
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::samples;
-use crate::lookup::{Claim, Listed, Lookup, claim, integer};
+use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule, source};
 use crate::timeline::watermarks::{ListOffsetsResponse, Watermarks};
@@ -129,14 +129,14 @@ fn find(
             let deleted = may_be_deleted.then(|| removal.of_deleted(message, offset));
             let has_reset = removal.deleted_below() > full_read.drain.from;
             let may_be_skipped = || context.excuses.of_reset().filter(|_| has_reset);
-            let about = context.excuses.of_message(key.key, message);
-            let about = match deleted.flatten().or_else(may_be_skipped) {
-                Some(ruling) => about.at(offset).dismissed(Some(ruling)),
-                None => context.excuses.of_lost(about),
+            let claim = context.excuses.of_message(key.key, message);
+            let claim = match deleted.flatten().or_else(may_be_skipped) {
+                Some(ruling) => claim.at(offset).dismissed(Some(ruling)),
+                None => context.excuses.of_lost(claim),
             };
-            let about = about.missed(response.completed);
-            let about = excuses.beside_survivors(about, number, &survivors);
-            let ruling = findings.add(Kind::LostTail, about, || {
+            let claim = claim.missed(response.completed);
+            let claim = excuses.beside_survivors(claim, number, &survivors);
+            let ruling = findings.add(Kind::LostTail, claim, || {
                 Details::new(facts.history)
                     .key(key.key)
                     .value(message.value)
@@ -148,7 +148,7 @@ fn find(
                     .op(Some(response.sample.op))
                     .finish()
             });
-            losses.missed(&about, number, ruling);
+            losses.missed(&claim, number, ruling);
         }
     }
 }
@@ -192,17 +192,17 @@ pub fn final_end<'w>(
         .max_by_key(|&(response, end)| (end, response.sample.log_start.is_some()))
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let seen = raw.message(finding)?;
     let read_ok = |&(id, _): &(_, _)| raw.history.op(id).outcome == Outcome::Ok;
     let (offset, end) = (integer(finding, "offset"), integer(finding, "end"));
-    claim(offset.is_some() && end <= offset, "the end is not above it")?;
+    require(offset.is_some() && end <= offset, "the end is not above it")?;
     let op = raw.op(finding, "op").ok_or("ListOffsets was sent")?;
     let reported = samples(raw, op, finding).any(|sample| sample.high_watermark == end);
-    claim(reported, "the response says so")?;
+    require(reported, "the response says so")?;
     let later = |&(id, _): &(OpId, _)| op.precedes(raw.history.op(id));
     let mut delivered = seen.polls.iter().filter(|poll| read_ok(poll));
-    claim(!delivered.any(later), "no consumer polled it after that")
+    require(!delivered.any(later), "no consumer polled it after that")
 }
 
 fn describe(witness: &Json) -> String {

@@ -15,7 +15,7 @@ use crate::kind::Kind;
 use crate::list_append::detail::elements;
 use crate::list_facts::Lists;
 use crate::lookup::lists::{appends, reads};
-use crate::lookup::{Claim, Listed, Lookup, claim, text};
+use crate::lookup::{Confirmed, Listed, Lookup, require, text};
 use crate::wording::{field, has};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -89,9 +89,9 @@ fn update_of<'l>(lists: &'l Lists, txn: OpId, on_key: &[Run]) -> Option<Update<'
 }
 
 /// Confirms that several committed transactions read one state, and that each appended to it.
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let (ops, key) = (raw.ops(finding, "txns"), text(finding, "key"));
-    claim(ops.len() > 1, "several transactions collided")?;
+    require(ops.len() > 1, "several transactions collided")?;
     let value = finding.details.get("value").unwrap_or(&Json::Null);
     let collides = |op: &&Op| {
         op.outcome == Outcome::Ok
@@ -102,7 +102,7 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
                 .iter()
                 .any(|run| appends(raw, run, key))
     };
-    claim(
+    require(
         ops.iter().all(collides),
         "each read that state and appended to it",
     )

@@ -30,7 +30,7 @@ use crate::facts::{Dialect, Facts, KeyFacts, Message, NONE};
 use crate::findings::Findings;
 use crate::findings::losses::ProvenLosses;
 use crate::kind::Kind;
-use crate::lookup::{Claim, Listed, Lookup, claim};
+use crate::lookup::{Confirmed, Listed, Lookup, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, Rule, rule, source};
 use crate::wording::{despite_compaction, field, message};
@@ -68,25 +68,25 @@ const IN_LOGS: InLogs = InLogs {
 /// The profiles that allow a loss, whichever anomaly proves it.
 pub(super) const EXCEPTIONS: &[(ProfileId, Rule)] = &[
     rule(
-        Allowed::LeaderChangedUnread,
+        Allowed::UNREPLICATED,
         "only the leader had it",
         source::ACKS,
     )
     .under(ProfileId::Acks1),
     rule(
-        Allowed::Unread,
+        Allowed::UNREAD,
         "the producer did not wait for an acknowledgement",
         source::ACKS,
     )
     .under(ProfileId::AtMostOnce),
     rule(
-        Allowed::LeaderChanged,
+        Allowed::ONLY_COPY,
         "the ISR may have been a single broker, which lost it",
         source::KIP_966,
     )
     .under(ProfileId::OneCopy),
     rule(
-        Allowed::BeforeKip890,
+        Allowed::BEFORE_KIP_890,
         "a delayed abort of an earlier transaction may abort a later one that is then \
          committed",
         source::KIP_890,
@@ -126,18 +126,18 @@ fn find(
         let survivors = Survivors::new(facts, key, responses, full_reads.of(key.key));
         for (number, message) in unread {
             let offset = key.log.offsets.at(key.last(message));
-            let mut about = excuses.of_missing(key.key, number, Some(offset), &removal);
-            if about.dismissal.is_some() || removal.is_below_reported_start(offset) {
+            let mut claim = excuses.of_missing(key.key, number, Some(offset), &removal);
+            if claim.dismissal().is_some() || removal.is_below_reported_start(offset) {
                 let skips = skips.get_or_insert_with(|| first_skips(context, findings));
                 if let Some(&skipped) = skips.get(&(key.key, number)) {
                     let then = excuses.removal_during(key.key, skipped);
-                    about = excuses.of_missing(key.key, number, Some(offset), &then);
-                } else if about.dismissal.is_none() {
+                    claim = excuses.of_missing(key.key, number, Some(offset), &then);
+                } else if claim.dismissal().is_none() {
                     continue;
                 }
             }
-            let about = excuses.beside_survivors(about, number, &survivors);
-            let ruling = findings.add(Kind::LostWrite, about, || {
+            let claim = excuses.beside_survivors(claim, number, &survivors);
+            let ruling = findings.add(Kind::LostWrite, claim, || {
                 details_of_missing(facts, key.key, number)
                     .key(key.key)
                     .value(message.value)
@@ -147,7 +147,7 @@ fn find(
                     .named(Role::MaxRead, max_read)
                     .finish()
             });
-            losses.missed(&about, number, ruling);
+            losses.missed(&claim, number, ruling);
         }
     }
 }
@@ -174,10 +174,10 @@ fn first_skips(context: &Context, findings: &Findings) -> FxHashMap<(KeyId, u32)
     let facts = context.facts;
     let excuses = context.excuses;
     let was_moved = |jump: &Jump, rebalance| {
-        let about = excuses.of_jump_between_polls(jump, rebalance);
-        let ruling = findings.rule(Kind::PollSkip, &about);
-        about
-            .candidate
+        let claim = excuses.of_jump_between_polls(jump, rebalance);
+        let ruling = findings.rule(Kind::PollSkip, &claim);
+        claim
+            .reason()
             .is_some_and(|it| ruling == Ruling::Excused(it))
             || ruling == Ruling::Allowed
     };
@@ -189,8 +189,8 @@ fn first_skips(context: &Context, findings: &Findings) -> FxHashMap<(KeyId, u32)
     let in_jumps = within.chain(across).map(|(jump, _)| excuses.skip_in(jump));
     let first_polls = excuses.consumer_starts().first_polls.iter();
     for skip in in_jumps.chain(first_polls.filter_map(|first| excuses.skip_before(first))) {
-        let about = excuses.of_skip(&skip, skip.key.into());
-        if about.is_none_or(|it| it.dismissal.is_some()) {
+        let claim = excuses.of_skip(&skip, skip.key.into());
+        if claim.is_none_or(|it| it.dismissal().is_some()) {
             continue;
         }
         let key = facts.key(skip.key);
@@ -238,16 +238,16 @@ fn reader_at(key: &KeyFacts, index: u32) -> Option<OpId> {
     ending_here.find_map(Message::first_reader)
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let seen = raw.message(finding)?;
     let read_ok = |&(id, _): &(_, _)| raw.history.op(id).outcome == Outcome::Ok;
-    claim(!seen.polls.iter().any(read_ok), "no ok poll returned it")?;
+    require(!seen.polls.iter().any(read_ok), "no ok poll returned it")?;
     let writer = raw.op(finding, "writer").ok_or("somebody sent it")?;
     let sent = |&(id, _): &(OpId, _)| raw.history.op(id).index == writer.index;
-    claim(seen.sends.iter().any(sent), "its writer sent it")?;
+    require(seen.sends.iter().any(sent), "its writer sent it")?;
     // There is no such reader if the message at that index was also seen at a later one.
     let max_read = raw.op(finding, "max-read");
-    claim(
+    require(
         max_read.is_none_or(|op| raw.touches(op, RunKind::Poll, finding.key)),
         "a poll of the key read past its offset",
     )

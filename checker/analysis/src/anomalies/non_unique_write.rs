@@ -15,7 +15,7 @@ use crate::kind::Kind;
 use crate::list_append::detail::report_elements;
 use crate::lookup::lists::appends;
 use crate::lookup::logs::among;
-use crate::lookup::{Claim, Listed, Lookup, claim, integer, text};
+use crate::lookup::{Confirmed, Listed, Lookup, integer, require, text};
 use crate::promise::{Allowed, rule};
 use crate::wording::{field, has, value};
 
@@ -86,22 +86,22 @@ fn find_in_lists(context: &ListContext, findings: &mut Findings) {
     );
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let seen = raw.message(finding)?;
     let count = integer(finding, "count");
     let times = i64::try_from(seen.sends.len()).ok();
-    claim(
+    require(
         seen.sends.len() > 1 && (count.is_none() || count == times),
         "it was sent so often",
     )?;
-    claim(
+    require(
         among(raw, raw.op(finding, "writer"), &seen.sends),
         "its writer sent it",
     )
 }
 
 /// Confirms that an element was appended more than once.
-fn recheck_in_lists(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck_in_lists(raw: &Lookup, finding: &Listed) -> Confirmed {
     let (key, value) = (text(finding, "key"), &finding.details["value"]);
     let runs = raw.history.ops().iter().flat_map(|op| raw.history.runs(op));
     let times = runs.filter(|run| {
@@ -109,7 +109,7 @@ fn recheck_in_lists(raw: &Lookup, finding: &Listed) -> Claim {
         let mut values = records.map(|record| raw.history.values().json(record.value));
         appends(raw, run, key) && values.any(|one| one == *value)
     });
-    claim(times.count() > 1, "it was appended more than once")
+    require(times.count() > 1, "it was appended more than once")
 }
 
 fn describe(witness: &Json) -> String {

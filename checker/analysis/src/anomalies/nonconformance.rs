@@ -9,7 +9,7 @@ use super::shared::observed;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
-use crate::lookup::{Claim, Listed, Lookup, claim};
+use crate::lookup::{Confirmed, Listed, Lookup, require};
 use crate::promise::{Allowed, rule};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -60,14 +60,14 @@ fn how(case: &CaseResult) -> &'static str {
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let case = observed::named(raw, finding)?.value;
     let is_worse = match case["baseline"].as_str() {
         Some("passes") => case["status"] != "passes",
         Some("differs") => case["status"] != "passes" && case["status"] != "differs",
         _ => false,
     };
-    claim(
+    require(
         (case["status"] == "fails" || is_worse) && case["accepted"].is_null(),
         "the case failed",
     )

@@ -12,7 +12,7 @@ use crate::evidence::jumps::Jumps;
 use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::lookup::logs::jump_holds;
-use crate::lookup::{Claim, Listed, Lookup};
+use crate::lookup::{Confirmed, Listed, Lookup};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, operations_of, pair};
@@ -31,13 +31,13 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
-        Allowed::Rebalanced,
+        Allowed::REBALANCED,
         "a consumer's position never decreases, except in a rebalance",
         source::JEPSEN_KAFKA,
     ),
     exceptions: &[
         rule(
-            Allowed::LeaderChangedOrRebalanced,
+            Allowed::ONLY_COPY,
             "a consumer resets its position if that offset no longer exists",
             source::KIP_966,
         )
@@ -64,12 +64,12 @@ fn find(context: &Context, _: &Jumps, findings: &mut Findings) {
     let facts = context.facts;
     let jumps = context.jumps_across_polls();
     for (jump, rebalance) in jumps.filter(|(jump, _)| jump.delta() < 1) {
-        let about = context.excuses.of_jump_between_polls(jump, rebalance);
-        findings.add(Kind::NonmonotonicPoll, about, || jump.across(facts));
+        let claim = context.excuses.of_jump_between_polls(jump, rebalance);
+        findings.add(Kind::NonmonotonicPoll, claim, || jump.across(facts));
     }
 }
 
-pub(super) fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+pub(super) fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     jump_holds(raw, finding, RunKind::Poll, |delta| delta < 1)
 }
 

@@ -8,12 +8,12 @@ use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::jumps::Jumps;
-use crate::excuses::About;
+use crate::excuses::Claim;
 use crate::excuses::Ruling;
 use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::lookup::logs::jump_holds;
-use crate::lookup::{Claim, Listed, Lookup};
+use crate::lookup::{Confirmed, Listed, Lookup};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, operations_of, pair};
@@ -31,19 +31,19 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
-        Allowed::NotIdempotent,
+        Allowed::RETRIED,
         "a producer's messages are stored in the order in which it sent them",
         source::IN_FLIGHT,
     ),
     exceptions: &[
         rule(
-            Allowed::LeaderChangedUnread,
+            Allowed::UNREPLICATED,
             "an indeterminate send may be stored late, and a lost message's offset is reused",
             source::ACKS,
         )
         .under(ProfileId::Acks1),
         rule(
-            Allowed::LeaderChanged,
+            Allowed::ONLY_COPY,
             "an earlier message may be lost, and a later one may get a lower offset",
             source::KIP_966,
         )
@@ -72,9 +72,9 @@ fn find(context: &Context, jumps: &Jumps, findings: &mut Findings) {
         let log = &facts.key(jump.key).log;
         let placed =
             [jump.from, jump.to].map(|(record, index)| (record.value, log.offsets.at(index)));
-        let about = context.excuses.of_reordered_sends(jump);
-        let about = allowing_for_a_loss(context, findings, Kind::NonmonotonicSend, about, placed);
-        findings.add(Kind::NonmonotonicSend, about, || jump.across(facts));
+        let claim = context.excuses.of_reordered_sends(jump);
+        let claim = allowing_for_a_loss(context, findings, Kind::NonmonotonicSend, claim, placed);
+        findings.add(Kind::NonmonotonicSend, claim, || jump.across(facts));
     }
 }
 
@@ -84,30 +84,30 @@ pub(super) fn allowing_for_a_loss(
     context: &Context,
     findings: &Findings,
     kind: Kind,
-    about: About,
+    claim: Claim,
     placed: [(Value, i64); 2],
-) -> About {
+) -> Claim {
     let excuses = context.excuses;
     let [earlier, later] = placed;
     let values = placed.map(|(value, _)| value);
     // A replica that still has the earlier message may be elected afterwards (KIP-279).
-    let later_lost_by = match excuses.has_election_between(about, values) {
+    let later_lost_by = match excuses.has_election_between(claim, values) {
         true => u32::MAX,
-        false => about.missed,
+        false => claim.missed,
     };
     let losses = [
-        excuses.of_truncated(about, earlier),
-        excuses.of_truncated(about.missed(later_lost_by), later),
+        excuses.of_truncated(claim, earlier),
+        excuses.of_truncated(claim.missed(later_lost_by), later),
     ];
     // A broker truncates nothing for as long as it leads.
     let is_of_one_log =
-        excuses.are_of_one_epoch(about.key, values) || excuses.are_of_one_leader(about, values);
+        excuses.are_of_one_epoch(claim.key, values) || excuses.are_of_one_leader(claim, values);
     let losses = losses.into_iter().flatten().filter(|_| !is_of_one_log);
-    let without_loss = About {
+    let without_loss = Claim {
         was_read: true,
-        ..about
+        ..claim
     };
-    let severity = |about: &About| match findings.rule(kind, about) {
+    let severity = |claim: &Claim| match findings.rule(kind, claim) {
         Ruling::Allowed | Ruling::Excused(_) => 0,
         Ruling::NotJudged(_) => 1,
         Ruling::Forbidden => 2,
@@ -116,7 +116,7 @@ pub(super) fn allowing_for_a_loss(
     all.min_by_key(severity).unwrap_or(without_loss)
 }
 
-pub(super) fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+pub(super) fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     jump_holds(raw, finding, RunKind::Send, |delta| delta < 1)
 }
 

@@ -16,7 +16,7 @@ use crate::evidence::timeouts::{self, Timer};
 use crate::facts::{Facts, acknowledged};
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
-use crate::lookup::{Claim, Listed, Lookup, claim, integer};
+use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule};
 use crate::wording::{field, has};
@@ -185,15 +185,15 @@ pub(super) fn last_verified(history: &History) -> Option<i64> {
 }
 
 /// Confirms that nothing was acknowledged within the limit after the first attempt.
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let field = |name: &str| integer(finding, name);
     let first = field("first-attempt").ok_or("somebody tried")?;
     let deadline = first.saturating_add(field("limit").ok_or("there is a limit")?);
     let healed = field("healed").ok_or("the last fault was healed")?;
-    claim(healed <= first, "it was tried after the healing")?;
+    require(healed <= first, "it was tried after the healing")?;
     let sends = |op: &&Op| raw.touches(op, RunKind::Send, finding.key);
     let ops = || raw.history.ops().iter().filter(sends);
-    claim(
+    require(
         ops().any(|op| {
             let in_flight = first == healed && op.invoked.time < first;
             op.invoked.time == first
@@ -206,7 +206,7 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
             && op.function == Function::Send
             && (healed..=deadline).contains(&{ op.completed.time })
     });
-    claim(!early, "no send to the key ended ok in time")
+    require(!early, "no send to the key ended ok in time")
 }
 
 fn describe(witness: &Json) -> String {

@@ -20,10 +20,10 @@ use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::jumps::{Jump, Jumps, SKIPPED_MAX};
 use crate::excuses::skips::Skip;
 use crate::facts::{Dialect, Message};
-use crate::findings::{About, Details, Findings};
+use crate::findings::{Claim, Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::jump_holds;
-use crate::lookup::{Claim, Listed, Lookup};
+use crate::lookup::{Confirmed, Listed, Lookup};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, operations_of, some};
@@ -42,13 +42,13 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
-        Allowed::Rebalanced,
+        Allowed::REBALANCED,
         "a consumer continues where it stopped, except in a rebalance",
         source::JEPSEN_KAFKA,
     ),
     exceptions: &[
         rule(
-            Allowed::LeaderChangedOrRebalanced,
+            Allowed::ONLY_COPY,
             "a consumer's position may be beyond the messages that replaced the lost ones",
             source::KIP_966,
         )
@@ -75,11 +75,11 @@ fn find(context: &Context, _: &Jumps, findings: &mut Findings) {
     let facts = context.facts;
     let jumps = context.jumps_across_polls();
     for (jump, rebalance) in jumps.filter(|(jump, _)| jump.delta() > 1) {
-        let about = context.excuses.of_jump_between_polls(jump, rebalance);
-        let Some(about) = about_skip(context, jump, about) else {
+        let claim = context.excuses.of_jump_between_polls(jump, rebalance);
+        let Some(claim) = claim_of_skip(context, jump, claim) else {
             continue;
         };
-        findings.add(Kind::PollSkip, about, || {
+        findings.add(Kind::PollSkip, claim, || {
             Details::new(facts.history)
                 .key(jump.key)
                 .json("delta", jump.delta())
@@ -100,12 +100,12 @@ fn find_in_first_polls(context: &Context, findings: &mut Findings) {
         let Some(skip) = excuses.skip_before(first) else {
             continue;
         };
-        let about = excuses.of_first_poll(&skip);
+        let claim = excuses.of_first_poll(&skip);
         let is_covered = || !uncompacted(context, &skip).any(Message::read);
-        let Some(about) = about.filter(|about| about.dismissal.is_some() || !is_covered()) else {
+        let Some(claim) = claim.filter(|claim| claim.dismissal().is_some() || !is_covered()) else {
             continue;
         };
-        findings.add(Kind::PollSkip, about, || {
+        findings.add(Kind::PollSkip, claim, || {
             Details::new(context.facts.history)
                 .key(skip.key)
                 .json("delta", skip.indices.len() + 1)
@@ -117,11 +117,12 @@ fn find_in_first_polls(context: &Context, findings: &mut Findings) {
 }
 
 /// Completes `about` for a forward jump; `None` if another finding covers it.
-pub(super) fn about_skip(context: &Context, jump: &Jump, about: About) -> Option<About> {
+pub(super) fn claim_of_skip(context: &Context, jump: &Jump, claim: Claim) -> Option<Claim> {
     let skip = context.excuses.skip_in(jump);
-    let about = context.excuses.of_skip(&skip, about)?;
-    let is_own_finding = about.dismissal.is_some() || !context.excuses.is_only_a_loss(jump, &skip);
-    is_own_finding.then_some(about)
+    let claim = context.excuses.of_skip(&skip, claim)?;
+    let is_own_finding =
+        claim.dismissal().is_some() || !context.excuses.is_only_a_loss(jump, &skip);
+    is_own_finding.then_some(claim)
 }
 
 fn uncompacted<'c>(context: &'c Context, skip: &'c Skip) -> impl Iterator<Item = &'c Message> {
@@ -136,7 +137,7 @@ pub(super) fn skipped(context: &Context, skip: &Skip) -> Vec<Value> {
     messages.map(|message| message.value).collect()
 }
 
-pub(super) fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+pub(super) fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     jump_holds(raw, finding, RunKind::Poll, |delta| delta > 1)
 }
 

@@ -11,10 +11,10 @@ use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag}
 use crate::excuses::late_end_txn::blaming_for;
 use crate::facts::late_end_txn::End;
 use crate::facts::{Facts, NONE};
-use crate::findings::{About, Details, Findings};
+use crate::findings::{Claim, Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::among;
-use crate::lookup::{Claim, Listed, Lookup, claim};
+use crate::lookup::{Confirmed, Listed, Lookup, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, message};
@@ -32,13 +32,13 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
-        Allowed::ReadUncommitted,
+        Allowed::READ_UNCOMMITTED,
         "a transaction does not see its own uncommitted messages",
         source::KIP_98,
     ),
     exceptions: &[
         rule(
-            Allowed::BeforeKip890,
+            Allowed::BEFORE_KIP_890,
             "a delayed commit of an earlier transaction may commit a later one before it ends",
             source::KIP_890,
         )
@@ -71,8 +71,8 @@ fn find(context: &Context, findings: &mut Findings) {
                 End::Either => End::Either,
                 End::Commit | End::Abort => End::Commit,
             };
-            let about = blaming_for(facts, About::from(key), &[id], end);
-            findings.add(Kind::PrecommittedRead, about, || {
+            let claim = blaming_for(facts, Claim::from(key), &[id], end);
+            findings.add(Kind::PrecommittedRead, claim, || {
                 Details::new(facts.history)
                     .op(Some(id))
                     .key(key)
@@ -117,10 +117,10 @@ fn own_read(facts: &Facts, op: &Op) -> Option<(KeyId, Value)> {
     sends.find_map(|run| first_values.remove_entry(&run.key))
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let seen = raw.message(finding)?;
     let op = raw.op(finding, "op");
-    claim(
+    require(
         among(raw, op, &seen.sends) && among(raw, op, &seen.polls),
         "one operation sent and polled it",
     )

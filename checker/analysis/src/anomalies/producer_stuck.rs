@@ -22,7 +22,7 @@ use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag}
 use crate::evidence::timeouts::{self, Timer};
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
-use crate::lookup::{Claim, Listed, Lookup, claim, integer, text};
+use crate::lookup::{Confirmed, Listed, Lookup, integer, require, text};
 use crate::need::Need;
 use crate::promise::{Allowed, rule, source};
 use crate::wording::{field, operations_of};
@@ -153,7 +153,7 @@ fn only_others_succeeded(history: &History, name: &str, since: i64) -> bool {
     (has_recovered || successes().any(writes)) && !successes().any(is_own)
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let [first, last] = raw.ops(finding, "ops")[..] else {
         return Err("it names two transactions");
     };
@@ -162,14 +162,14 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     for op in [first, last] {
         let detail = raw.history.detail(op).ok_or("both have details")?;
         let name = detail.transactional_id.as_deref();
-        claim(
+        require(
             name == Some(text(finding, "transactional-id")),
             "both have that id",
         )?;
-        claim(op.outcome != Outcome::Ok, "neither was committed")?;
+        require(op.outcome != Outcome::Ok, "neither was committed")?;
     }
-    claim(first.invoked.time <= since, "the first had begun by then")?;
-    claim(
+    require(first.invoked.time <= since, "the first had begun by then")?;
+    require(
         last.invoked.time >= since.saturating_add(limit),
         "the last began after the limit",
     )

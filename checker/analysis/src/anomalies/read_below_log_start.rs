@@ -23,7 +23,7 @@ use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::samples;
 use crate::lookup::reads::has_returned;
-use crate::lookup::{Claim, Listed, Lookup, claim, integer};
+use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::promise::{Allowed, rule};
 use crate::timeline::watermarks::ListOffsetsResponse;
 use crate::wording::field;
@@ -41,7 +41,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
-        Allowed::CrashedOrReplaced,
+        Allowed::CRASHED_OR_REPLACED,
         "deleted records are not served, unless the broker crashes or another one takes over",
         "KIP-107 (DeleteRecords)",
     ),
@@ -94,16 +94,16 @@ fn find_in_polls(context: &Context, findings: &mut Findings) {
                 true => (response.sample.asked, response.term),
                 false => (None, None),
             };
-            let about = (context.excuses).of_lower_log_start(run.key, leader, span, is_own);
+            let claim = (context.excuses).of_lower_log_start(run.key, leader, span, is_own);
             // Each replica applies retention by itself, so another leader may rightly have more.
             let responses = context.watermarks.of(run.key);
-            if !about.inexcusable && !responses.was_requested(offset, response.completed) {
+            if claim.has_grounds() && !responses.was_requested(offset, response.completed) {
                 continue;
             }
-            if !reported.insert((run.key, log_start, about.inexcusable)) {
+            if !reported.insert((run.key, log_start, claim.has_grounds())) {
                 continue;
             }
-            findings.add(Kind::ReadBelowLogStart, about, || {
+            findings.add(Kind::ReadBelowLogStart, claim, || {
                 Details::new(history)
                     .key(run.key)
                     .offset(offset)
@@ -198,12 +198,12 @@ fn find_in_requests(context: &Context, findings: &mut Findings) {
             .acknowledged
             .and_then(|deleted| excuses.of_deletion_by_successor(read.key, term, deleted, read.op));
         let is_deposed = of_deposed.is_some();
-        let about = of_deposed
+        let claim = of_deposed
             .unwrap_or_else(|| excuses.of_lower_log_start(read.key, leader, span, start.is_own));
-        if !reported.insert((read.key, start.offset, about.inexcusable, is_deposed)) {
+        if !reported.insert((read.key, start.offset, claim.has_grounds(), is_deposed)) {
             continue;
         }
-        findings.add(Kind::ReadBelowLogStart, about, || {
+        findings.add(Kind::ReadBelowLogStart, claim, || {
             Details::new(history)
                 .key(read.key)
                 .offset(offset)
@@ -236,7 +236,7 @@ fn own_start(context: &Context, read: &Read, term: Option<i64>, offset: i64) -> 
     })
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let read = raw.op(finding, "op").ok_or("it names a read")?;
     let earlier = raw
         .ops(finding, "ops")
@@ -244,14 +244,14 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
         .ok_or("it names the deletion")?;
     let offset = integer(finding, "offset");
     let start = integer(finding, "log-start");
-    claim(
+    require(
         has_returned(raw, read, finding, offset),
         "it returned that offset",
     )?;
     let is_reported = samples(raw, earlier, finding).any(|it| it.log_start == start);
     let mut deletions = raw.history.deletions();
     let is_requested = deletions.any(|it| it.op.index == earlier.index && Some(it.before) == start);
-    claim(
+    require(
         earlier.precedes(read) && offset < start && (is_reported || is_requested),
         "the log had started above it",
     )

@@ -17,7 +17,7 @@ use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::lookup::logs::samples;
 use crate::lookup::reads::has_returned;
-use crate::lookup::{Claim, Listed, Lookup, claim, integer};
+use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::field;
@@ -41,7 +41,7 @@ const IN_LOGS: InLogs = InLogs {
         source::KIP_98,
     ),
     exceptions: &[rule(
-        Allowed::LeaderChanged,
+        Allowed::ONLY_COPY,
         "the next leader may lack the transaction's marker",
         source::KIP_966,
     )
@@ -82,26 +82,26 @@ fn find(context: &Context, reached: &Reached, findings: &mut Findings) {
         if is_above_watermark || reported == Some(read) {
             continue;
         }
-        let about = response.about(context, end);
-        reported = about.dismissal.is_none().then_some(read).or(reported);
-        findings.add(Kind::ReadPastLso, about, || {
+        let claim = response.claim(context, end);
+        reported = claim.dismissal().is_none().then_some(read).or(reported);
+        findings.add(Kind::ReadPastLso, claim, || {
             let details = response.details(history, Role::Reader);
             details.lso(sample.last_stable).finish()
         });
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let reader = raw.op(finding, "reader").ok_or("a consumer polled")?;
     let request = raw.op(finding, "op").ok_or("ListOffsets was sent")?;
-    claim(reader.precedes(request), "the poll came first")?;
+    require(reader.precedes(request), "the poll came first")?;
     let (offset, stable) = (integer(finding, "offset"), integer(finding, "lso"));
-    claim(
+    require(
         has_returned(raw, reader, finding, offset),
         "the poll returned that offset",
     )?;
     let mut returned = samples(raw, request, finding);
-    claim(
+    require(
         stable <= offset && returned.any(|sample| sample.last_stable == stable),
         "the last stable offset does not cover it",
     )

@@ -15,7 +15,7 @@ use crate::findings::losses::ProvenLosses;
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::samples;
-use crate::lookup::{Claim, Listed, Lookup, claim, integer};
+use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule, source};
 use crate::wording::field;
@@ -85,17 +85,17 @@ fn find(context: &Context, full_reads: &FullReads, _: &mut ProvenLosses, finding
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let reader = raw.op(finding, "reader").ok_or("it names a final read")?;
     let (offset, lso) = (integer(finding, "offset"), integer(finding, "lso"));
     let ended_there = raw.history.drains.iter().any(|it| {
         (raw.history.op(it.op).index, Some(it.key), Some(it.to))
             == (reader.index, finding.key, offset)
     });
-    claim(ended_there && offset < lso, "the final read ended early")?;
+    require(ended_there && offset < lso, "the final read ended early")?;
     let op = raw.op(finding, "op").ok_or("ListOffsets was sent")?;
     let reported = samples(raw, op, finding).any(|it| it.last_stable == lso);
-    claim(reported && op.precedes(reader), "the end was known before")
+    require(reported && op.precedes(reader), "the end was known before")
 }
 
 fn describe(witness: &Json) -> String {

@@ -13,7 +13,7 @@ use crate::evidence::full_reads::FullReads;
 use crate::findings::Findings;
 use crate::findings::losses::ProvenLosses;
 use crate::kind::Kind;
-use crate::lookup::{Claim, Listed, Lookup, claim};
+use crate::lookup::{Confirmed, Listed, Lookup, require};
 use crate::promise::{Allowed, rule, source};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -62,14 +62,14 @@ fn find_in(pipeline: &Pipeline, findings: &mut Findings) {
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
-    claim(
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
+    require(
         pipeline::outputs_of(raw, finding)? > 0,
         "an output names it",
     )?;
     let is_later = |ops: &[_]| matches!(ops, [a, b] if a <= b);
     let read = Vec::from_iter(raw.ops(finding, "ops").iter().map(|op| op.completed.seq));
-    claim(is_later(&read), "another output was read first")
+    require(is_later(&read), "another output was read first")
 }
 
 fn describe(witness: &Json) -> String {

@@ -16,12 +16,12 @@ use serde_json::Value as Json;
 use super::nonmonotonic_send::allowing_for_a_loss;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::settings::elects_uncleanly;
-use crate::excuses::About;
+use crate::excuses::Claim;
 use crate::facts::{KeyFacts, idempotent};
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::{among, samples, seen_at};
-use crate::lookup::{Claim, Listed, Lookup, claim, integer, integers};
+use crate::lookup::{Confirmed, Listed, Lookup, integer, integers, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::timeline::watermarks::{KeyResponses, ListOffsetsResponse};
@@ -49,19 +49,19 @@ const IN_LOGS: InLogs = InLogs {
     ),
     exceptions: &[
         rule(
-            Allowed::LeaderChangedUnread,
+            Allowed::UNREPLICATED,
             "one of the messages may be lost, and the other may get a lower offset",
             source::ACKS,
         )
         .under(ProfileId::Acks1),
         rule(
-            Allowed::LeaderChangedUnread,
+            Allowed::UNREPLICATED,
             "one of the messages may be lost, and the other may get a lower offset",
             source::ACKS,
         )
         .under(ProfileId::AtMostOnce),
         rule(
-            Allowed::LeaderChanged,
+            Allowed::ONLY_COPY,
             "an earlier message may be lost, and a later one may get a lower offset",
             source::KIP_966,
         )
@@ -225,10 +225,10 @@ fn report(context: &Context, key: &KeyFacts, both: [Stored; 2], findings: &mut F
         true => later.send.completed.seq,
         false => u32::MAX,
     };
-    let about = About::from(key.key).between(earlier.send.invoked.seq, appended_by);
+    let claim = Claim::from(key.key).between(earlier.send.invoked.seq, appended_by);
     let placed = [(first.value, offsets[0]), (second.value, offsets[1])];
-    let about = allowing_for_a_loss(context, findings, Kind::ReorderedSend, about, placed);
-    findings.add(Kind::ReorderedSend, about, || {
+    let claim = allowing_for_a_loss(context, findings, Kind::ReorderedSend, claim, placed);
+    findings.add(Kind::ReorderedSend, claim, || {
         Details::new(context.facts.history)
             .key(key.key)
             .values("values", [first.value, second.value])
@@ -246,23 +246,23 @@ fn report_watermark(
     findings: &mut Findings,
 ) {
     let offset = key.log.offsets.at(stored.index);
-    let mut about = About::from(key.key)
+    let mut claim = Claim::from(key.key)
         .between(response.invoked, u32::MAX)
         .at(offset);
     let message = key.at_index(stored.index);
     if message.acknowledged() && key.first(message) == key.last(message) {
-        about.missed = stored.send.completed.seq;
+        claim.missed = stored.send.completed.seq;
         let acknowledgement = context.excuses.acknowledgement(key.key, message);
         let epochs = acknowledgement.map(|known| known.epochs);
-        about.loss.missed_in = epochs.map(|epochs| epochs.highest);
+        claim.loss.missed_in = epochs.map(|epochs| epochs.highest);
         // With acks=1, a deposed leader may have acknowledged it. But that leader commits nothing
         // that its successor lacks, unless the successor was elected uncleanly.
         let is_committed = message.read() && !elects_uncleanly(context.facts.history);
         let is_of_later_epoch = |term: &i64| epochs.is_some_and(|epochs| epochs.lowest >= *term);
-        about.loss.committed_in =
+        claim.loss.committed_in =
             (response.term).filter(|term| is_committed || is_of_later_epoch(term));
     }
-    findings.add(Kind::ReorderedSend, about, || {
+    findings.add(Kind::ReorderedSend, claim, || {
         Details::new(context.facts.history)
             .key(key.key)
             .value(message.value)
@@ -274,11 +274,11 @@ fn report_watermark(
     });
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let [earlier, later] = raw.ops(finding, "ops")[..] else {
         return Err("it names two operations");
     };
-    claim(
+    require(
         earlier.precedes(later),
         "the first completed before the second was invoked",
     )?;
@@ -293,26 +293,26 @@ fn recheck_watermark(
     finding: &Listed,
     [request, send]: [&Op; 2],
     offset: i64,
-) -> Claim {
+) -> Confirmed {
     let covers = |sample: &Sample| sample.high_watermark.max(sample.last_stable) > Some(offset);
-    claim(
+    require(
         samples(raw, request, finding).any(covers),
         "the response covers that offset",
     )?;
     let seen = raw.message(finding)?;
-    claim(
+    require(
         among(raw, Some(send), &seen.sends),
         "the second sent the message",
     )?;
-    claim(seen_at(seen, offset), "it was seen at that offset")
+    require(seen_at(seen, offset), "it was seen at that offset")
 }
 
-fn recheck_sends(raw: &Lookup, finding: &Listed, [earlier, later]: [&Op; 2]) -> Claim {
+fn recheck_sends(raw: &Lookup, finding: &Listed, [earlier, later]: [&Op; 2]) -> Confirmed {
     let offsets = finding.details.get("offsets").into_iter();
     let [higher, lower] = Vec::from_iter(offsets.flat_map(integers))[..] else {
         return Err("it has two offsets");
     };
-    claim(lower < higher, "the second has the lower offset")?;
+    require(lower < higher, "the second has the lower offset")?;
     let values = finding.details.get("values").and_then(Json::as_array);
     let Some([first, second]) = values.map(Vec::as_slice) else {
         return Err("it has two messages");
@@ -321,8 +321,8 @@ fn recheck_sends(raw: &Lookup, finding: &Listed, [earlier, later]: [&Op; 2]) -> 
         let message = finding.key.zip(raw.history.values().find(value));
         let seen = message.and_then(|message| raw.seen.get(&message));
         let seen = seen.ok_or("its messages are in the history")?;
-        claim(among(raw, Some(send), &seen.sends), "each sent its message")?;
-        claim(seen_at(seen, offset), "each was seen at its offset")?;
+        require(among(raw, Some(send), &seen.sends), "each sent its message")?;
+        require(seen_at(seen, offset), "each was seen at its offset")?;
     }
     Ok(())
 }

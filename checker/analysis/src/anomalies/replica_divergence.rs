@@ -16,9 +16,9 @@ use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::facts::{Facts, Message};
-use crate::findings::{About, Details, Findings};
+use crate::findings::{Claim, Details, Findings};
 use crate::kind::Kind;
-use crate::lookup::{Claim, Listed, Lookup, claim, integer};
+use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, operations_of};
@@ -41,7 +41,7 @@ const IN_LOGS: InLogs = InLogs {
         source::KIP_101,
     ),
     exceptions: &[rule(
-        Allowed::LeaderChanged,
+        Allowed::ONLY_COPY,
         "messages that were committed before the loss are replaced after it",
         source::KIP_966,
     )
@@ -101,8 +101,8 @@ fn compare(facts: &Facts, a: &Audit, b: &Audit, findings: &mut Findings) {
             _ => false,
         };
         if differ(x, y) && !compacted {
-            let about = About::from(a.key).missed(facts.history.op(b.op).completed.seq);
-            findings.add(Kind::ReplicaDivergence, about, || {
+            let claim = Claim::from(a.key).missed(facts.history.op(b.op).completed.seq);
+            findings.add(Kind::ReplicaDivergence, claim, || {
                 let mut ops = vec![a.op, b.op];
                 ops.dedup();
                 Details::new(facts.history)
@@ -172,7 +172,7 @@ fn committed(audit: &Audit, from: i64, to: i64) -> &[AuditRecord] {
 }
 
 /// Confirms that two replicas differ at an offset below both high watermarks.
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let offset = integer(finding, "offset").ok_or("it has an offset")?;
     let ops = raw.ops(finding, "ops");
     let logs = raw.history.audits.iter().filter(|audit| {
@@ -188,7 +188,7 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
             .collect::<Vec<_>>()
     });
     let held: Vec<_> = held.collect();
-    claim(
+    require(
         held.iter().any(|one| *one != held[0]),
         "two logs differ there, below both watermarks",
     )

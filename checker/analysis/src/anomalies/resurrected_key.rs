@@ -19,9 +19,9 @@ use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag}
 use crate::evidence::full_reads::read_is_proof;
 use crate::facts::compaction::CompactedLog;
 use crate::facts::{Facts, KeyFacts, Message, NONE};
-use crate::findings::{About, Details, Findings};
+use crate::findings::{Claim, Details, Findings};
 use crate::kind::Kind;
-use crate::lookup::{Claim, Listed, Lookup, claim, integer};
+use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, has};
@@ -46,7 +46,7 @@ const IN_LOGS: InLogs = InLogs {
         source::COMPACTION,
     ),
     exceptions: &[rule(
-        Allowed::LeaderChanged,
+        Allowed::ONLY_COPY,
         "the tombstone may have been on the lost disk",
         source::KIP_966,
     )
@@ -378,8 +378,8 @@ fn find(context: &Context, findings: &mut Findings) {
             }
             reported.insert((pass.key, tombstone));
             let (message, tombstone) = (number as usize, &key.messages[tombstone as usize]);
-            let about = About::from(pass.key).missed(passed.seq);
-            findings.add(Kind::ResurrectedKey, about, || {
+            let claim = Claim::from(pass.key).missed(passed.seq);
+            findings.add(Kind::ResurrectedKey, claim, || {
                 // A new leader may serve a consumer before it responds to ListOffsets.
                 let served_by = (pass.broker)
                     .or_else(|| history.served_by(history.op(reader), pass.key))
@@ -404,13 +404,13 @@ fn find(context: &Context, findings: &mut Findings) {
 }
 
 /// Confirms that the reader got the value and not the tombstone, and that they share a record key.
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let (history, seen) = (raw.history, raw.message(finding)?);
     let (offset, deleted_at) = (
         integer(finding, "offset"),
         integer(finding, "tombstone-offset"),
     );
-    claim(
+    require(
         offset.is_some() && offset < deleted_at,
         "the tombstone is later",
     )?;
@@ -423,12 +423,12 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let tombstone = (finding.details.get("tombstone")).and_then(|it| history.values().find(it));
     let deleters = raw.ops(finding, "ops");
     let writer = *deleters.first().ok_or("somebody deleted the key")?;
-    claim(
+    require(
         sent(writer, tombstone, true),
         "it is a tombstone of the key",
     )?;
     let mut sends = seen.sends.iter().map(|(id, _)| history.op(*id));
-    claim(
+    require(
         sends.any(|op| sent(op, finding.value, false)),
         "it is a value of the key",
     )?;
@@ -448,14 +448,14 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
             Some(it.offset) == deleted_at
                 && (history.has_no_value(it) || Some(it.value) == tombstone)
         });
-        return claim(
+        return require(
             has_value && !has_tombstone,
             "the replica has only the value",
         );
     }
     let polled = |&(id, at): &(OpId, _)| history.op(id).index == reader.index && at == offset;
-    claim(seen.polls.iter().any(polled), "the reader polled the value")?;
-    claim(op.process == reader.process, "one consumer did both")?;
+    require(seen.polls.iter().any(polled), "the reader polled the value")?;
+    require(op.process == reader.process, "one consumer did both")?;
     let between = history.ops().iter().filter(|it| {
         it.process == op.process
             && (reader.completed.seq..=op.completed.seq).contains(&it.completed.seq)
@@ -464,7 +464,7 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let mut records = runs
         .filter(|it| Some(it.key) == finding.key)
         .flat_map(|it| history.records(it));
-    claim(
+    require(
         !records.any(|it| Some(it.value) == tombstone),
         "it did not poll the tombstone",
     )

@@ -13,7 +13,7 @@ use crate::evidence::full_reads::FullReads;
 use crate::findings::Findings;
 use crate::findings::losses::ProvenLosses;
 use crate::kind::Kind;
-use crate::lookup::{Claim, Listed, Lookup, claim, text};
+use crate::lookup::{Confirmed, Listed, Lookup, require, text};
 use crate::promise::{Allowed, rule, source};
 use crate::wording::field;
 
@@ -84,7 +84,7 @@ fn find_in<'h>(
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let key = Some(text(finding, "record-key"));
     let topic_with_key = |partition: &str| {
         let mut outputs = raw.history.outputs();
@@ -94,7 +94,7 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
             .ok_or("that key was read from both partitions")
     };
     let [one, other] = ["partition", "other-partition"].map(|name| text(finding, name));
-    claim(
+    require(
         one != other && topic_with_key(one)? == topic_with_key(other)?,
         "they are two partitions of one topic",
     )

@@ -12,7 +12,7 @@ use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::samples;
-use crate::lookup::{Claim, Listed, Lookup, claim, integer};
+use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule, source};
 use crate::wording::field;
@@ -75,15 +75,15 @@ fn find(context: &Context, findings: &mut Findings) {
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let request = raw.op(finding, "op").ok_or("ListOffsets was sent")?;
     let (offset, stable) = (integer(finding, "offset"), integer(finding, "lso"));
     let mut returned = samples(raw, request, finding);
-    claim(
+    require(
         returned.any(|it| raw.history.found_by_time(it) == offset && it.last_stable == stable),
         "it returned that offset and that last stable offset",
     )?;
-    claim(stable <= offset, "the last stable offset does not cover it")
+    require(stable <= offset, "the last stable offset does not cover it")
 }
 
 fn describe(witness: &Json) -> String {

@@ -12,7 +12,7 @@ use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::lookup::reads::{raw_read, raw_record, was_stored};
-use crate::lookup::{Claim, Listed, Lookup, claim};
+use crate::lookup::{Confirmed, Listed, Lookup, require};
 use crate::promise::{Allowed, rule};
 use crate::wording::{field, has, message};
 
@@ -67,8 +67,8 @@ fn find(context: &Context, findings: &mut Findings) {
         let first = records.partition_point(|it| it.max_timestamp < time || it.offset < start);
         let mut due = records[first..].iter().filter(|it| it.timestamp >= time);
         if let Some(record) = due.find(|it| context.is_retained(search, it.offset, it.value)) {
-            let about = context.about_read(search, record.offset);
-            findings.add(Kind::SearchSkip, about, || {
+            let claim = context.claim_of_read(search, record.offset);
+            findings.add(Kind::SearchSkip, claim, || {
                 let details = context
                     .read_details(search, record.offset)
                     .ops(&[record.op]);
@@ -81,14 +81,14 @@ fn find(context: &Context, findings: &mut Findings) {
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let search = raw_read(raw, raw.op(finding, "op"))?;
     let (offset, timestamp, _) = raw_record(raw, finding)?;
     let was_due = match search.at {
         MAX_TIMESTAMP => Some(timestamp) > search.timestamp && Some(offset) < search.end,
         time => timestamp >= time && Some(offset) < search.offset.or(search.end),
     };
-    claim(was_due, "the search passed it")?;
+    require(was_due, "the search passed it")?;
     was_stored(raw, finding)
 }
 

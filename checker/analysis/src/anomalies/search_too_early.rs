@@ -12,7 +12,7 @@ use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::lookup::reads::{raw_read, raw_record, was_stored};
-use crate::lookup::{Claim, Listed, Lookup, claim};
+use crate::lookup::{Confirmed, Listed, Lookup, require};
 use crate::promise::{Allowed, rule};
 use crate::wording::{field, message};
 
@@ -60,8 +60,8 @@ fn find(context: &Context, findings: &mut Findings) {
             Some(record.timestamp.saturating_add(tolerance_ms)) < least
                 && context.is_retained(search, record.offset, record.value)
         }) {
-            let about = context.about_read(search, record.offset);
-            findings.add(Kind::SearchTooEarly, about, || {
+            let claim = context.claim_of_read(search, record.offset);
+            findings.add(Kind::SearchTooEarly, claim, || {
                 let details = context
                     .read_details(search, record.offset)
                     .ops(&[record.op]);
@@ -74,11 +74,11 @@ fn find(context: &Context, findings: &mut Findings) {
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let search = raw_read(raw, raw.op(finding, "op"))?;
     let (offset, timestamp, _) = raw_record(raw, finding)?;
-    claim(search.offset == Some(offset), "the search returned it")?;
-    claim(
+    require(search.offset == Some(offset), "the search returned it")?;
+    require(
         timestamp < search.at || search.at < 0 && Some(timestamp) < search.timestamp,
         "its timestamp is too low",
     )?;

@@ -14,7 +14,7 @@ use crate::evidence::topics;
 use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::lookup::logs::contradiction_holds;
-use crate::lookup::{Claim, Listed, Lookup, text};
+use crate::lookup::{Confirmed, Listed, Lookup, text};
 use crate::promise::{Allowed, rule};
 use crate::wording::{field, operations_of};
 
@@ -73,7 +73,7 @@ fn find(context: &Context, findings: &mut Findings) {
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let name = text(finding, "setting");
     contradiction_holds(raw, finding, |wanted, reported| {
         let both = wanted.settings.get(name).zip(reported.settings.get(name));

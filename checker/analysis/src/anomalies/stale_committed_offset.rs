@@ -15,7 +15,7 @@ use crate::excuses::late_commits::LateCommits;
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::groups::offsets_of;
-use crate::lookup::{Claim, Listed, Lookup, claim, integer};
+use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::promise::{Allowed, ProfileId, rule, source};
 use crate::wording::{field, has, operations_of};
 
@@ -40,7 +40,7 @@ const IN_LOGS: InLogs = InLogs {
         source::GROUPS,
     ),
     exceptions: &[rule(
-        Allowed::Always,
+        Allowed::ONLY_COPY,
         "the group's offsets may also have been on the lost disk",
         source::KIP_966,
     )
@@ -69,9 +69,9 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
             else {
                 continue;
             };
-            let about = late.about(proof, fetched);
-            let about = about.dismissed(late.explain(proof, fetched));
-            findings.add(Kind::StaleCommittedOffset, about, || {
+            let claim = late.claim(proof, fetched);
+            let claim = claim.dismissed(late.explain(proof, fetched));
+            findings.add(Kind::StaleCommittedOffset, claim, || {
                 let details = Details::new(history)
                     .key(key)
                     .group(group.to_owned())
@@ -136,20 +136,20 @@ fn winner_of_race(entries: &[Entry], position: usize) -> Option<&Entry> {
     losers.any(has_lost).then_some(shown)
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let [rewind, fetch] = raw.ops(finding, "ops")[..] else {
         return Err("it names two operations");
     };
-    claim(
+    require(
         rewind.outcome == Outcome::Ok && rewind.precedes(fetch),
         "the first completed before the fetch",
     )?;
     let to = integer(finding, "to");
-    claim(
+    require(
         offsets_of(raw, fetch, finding).contains(&to),
         "that offset was returned",
     )?;
-    claim(
+    require(
         offsets_of(raw, rewind, finding).iter().any(|it| *it < to),
         "a lower one was committed",
     )

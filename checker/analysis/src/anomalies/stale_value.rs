@@ -17,7 +17,7 @@ use crate::evidence::full_reads::FullReads;
 use crate::findings::Findings;
 use crate::findings::losses::ProvenLosses;
 use crate::kind::Kind;
-use crate::lookup::{Claim, Listed, Lookup, claim, integer, text};
+use crate::lookup::{Confirmed, Listed, Lookup, integer, require, text};
 use crate::promise::{Allowed, rule, source};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -86,7 +86,7 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
     }
 }
 
-pub(super) fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+pub(super) fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let position = pipeline::destination_of(finding);
     let key = text(finding, "record-key");
     let listed = integer(finding, "listed");
@@ -95,13 +95,13 @@ pub(super) fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
         Some(number) => rows.any(|row| row.total as i64 == number),
         None => rows.next().is_none(),
     };
-    claim(is_as_listed, "that is what the sink has listed for the key")?;
+    require(is_as_listed, "that is what the sink has listed for the key")?;
     let Some(latest) = integer(finding, "latest") else {
         return Ok(());
     };
     let mut inputs = raw.history.amounts(position);
     let input = inputs.find(|input| input.number == latest && input.key == key);
-    claim(
+    require(
         input.is_some_and(|input| input.amount as i64 != listed.unwrap_or(ABSENT)),
         "the key's latest input gives it another value",
     )

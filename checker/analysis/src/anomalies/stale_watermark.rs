@@ -21,7 +21,7 @@ use crate::evidence::visibility_delay::VisibilityDelay;
 use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::lookup::logs::uncovered_holds;
-use crate::lookup::{Claim, Listed, Lookup};
+use crate::lookup::{Confirmed, Listed, Lookup};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, low_watermark_response};
@@ -59,7 +59,7 @@ const IN_LOGS: InLogs = InLogs {
         )
         .under(ProfileId::AtMostOnce),
         rule(
-            Allowed::LeaderChanged,
+            Allowed::ONLY_COPY,
             "the log may be truncated to the new leader's log end offset",
             source::KIP_966,
         )
@@ -88,7 +88,7 @@ fn find(context: &Context, reached: &Reached, findings: &mut Findings) {
     let end: End = |sample| sample.high_watermark;
     let delay = VisibilityDelay::of(context.facts.history);
     for response in uncovered(context.watermarks, &reached.acknowledged, end, delay) {
-        findings.add(Kind::StaleWatermark, response.about(context, end), || {
+        findings.add(Kind::StaleWatermark, response.claim(context, end), || {
             response.finding(context.facts.history, Role::Writer)
         });
     }
@@ -117,7 +117,7 @@ fn find_in_last_stable_offsets(
     let has_right_high_watermark =
         |response: &Uncovered| response.sample.high_watermark > Some(response.offset);
     for response in responses.filter(has_right_high_watermark) {
-        findings.add(Kind::StaleWatermark, response.about(context, end), || {
+        findings.add(Kind::StaleWatermark, response.claim(context, end), || {
             let details = response.details(context.facts.history, Role::Writer);
             let details = details.high_watermark(response.sample.high_watermark);
             let details = details.lso(response.sample.last_stable);
@@ -126,7 +126,7 @@ fn find_in_last_stable_offsets(
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     uncovered_holds(raw, finding, "writer", RunKind::Send)
 }
 

@@ -18,9 +18,9 @@ use crate::evidence::full_reads::FullReads;
 use crate::excuses::late_end_txn::blaming;
 use crate::facts::{Facts, NONE};
 use crate::findings::losses::ProvenLosses;
-use crate::findings::{About, Details, Findings};
+use crate::findings::{Claim, Details, Findings};
 use crate::kind::Kind;
-use crate::lookup::{Claim, Listed, Lookup, claim};
+use crate::lookup::{Confirmed, Listed, Lookup, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::field;
@@ -38,19 +38,19 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
 
 const IN_LOGS: InLogs = InLogs {
     promise: rule(
-        Allowed::ReadUncommitted,
+        Allowed::READ_UNCOMMITTED,
         "all messages of a committed transaction are visible",
         source::KIP_98,
     ),
     exceptions: &[
         rule(
-            Allowed::LeaderChanged,
+            Allowed::ONLY_COPY,
             "one of its partitions may have lost its part",
             source::KIP_966,
         )
         .under(ProfileId::OneCopy),
         rule(
-            Allowed::BeforeKip890,
+            Allowed::BEFORE_KIP_890,
             "a delayed EndTxn of an earlier transaction may end part of a later one",
             source::KIP_890,
         )
@@ -229,9 +229,9 @@ fn report(
     let (first, full_read) = missing[0];
     let sent = facts.history.op(id);
     let missed = facts.history.op(full_read);
-    let about = About::from(first.key).between(sent.invoked.seq, missed.completed.seq);
-    let about = blaming(facts, about, &[id]);
-    findings.add(Kind::TornTransaction, about, || {
+    let claim = Claim::from(first.key).between(sent.invoked.seq, missed.completed.seq);
+    let claim = blaming(facts, claim, &[id]);
+    findings.add(Kind::TornTransaction, claim, || {
         let history = facts.history;
         let shown = |sent: &Sent| {
             let value = facts.key(sent.key).messages[sent.number as usize].value;
@@ -255,10 +255,10 @@ fn report(
     });
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let seen = raw.message(finding)?;
     let writer = raw.op(finding, "writer").ok_or("somebody sent it")?;
-    claim(
+    require(
         seen.polls.is_empty(),
         "no consumer polled the missing messages",
     )?;
@@ -276,7 +276,7 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
                 })
         })
     });
-    claim(sent, "one transaction sent all of it")
+    require(sent, "one transaction sent all of it")
 }
 
 fn describe(witness: &Json) -> String {

@@ -11,7 +11,7 @@ use crate::evidence::full_reads::FullReads;
 use crate::findings::Findings;
 use crate::findings::losses::ProvenLosses;
 use crate::kind::Kind;
-use crate::lookup::{Claim, Listed, Lookup, claim, integer};
+use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::promise::{Allowed, rule, source};
 use crate::wording::{field, has};
 
@@ -69,11 +69,11 @@ fn find_in(pipeline: &Pipeline, findings: &mut Findings) {
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let named = (integer(finding, "offset"), integer(finding, "number"));
     let mut outputs = raw.history.outputs();
     let is_read = outputs.any(|it| (Some(it.offset), it.number) == named);
-    claim(is_read, "that output was read")
+    require(is_read, "that output was read")
 }
 
 fn describe(witness: &Json) -> String {

@@ -18,11 +18,11 @@ use crate::excuses::Excuse;
 use crate::excuses::late_end_txn::blaming;
 use crate::facts::NONE;
 use crate::facts::compaction::END;
-use crate::findings::{About, Details, Findings};
+use crate::findings::{Claim, Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::groups::offsets_of;
 use crate::lookup::logs::among;
-use crate::lookup::{Claim, Listed, Lookup, claim, integer};
+use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, message, operations_of};
@@ -47,13 +47,13 @@ const IN_LOGS: InLogs = InLogs {
     ),
     exceptions: &[
         rule(
-            Allowed::Always,
+            Allowed::ONLY_COPY,
             "the output may have been on the lost disk",
             source::KIP_966,
         )
         .under(ProfileId::OneCopy),
         rule(
-            Allowed::BeforeKip890,
+            Allowed::BEFORE_KIP_890,
             "a delayed EndTxn of an earlier transaction may end part of a later one",
             source::KIP_890,
         )
@@ -102,15 +102,15 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
                 let is_certain = history.op(it.op).outcome == Outcome::Fail;
                 it.completed == u32::MAX && is_certain && ops.contains(&it.op)
             };
-            let about = About::from(key).missed(history.op(highest.op).completed.seq);
-            let about = match entries.iter().find(|it| is_late(it)) {
+            let claim = Claim::of_coordinator(key).missed(history.op(highest.op).completed.seq);
+            let claim = match entries.iter().find(|it| is_late(it)) {
                 Some(late) => {
                     let reason = Excuse::LateCommit.because([Some(late.op.into())]);
-                    about.transactional(true).because(reason)
+                    claim.transactional(true).because(reason)
                 }
-                None => blaming(facts, about, ops),
+                None => blaming(facts, claim, ops),
             };
-            findings.add(Kind::UnprocessedInput, about, || {
+            findings.add(Kind::UnprocessedInput, claim, || {
                 Details::new(history)
                     .key(key)
                     .value(*value)
@@ -223,21 +223,21 @@ fn is_aborted(context: &Context, id: OpId) -> bool {
     op.outcome == Outcome::Fail || is_passed && !history.partial
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let seen = raw.message(finding)?;
     let ops = raw.ops(finding, "ops");
     let is_undone = |op| among(raw, Some(op), &seen.polls) && op.outcome != Outcome::Ok;
-    claim(
+    require(
         !ops.is_empty() && ops.iter().copied().all(is_undone),
         "transactions that did not complete ok polled it",
     )?;
     let proof = raw.op(finding, "op").ok_or("an offset was committed")?;
     let committed = integer(finding, "committed");
-    claim(
+    require(
         proof.outcome == Outcome::Ok && offsets_of(raw, proof, finding).contains(&committed),
         "that offset was committed",
     )?;
-    claim(integer(finding, "offset") < committed, "it is past it")
+    require(integer(finding, "offset") < committed, "it is past it")
 }
 
 fn describe(witness: &Json) -> String {

@@ -21,12 +21,13 @@ use serde_json::{Map, Value as Json};
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::full_reads::FullReads;
+use crate::excuses::Grounds;
 use crate::excuses::{Lack, Ruling};
 use crate::facts::{Dialect, Facts, KeyFacts, NONE};
 use crate::findings::losses::ProvenLosses;
-use crate::findings::{About, Details, Findings};
+use crate::findings::{Claim, Details, Findings};
 use crate::kind::Kind;
-use crate::lookup::{Claim, Listed, Lookup, claim, unseen_messages};
+use crate::lookup::{Confirmed, Listed, Lookup, require, unseen_messages};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{few, fields};
@@ -50,19 +51,19 @@ const IN_LOGS: InLogs = InLogs {
     ),
     exceptions: &[
         rule(
-            Allowed::LeaderChangedUnread,
+            Allowed::UNREPLICATED,
             "the message may be lost under these settings",
             source::ACKS,
         )
         .under(ProfileId::Acks1),
         rule(
-            Allowed::Always,
+            Allowed::UNREAD,
             "the message may be lost under these settings",
             source::ACKS,
         )
         .under(ProfileId::AtMostOnce),
         rule(
-            Allowed::LeaderChanged,
+            Allowed::ONLY_COPY,
             "the message may be lost under these settings",
             source::KIP_966,
         )
@@ -116,12 +117,13 @@ fn find(
         .filter(|(_, op)| op.outcome == Outcome::Ok)
         .last();
     let time = last.map_or(-1, |(_, op)| op.completed.time);
-    let report = |unseen: Unseen, about: Option<About>, findings: &mut Findings| {
+    let report = |unseen: Unseen, claim: Option<Claim>, findings: &mut Findings| {
         let total = unseen.values().map(|values| values.len() as u64).sum();
         if total == 0 {
             return;
         }
-        findings.add_several(Kind::Unseen, total, about, || {
+        let claim = claim.unwrap_or_else(Claim::of_run);
+        findings.add_several(Kind::Unseen, total, claim, || {
             let (counts, messages) = detail(facts, unseen, limit);
             Details::new(facts.history)
                 .time(time)
@@ -139,8 +141,8 @@ fn find(
     }
     let [mut forbidden, mut allowed] = [(); 2].map(|()| (Unseen::new(), None));
     for key in &facts.keys {
-        for (number, about) in unremoved(context, full_reads, key, losses, findings) {
-            let ruling = findings.rule(Kind::Unseen, &about.dismissed(None));
+        for (number, claim) in unremoved(context, full_reads, key, losses, findings) {
+            let ruling = findings.rule(Kind::Unseen, &claim.on(Grounds::None));
             let (messages, most_severe) = match ruling {
                 Ruling::Forbidden => &mut forbidden,
                 _ => &mut allowed,
@@ -148,9 +150,9 @@ fn find(
             let value = key.messages[number as usize].value;
             messages.entry(key.key).or_default().push(value);
             if most_severe.is_none() || matches!(ruling, Ruling::NotJudged(_)) {
-                *most_severe = Some(about.dismissed(None));
+                *most_severe = Some(claim.on(Grounds::None));
             }
-            let unread = about.dismissal.unwrap_or(Ruling::NotJudged(Lack::Read));
+            let unread = claim.dismissal().unwrap_or(Ruling::NotJudged(Lack::Read));
             let is_forbidden = ruling == Ruling::Forbidden;
             losses.unproven(key.key, number, if is_forbidden { unread } else { ruling });
         }
@@ -181,7 +183,7 @@ fn unremoved(
     key: &KeyFacts,
     losses: &mut ProvenLosses,
     findings: &mut Findings,
-) -> Vec<(u32, About)> {
+) -> Vec<(u32, Claim)> {
     let mut removal = context.excuses.final_removal(key.key, full_reads);
     let mut vacancies = None;
     let mut unseen = Vec::new();
@@ -195,13 +197,13 @@ fn unremoved(
             removed = vacancies.take(message);
         }
         let removed = removed.or_else(|| removal.of_skipped(message));
-        let about = removed.unwrap_or_else(|| context.excuses.of_message(key.key, message));
-        match about.dismissal {
+        let claim = removed.unwrap_or_else(|| context.excuses.of_message(key.key, message));
+        match claim.dismissal() {
             None | Some(Ruling::NotJudged(Lack::ReadBelowLogStart)) => {
-                unseen.push((number, about.missed(u32::MAX)));
+                unseen.push((number, claim.missed(u32::MAX)));
             }
             Some(ruling) => {
-                findings.count_ruling(Kind::Unseen, 1, about, ruling);
+                findings.count_ruling(Kind::Unseen, 1, claim, ruling);
                 // The accounts find the removal of a message with an offset again.
                 if key.last(message) == NONE || matches!(ruling, Ruling::NotJudged(_)) {
                     losses.unproven(key.key, number, ruling);
@@ -256,7 +258,7 @@ fn add_keys_first_polled_by(facts: &Facts, last: OpId, unseen: &mut Unseen) {
 
 /// Confirms that each listed message was sent, and that no ok poll returned it. The last operation
 /// is excluded, because jepsen.tests.kafka counts messages that it was the first to read.
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let ok = |id: OpId| raw.history.op(id).outcome == Outcome::Ok;
     let data = raw
         .history
@@ -271,11 +273,11 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
             .get(&message)
             .ok_or("its messages are in the history")?;
         let read = |&(id, _): &(OpId, Option<i64>)| ok(id) && Some(id) != last;
-        claim(!seen.polls.iter().any(read), "no ok poll returned it")?;
+        require(!seen.polls.iter().any(read), "no ok poll returned it")?;
         let last_read = seen.polls.iter().any(|&(id, _)| Some(id) == last);
-        claim(!seen.sends.is_empty() || last_read, "somebody sent it")?;
+        require(!seen.sends.is_empty() || last_read, "somebody sent it")?;
     }
-    claim(any, "it lists messages")
+    require(any, "it lists messages")
 }
 
 fn describe(witness: &Json) -> String {

@@ -10,10 +10,10 @@ use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::evidence::group_offsets::{Entry, GroupOffsets, Source};
-use crate::findings::{About, Details, Findings};
+use crate::findings::{Claim, Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::groups::offsets_of;
-use crate::lookup::{Claim, Listed, Lookup, claim, integer};
+use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::promise::{Allowed, rule, source};
 use crate::wording::{field, operations_of};
 
@@ -68,7 +68,7 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
             {
                 continue;
             }
-            findings.add(Kind::UnwrittenCommittedOffset, About::from(key), || {
+            findings.add(Kind::UnwrittenCommittedOffset, Claim::from(key), || {
                 Details::new(context.facts.history)
                     .key(key)
                     .group(group.to_owned())
@@ -95,21 +95,21 @@ fn origins(entries: &[Entry]) -> FxHashMap<i64, u32> {
     origins
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let [known, fetch] = raw.ops(finding, "ops")[..] else {
         return Err("it names two operations");
     };
     let offset = integer(finding, "offset");
-    claim(
+    require(
         known.outcome == Outcome::Ok && known.precedes(fetch),
         "the group's offset was known before",
     )?;
-    claim(
+    require(
         fetch.function == Function::FetchOffsets
             && offsets_of(raw, fetch, finding).contains(&offset),
         "that offset was returned",
     )?;
-    claim(
+    require(
         !offsets_of(raw, known, finding).contains(&offset),
         "the group had another offset",
     )

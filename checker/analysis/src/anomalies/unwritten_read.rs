@@ -15,7 +15,7 @@ use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::list_append::detail::report_elements;
 use crate::lookup::logs::among;
-use crate::lookup::{Claim, Listed, Lookup, claim, text};
+use crate::lookup::{Confirmed, Listed, Lookup, require, text};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule};
 use crate::wording::{field, has, message};
@@ -119,20 +119,20 @@ fn find_in_lists(context: &ListContext, findings: &mut Findings) {
     );
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     if finding.details.contains_key("corrupt") {
-        return claim(raw.op(finding, "reader").is_some(), "a consumer polled it");
+        return require(raw.op(finding, "reader").is_some(), "a consumer polled it");
     }
     let seen = raw.message(finding)?;
-    claim(seen.sends.is_empty(), "nobody sent it")?;
-    claim(
+    require(seen.sends.is_empty(), "nobody sent it")?;
+    require(
         among(raw, raw.op(finding, "reader"), &seen.polls),
         "the reader polled it",
     )
 }
 
 /// Confirms that an element was read and never appended.
-fn recheck_in_lists(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck_in_lists(raw: &Lookup, finding: &Listed) -> Confirmed {
     let ops = raw.history.ops().iter();
     let (key, value) = (text(finding, "key"), &finding.details["value"]);
     let (mut read, mut wrote) = (false, false);
@@ -140,7 +140,7 @@ fn recheck_in_lists(raw: &Lookup, finding: &Listed) -> Claim {
         read |= raw.has(op, RunKind::Read, key, value);
         wrote |= raw.has(op, RunKind::Append, key, value);
     }
-    claim(read && !wrote, "it was read, and nobody appended it")
+    require(read && !wrote, "it was read, and nobody appended it")
 }
 
 fn describe(witness: &Json) -> String {

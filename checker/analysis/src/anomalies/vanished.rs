@@ -35,7 +35,7 @@ use crate::facts::{Facts, Message, NONE};
 use crate::findings::losses::ProvenLosses;
 use crate::findings::{Findings, Repeats};
 use crate::kind::Kind;
-use crate::lookup::{Claim, Listed, Lookup, claim, integer};
+use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule, source};
 use crate::timeline::watermarks::KeyResponses;
@@ -145,18 +145,18 @@ fn find(
                 if repeats.counts(findings, excuse) {
                     continue;
                 }
-                let mut about = (context.excuses).of_missing(key.key, number, offset, removal);
+                let mut claim = (context.excuses).of_missing(key.key, number, offset, removal);
                 let has_reset = removal.deleted_below() > full_read.drain.from;
-                if about.dismissal.is_none() && has_reset && is_at_head {
-                    about = about.dismissed(context.excuses.of_reset());
+                if claim.dismissal().is_none() && has_reset && is_at_head {
+                    claim = claim.dismissed(context.excuses.of_reset());
                 }
-                let about = context.excuses.beside_survivors(about, number, &survivors);
-                let ruling = findings.add(Kind::Vanished, about, || {
+                let claim = context.excuses.beside_survivors(claim, number, &survivors);
+                let ruling = findings.add(Kind::Vanished, claim, || {
                     let again = of_key[at + 1..].iter().any(|it| it.returned(number));
                     detail(facts, full_read, (number, message), offset, again)
                 });
-                losses.missed(&about, number, ruling);
-                if about.dismissal.is_none() {
+                losses.missed(&claim, number, ruling);
+                if claim.dismissal().is_none() {
                     break;
                 }
             }
@@ -241,7 +241,7 @@ fn detail(
         .finish()
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let seen = raw.message(finding)?;
     if finding.details.contains_key("brokers") {
         let value = finding.value.ok_or("it is about a message")?;
@@ -253,7 +253,7 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
         });
         let mut records = audits.flat_map(|audit| &audit.records);
         let held = records.any(|record| record.offset == offset && record.value == value);
-        return claim(!held, "the replica does not hold it");
+        return require(!held, "the replica does not hold it");
     }
     let op = raw.op(finding, "op").ok_or("a final read missed it")?;
     let within = seen
@@ -265,7 +265,7 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
                 && poll.invoked.seq >= op.invoked.seq
                 && poll.completed.seq <= op.completed.seq
         });
-    claim(!within, "the final read did not return it")
+    require(!within, "the final read did not return it")
 }
 
 /// The history shows what the client reported, which need not be a broker's response.

@@ -18,7 +18,7 @@ use crate::evidence::visibility_delay::VisibilityDelay;
 use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::lookup::logs::uncovered_holds;
-use crate::lookup::{Claim, Listed, Lookup};
+use crate::lookup::{Confirmed, Listed, Lookup};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::{field, low_watermark_response};
@@ -42,7 +42,7 @@ const IN_LOGS: InLogs = InLogs {
         source::DESIGN,
     ),
     exceptions: &[rule(
-        Allowed::LeaderChanged,
+        Allowed::ONLY_COPY,
         "the log may be truncated to the new leader's log end offset",
         source::KIP_966,
     )
@@ -68,9 +68,9 @@ fn find(context: &Context, reached: &Reached, findings: &mut Findings) {
     let may_lag = VisibilityDelay::of(context.facts.history).is_declared();
     let mut reported = None;
     for response in polled.chain(fetched) {
-        let about = response.about(context, end);
-        if findings.dismisses(Kind::VisibleAboveWatermark, about)
-            || !may_lag && context.ends.lag(about.key)
+        let claim = response.claim(context, end);
+        if findings.dismisses(Kind::VisibleAboveWatermark, claim)
+            || !may_lag && context.ends.lag(claim.key)
         {
             continue;
         }
@@ -81,14 +81,14 @@ fn find(context: &Context, reached: &Reached, findings: &mut Findings) {
             .function
             .is_data();
         if is_poll || reported.replace(response.known_by) != Some(response.known_by) {
-            findings.add(Kind::VisibleAboveWatermark, about, || {
+            findings.add(Kind::VisibleAboveWatermark, claim, || {
                 response.finding(context.facts.history, Role::Reader)
             });
         }
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     uncovered_holds(raw, finding, "reader", RunKind::Poll)
 }
 

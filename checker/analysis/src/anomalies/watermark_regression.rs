@@ -16,10 +16,10 @@ use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::evidence::visibility_delay::VisibilityDelay;
 use crate::excuses::{Excuse, Ruling};
 use crate::facts::Facts;
-use crate::findings::{About, Details, Findings};
+use crate::findings::{Claim, Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::regression_holds;
-use crate::lookup::{Claim, Listed, Lookup, text};
+use crate::lookup::{Confirmed, Listed, Lookup, text};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::timeline::watermarks::{KeyResponses, ListOffsetsResponse};
@@ -45,7 +45,7 @@ const IN_LOGS: InLogs = InLogs {
         source::KIP_207,
     ),
     exceptions: &[rule(
-        Allowed::LeaderChanged,
+        Allowed::ONLY_COPY,
         "the log may be truncated to the new leader's log end offset",
         source::KIP_966,
     )
@@ -97,12 +97,12 @@ fn find(context: &Context, findings: &mut Findings) {
                 let excuse = Excuse::StableLogStart.because([Some(earlier.sample.op.into())]);
                 let dismissal = stable.is_none().then_some(Ruling::Excused(excuse));
                 let earlier = stable.unwrap_or(earlier);
-                let mut about = About::from(key).between(earlier.invoked, response.completed);
-                about.loss.committed_in = earlier.sample.epoch;
-                about.loss.missed_in = response.sample.epoch;
+                let mut claim = Claim::from(key).between(earlier.invoked, response.completed);
+                claim.loss.committed_in = earlier.sample.epoch;
+                claim.loss.missed_in = response.sample.epoch;
                 findings.add(
                     Kind::WatermarkRegression,
-                    about.dismissed(dismissal),
+                    claim.dismissed(dismissal),
                     || detail(facts, key, field, earlier, response),
                 );
             });
@@ -225,7 +225,7 @@ fn detail(
         .finish()
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let (_, proven, field) = FIELDS[usize::from(text(finding, "field") == "lso")];
     regression_holds(raw, finding, [proven, field])
 }

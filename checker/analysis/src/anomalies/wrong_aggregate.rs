@@ -17,7 +17,7 @@ use crate::evidence::full_reads::FullReads;
 use crate::findings::losses::ProvenLosses;
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
-use crate::lookup::{Claim, Listed, Lookup, claim, integer, text};
+use crate::lookup::{Confirmed, Listed, Lookup, integer, require, text};
 use crate::promise::{Allowed, rule, source};
 use crate::wording::field;
 
@@ -105,14 +105,14 @@ fn number(value: f64) -> Json {
     }
 }
 
-pub(super) fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+pub(super) fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let value = |name| finding.details.get(name).and_then(Json::as_f64);
     let totals = raw.history.totals(pipeline::destination_of(finding));
     let last = totals
         .filter(|total| total.key == text(finding, "record-key"))
         .filter(|total| value("total").is_none() || total.partition == text(finding, "partition"))
         .max_by_key(|total| total.offset);
-    claim(
+    require(
         last.map(|last| (last.offset, last.total))
             == integer(finding, "offset").zip(value("total")),
         "that is the key's last value",
@@ -120,7 +120,7 @@ pub(super) fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let total = value("total").unwrap_or(0.0);
     let is_too_low = value("least").is_some_and(|least| total < least);
     let is_too_high = value("most").is_some_and(|most| total > most);
-    claim(is_too_low || is_too_high, "it is out of bounds")
+    require(is_too_low || is_too_high, "it is out of bounds")
 }
 
 pub(super) fn describe(witness: &Json) -> String {

@@ -11,12 +11,13 @@ use serde_json::Value as Json;
 use super::shared::read_witnesses::{EXCEPTIONS, request};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::evidence::retention::LogEnds;
+use crate::excuses::Lost;
 use crate::facts::idempotent;
 use crate::facts::random_reads::{Fetched, Read};
-use crate::findings::{About, Findings};
+use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::lookup::reads::{raw_read, raw_record, was_stored};
-use crate::lookup::{Claim, Listed, Lookup, claim, integer};
+use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::need::Need;
 use crate::promise::{Allowed, rule, source};
 use crate::wording::{field, has, message};
@@ -85,8 +86,8 @@ fn find(context: &Context, findings: &mut Findings) {
         };
         let witness = response.fetched_witness();
         if let Some(witness) = witness.or_else(|| response.audited_witness()) {
-            let about = context.about_read(read, witness.offset);
-            findings.add(Kind::WrongEpochEnd, about, || {
+            let claim = context.claim_of_read(read, witness.offset);
+            findings.add(Kind::WrongEpochEnd, claim, || {
                 context
                     .read_details(read, witness.offset)
                     .ops(&[witness.shown_by])
@@ -95,11 +96,8 @@ fn find(context: &Context, findings: &mut Findings) {
                     .finish()
             });
         } else if let Some(log_end) = response.exceeded_log_end() {
-            let about = About {
-                is_beyond_truncation: true,
-                ..context.about_read(read, end)
-            };
-            findings.add(Kind::WrongEpochEnd, about, || {
+            let claim = context.claim_of_read(read, end).losing(Lost::Middle);
+            findings.add(Kind::WrongEpochEnd, claim, || {
                 context
                     .read_details(read, end)
                     .json("log-end", log_end)
@@ -214,24 +212,24 @@ fn are_all_records_known(context: &Context, key: KeyId) -> bool {
         && !facts.has_unknown_offsets(key)
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let read = raw_read(raw, raw.op(finding, "op"))?;
     if let Some(log_end) = integer(finding, "log-end") {
-        claim(read.offset > Some(log_end), "the end offset is beyond that")?;
+        require(read.offset > Some(log_end), "the end offset is beyond that")?;
         return recheck_log_end(raw, finding, log_end);
     }
     let (offset, epoch) = match audited_record(raw, finding) {
         Some(record) => (record.offset, record.epoch),
         None => raw_record(raw, finding).map(|(offset, _, epoch)| (offset, epoch))?,
     };
-    claim(
+    require(
         (Some(offset) < read.offset) == (epoch > read.at),
         "it is on the wrong side of the end offset",
     )?;
     was_stored(raw, finding)
 }
 
-fn recheck_log_end(raw: &Lookup, finding: &Listed, log_end: i64) -> Claim {
+fn recheck_log_end(raw: &Lookup, finding: &Listed, log_end: i64) -> Confirmed {
     let history = raw.history;
     let request = raw.op(finding, "op").ok_or("it names a request")?;
     let earlier = history.ops().iter().filter(|op| op.precedes(request));
@@ -239,7 +237,7 @@ fn recheck_log_end(raw: &Lookup, finding: &Listed, log_end: i64) -> Claim {
     let mut records = sends
         .filter(|run| Some(run.key) == finding.key)
         .flat_map(|run| history.records(run));
-    claim(
+    require(
         records.all(|record| record.offset() < Some(log_end)),
         "nothing had been acknowledged from there on",
     )

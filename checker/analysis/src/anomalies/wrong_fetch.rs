@@ -19,13 +19,14 @@ use super::shared::read_witnesses::{EXCEPTIONS, request};
 use super::vanished::removal_for;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::evidence::full_reads::FullReads;
+use crate::excuses::Lost;
 use crate::facts::random_reads::Read;
 use crate::facts::{Message, NONE};
+use crate::findings::Findings;
 use crate::findings::losses::ProvenLosses;
-use crate::findings::{About, Findings};
 use crate::kind::Kind;
 use crate::lookup::reads::raw_read;
-use crate::lookup::{Claim, Listed, Lookup, claim, integer};
+use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::promise::{Allowed, rule, source};
 use crate::wording::field;
 
@@ -121,11 +122,11 @@ fn find(context: &Context, full_reads: &FullReads, _: &mut ProvenLosses, finding
         let Some((record, flaw)) = flawed else {
             continue;
         };
-        let about = About {
-            is_beyond_truncation: flaw.is_invented,
-            ..context.about_read(fetch, record.offset)
-        };
-        findings.add(Kind::WrongFetch, about, || {
+        let mut claim = context.claim_of_read(fetch, record.offset);
+        if flaw.is_invented {
+            claim.lost = Lost::Middle;
+        }
+        findings.add(Kind::WrongFetch, claim, || {
             let mut details = context.read_details(fetch, record.offset);
             if let Some(why) = record.json["corrupt"].as_str() {
                 details = details.corrupt(why.to_owned());
@@ -250,7 +251,7 @@ impl Fetched<'_, '_> {
         let offsets = [known.min(self.offset), known.max(self.offset)];
         let duplicate = (context.excuses).of_duplicate(key.key, message, &offsets);
         let difference = format!("message {}, which is at offset {known}", self.json);
-        (duplicate.candidate.is_none())
+        (duplicate.reason().is_none())
             .then(|| Flaw::new(difference).shown_by(Role::Writer, message.writer()))
     }
 
@@ -288,10 +289,10 @@ impl Fetched<'_, '_> {
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let records = raw_read(raw, raw.op(finding, "op"))?.records;
     let named = (integer(finding, "offset"), finding.details.get("fetched"));
-    claim(
+    require(
         records.iter().any(|it| (Some(it.0), Some(&it.1)) == named),
         "it returned that record",
     )

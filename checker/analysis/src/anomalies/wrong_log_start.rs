@@ -21,7 +21,7 @@ use crate::findings::losses::ProvenLosses;
 use crate::findings::{Details, Findings, Repeats};
 use crate::kind::Kind;
 use crate::lookup::logs::samples;
-use crate::lookup::{Claim, Listed, Lookup, claim, integer};
+use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule, source};
 use crate::timeline::watermarks::ListOffsetsResponse;
@@ -87,14 +87,14 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
             if repeats.counts(findings, removal.excuse(message, offset)) {
                 continue;
             }
-            let about = context.excuses.of_message(key.key, message);
+            let claim = context.excuses.of_message(key.key, message);
             let ruling = removal.of_message(number, Some(offset));
-            let about = about.missed(response.completed).dismissed(ruling);
+            let claim = claim.missed(response.completed).dismissed(ruling);
             if let Some(ruling @ Ruling::NotJudged(_)) = ruling {
                 losses.unproven(key.key, number, ruling);
             }
             let is_lowest = first.is_none_or(|(lowest, ..)| offset < lowest);
-            if !findings.dismisses(Kind::WrongLogStart, about) && is_lowest {
+            if !findings.dismisses(Kind::WrongLogStart, claim) && is_lowest {
                 first = Some((offset, message, response));
             }
         }
@@ -134,7 +134,7 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
 }
 
 /// Confirms that the message was known before a response put the log start offset above it.
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let seen = raw.message(finding)?;
     let offset = integer(finding, "offset").ok_or("it had an offset")?;
     let op = raw.op(finding, "op").ok_or("ListOffsets was sent")?;
@@ -144,10 +144,10 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
         let by = raw.history.op(id);
         by.precedes(op) && (at == Some(offset) || at.is_none() && by.outcome == Outcome::Ok)
     };
-    claim(all().any(known), "it was there before")?;
-    claim(all().any(|&(_, at)| at == Some(offset)), "it stood there")?;
+    require(all().any(known), "it was there before")?;
+    require(all().any(|&(_, at)| at == Some(offset)), "it stood there")?;
     let above = |sample: &Sample| sample.log_start.is_some_and(|start| start > offset);
-    claim(
+    require(
         samples(raw, op, finding).any(above),
         "the log start offset is beyond it",
     )

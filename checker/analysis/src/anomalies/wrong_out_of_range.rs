@@ -12,11 +12,11 @@ use serde_json::Value as Json;
 use super::shared::read_witnesses::{EXCEPTIONS, request};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::facts::random_reads::Read;
-use crate::findings::{About, Details, Findings};
+use crate::findings::{Claim, Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::samples;
 use crate::lookup::reads::raw_read;
-use crate::lookup::{Claim, Listed, Lookup, claim};
+use crate::lookup::{Confirmed, Listed, Lookup, require};
 use crate::promise::{Allowed, rule};
 use crate::wording::field;
 
@@ -86,8 +86,8 @@ fn find(context: &Context, findings: &mut Findings) {
         if offset < start || !reported.insert((fetch.key, term)) {
             continue;
         }
-        let about = About::from(fetch.key).between(committed.invoked, op.completed.seq);
-        findings.add(Kind::WrongOutOfRange, about, || {
+        let claim = Claim::from(fetch.key).between(committed.invoked, op.completed.seq);
+        findings.add(Kind::WrongOutOfRange, claim, || {
             Details::new(history)
                 .key(fetch.key)
                 .offset(offset)
@@ -101,17 +101,17 @@ fn find(context: &Context, findings: &mut Findings) {
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let op = raw.op(finding, "op").ok_or("it names a fetch")?;
     let error = raw.history.detail(op).and_then(|it| it.error.as_ref());
-    claim(
+    require(
         error.is_some_and(|it| it["code"] == ERROR),
         "it was out of range",
     )?;
     let response = raw.ops(finding, "ops").pop().ok_or("it names a response")?;
     let offset = raw_read(raw, Some(op))?.at;
     let mut reported = samples(raw, response, finding);
-    claim(
+    require(
         response.precedes(op) && reported.any(|it| it.high_watermark >= Some(offset)),
         "a high watermark had reached that offset",
     )

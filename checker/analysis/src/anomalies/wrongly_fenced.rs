@@ -25,7 +25,7 @@ use crate::evidence::timeouts;
 use crate::excuses::fencing::Fencing;
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
-use crate::lookup::{Claim, Listed, Lookup, claim, integer, text};
+use crate::lookup::{Confirmed, Listed, Lookup, integer, require, text};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::wording::field;
@@ -50,7 +50,7 @@ const IN_LOGS: InLogs = InLogs {
         source::KIP_98,
     ),
     exceptions: &[rule(
-        Allowed::Always,
+        Allowed::ONLY_COPY,
         "the producer's epoch may have been on the lost disk",
         source::KIP_966,
     )
@@ -93,10 +93,10 @@ fn find(context: &Context, findings: &mut Findings) {
     }
     let mut fencing = Fencing::of(history, timeout);
     for (id, name, code) in fenced {
-        let Some((about, age)) = fencing.about(context.excuses, (id, code), &by_id[name]) else {
+        let Some((claim, age)) = fencing.claim(context.excuses, (id, code), &by_id[name]) else {
             continue;
         };
-        findings.add(Kind::WronglyFenced, about, || {
+        findings.add(Kind::WronglyFenced, claim, || {
             let detail = history.detail(history.op(id));
             let api = detail.and_then(|detail| named_api(detail.error.as_ref()?));
             Details::new(history)
@@ -111,19 +111,19 @@ fn find(context: &Context, findings: &mut Findings) {
     }
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let op = raw.op(finding, "op").ok_or("it names a transaction")?;
     let detail = raw.history.detail(op).ok_or("it has an error")?;
     let code = detail.error.as_ref().map(|error| &error["code"]);
-    claim(
+    require(
         op.outcome != Outcome::Ok && code.is_some_and(|it| it == text(finding, "error")),
         "it failed with that error",
     )?;
-    claim(
+    require(
         detail.transactional_id.as_deref() == Some(text(finding, "transactional-id")),
         "it has that transactional id",
     )?;
-    claim(
+    require(
         Some(op.completed.time - op.invoked.time) < integer(finding, "timeout"),
         "it ended before its timeout",
     )

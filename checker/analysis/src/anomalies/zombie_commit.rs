@@ -19,7 +19,7 @@ use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::groups::offsets_of;
-use crate::lookup::{Claim, Listed, Lookup, claim, integer, text};
+use crate::lookup::{Confirmed, Listed, Lookup, integer, require, text};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule};
 use crate::wording::{field, operations_of};
@@ -145,7 +145,7 @@ fn membership<'h>(history: &'h History, op: &Op) -> Option<(&'h str, i64)> {
 }
 
 /// Confirms that a commit was accepted after another member's commit in a higher generation.
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let [seen, successor, zombie] = raw.ops(finding, "ops")[..] else {
         return Err("it names three operations");
     };
@@ -153,7 +153,7 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let member = |op| raw.history.detail(op)?.member.as_deref();
     let (old, new) = (integer(finding, "generation"), integer(finding, "granted"));
     let named = Some(text(finding, "member"));
-    claim(
+    require(
         [seen, zombie]
             .iter()
             .all(|op| member(op) == named && generation(op) == old),
@@ -162,12 +162,12 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let instance = |op| raw.history.detail(op)?.instance();
     let has_same_instance = instance(zombie).is_some() && instance(zombie) == instance(successor);
     let is_later = old < new || old == new && has_same_instance && seen.precedes(successor);
-    claim(
+    require(
         member(successor) != named && generation(successor) == new && is_later,
         "another member had a higher generation, or had taken its instance id",
     )?;
     let accepted = |op: &Op| op.outcome == Outcome::Ok && !offsets_of(raw, op, finding).is_empty();
-    claim(
+    require(
         accepted(successor) && accepted(zombie) && successor.precedes(zombie),
         "both committed the key, the successor first",
     )

@@ -11,9 +11,9 @@ use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
 use crate::facts::NONE;
-use crate::findings::{About, Details, Findings};
+use crate::findings::{Claim, Details, Findings};
 use crate::kind::Kind;
-use crate::lookup::{Claim, Listed, Lookup, claim};
+use crate::lookup::{Confirmed, Listed, Lookup, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule, source};
 use crate::wording::{field, message};
@@ -70,8 +70,8 @@ fn find(context: &Context, findings: &mut Findings) {
                 if !message.read_ok() || message.sends > 1 {
                     continue;
                 }
-                let about = About::from(run.key).transactional(op.transactional);
-                findings.add(Kind::ZombieWrite, about, || {
+                let claim = Claim::from(run.key).transactional(op.transactional);
+                findings.add(Kind::ZombieWrite, claim, || {
                     Details::new(facts.history)
                         .key(run.key)
                         .value(message.value)
@@ -119,11 +119,11 @@ fn grants(history: &History) -> FxHashMap<i64, Grants> {
     seen
 }
 
-fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let seen = raw.message(finding)?;
     let writer = raw.op(finding, "writer").ok_or("somebody sent it")?;
     let granted = raw.op(finding, "op").ok_or("a higher epoch was in use")?;
-    claim(
+    require(
         granted.invoked.seq < writer.invoked.seq,
         "the higher epoch came first",
     )?;
@@ -131,8 +131,8 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
     let (Some((a, lower)), Some((b, higher))) = (epoch(writer), epoch(granted)) else {
         return Err("both say who they are");
     };
-    claim(a == b && lower < higher, "the writer's epoch is lower")?;
-    claim(!seen.polls.is_empty(), "it was read")
+    require(a == b && lower < higher, "the writer's epoch is lower")?;
+    require(!seen.polls.is_empty(), "it was read")
 }
 
 fn describe(witness: &Json) -> String {

@@ -34,7 +34,7 @@ use checker_history::{KeyId, OpId, Outcome, Run, RunKind};
 use serde_json::{Value as Json, json};
 
 use crate::facts::{Dialect, Facts, NONE};
-use crate::findings::{About, Details, Findings};
+use crate::findings::{Claim, Details, Findings};
 use crate::kind::Kind;
 use component::Component;
 use graph::{Graph, GraphBuilder, Rels};
@@ -95,8 +95,11 @@ fn add_reads(facts: &Facts, graph: &Graph, findings: &mut Findings) {
             continue;
         };
         let excused = uncommitted && !too_early(&cycle);
-        let about = About::from(key).inexcusable(!excused);
-        findings.add(cycle.kind, about, || detail(facts, &cycle));
+        let claim = Claim {
+            is_cycle_of_reads: !excused,
+            ..Claim::from(key)
+        };
+        findings.add(cycle.kind, claim, || detail(facts, &cycle));
     }
 }
 

@@ -6,8 +6,8 @@
 use checker_history::client_library::may_have_retried;
 use checker_history::{Acks, Function, History, NemesisStep, Op, OpId, Outcome, RunKind, Sample};
 
-use super::{About, Event, Excuse, Reason};
-use crate::claim::{Claim, claim};
+use super::{Claim, Event, Excuse, Reason};
+use crate::confirmed::{Confirmed, require};
 use crate::evidence::retention::{Period, Retention};
 use crate::evidence::settings::{elects_coordinators_uncleanly, elects_uncleanly};
 use crate::timeline::disturbances::Effect;
@@ -15,15 +15,15 @@ use crate::timeline::disturbances::Effect;
 /// One reason, and what it is to excuse.
 struct Case<'h> {
     history: &'h History,
-    about: &'h About,
+    claim: &'h Claim,
     reason: &'h Reason,
 }
 
 /// Returns the claim of the reason that does not hold.
-pub(crate) fn confirm(history: &History, about: &About, reason: &Reason) -> Claim {
+pub(crate) fn confirm(history: &History, claim: &Claim, reason: &Reason) -> Confirmed {
     let case = Case {
         history,
-        about,
+        claim,
         reason,
     };
     match reason.excuse {
@@ -69,7 +69,7 @@ impl<'h> Case<'h> {
         let first = self.history.samples.partition_point(|it| it.op < op);
         let samples = self.history.samples[first..].iter();
         let mut of_op = samples.take_while(|it| it.op == op);
-        of_op.find(|it| it.key == self.about.key)
+        of_op.find(|it| it.key == self.claim.key)
     }
 
     fn step(&self, position: usize) -> Option<&'h NemesisStep> {
@@ -82,19 +82,19 @@ impl<'h> Case<'h> {
     /// The time of the event by which the finding showed, or a later one.
     fn time_missed(&self) -> Option<i64> {
         let ops = self.history.ops();
-        let next = ops.partition_point(|op| op.completed.seq < self.about.missed);
+        let next = ops.partition_point(|op| op.completed.seq < self.claim.missed);
         let time = ops.get(next).map(|op| op.completed.time);
         time.filter(|it| *it >= 0)
             .or(self.history.time_span().map(|(_, last)| last))
     }
 
     /// Confirms that the operation at that position, if there is one, wrote to the partition.
-    fn is_send(&self, position: usize) -> Claim {
+    fn is_send(&self, position: usize) -> Confirmed {
         let sends = |op: &Op| {
             let mut runs = self.history.runs_of(op, RunKind::Send);
-            runs.any(|run| run.key == self.about.key)
+            runs.any(|run| run.key == self.claim.key)
         };
-        claim(
+        require(
             self.op(position).is_none_or(sends),
             "it sent to that partition",
         )
@@ -102,14 +102,14 @@ impl<'h> Case<'h> {
 
     /// Confirms that the response or audit at that position, if there is one, starts above the
     /// record.
-    fn shows_deletion(&self, position: usize) -> Claim {
+    fn shows_deletion(&self, position: usize) -> Confirmed {
         let Some(op) = self.op(position) else {
             return Ok(());
         };
-        let starts_above = |sample: &Sample| sample.log_start > self.about.offset;
+        let starts_above = |sample: &Sample| sample.log_start > self.claim.offset;
         let is_shown =
             op.function == Function::Audit || self.sample(position).is_some_and(starts_above);
-        claim(is_shown, "the log started above the record")
+        require(is_shown, "the log started above the record")
     }
 
     /// Whether any limits that had been requested by then allow the deletion.
@@ -119,89 +119,89 @@ impl<'h> Case<'h> {
         if allows(&Retention::of(self.history).ok_or("the retention is known")?) {
             return Ok(true);
         }
-        let mut periods = Period::all(self.history, self.about.key, 0)
+        let mut periods = Period::all(self.history, self.claim.key, 0)
             .into_iter()
             .flatten();
-        Ok(periods.any(|it| it.from <= self.about.missed && allows(&it.limits)))
+        Ok(periods.any(|it| it.from <= self.claim.missed && allows(&it.limits)))
     }
 
     /// Confirms that the fault at that position began before the finding showed.
-    fn began_in_time(&self, position: usize) -> Claim {
+    fn began_in_time(&self, position: usize) -> Confirmed {
         let began = match self.reason.events[position].ok_or("it names a fault")? {
             Event::Fault(step) => self.history.nemesis[step as usize].at.seq,
             Event::Phase(phase) => self.history.phases[phase as usize].at.seq,
             // A broker's exit is noticed only later.
             Event::Op(_) | Event::Invocation(_) => 0,
         };
-        claim(began <= self.about.missed, "the fault began before that")
+        require(began <= self.claim.missed, "the fault began before that")
     }
 }
 
-fn retention_by_age(case: &Case) -> Claim {
+fn retention_by_age(case: &Case) -> Confirmed {
     let sent = case.op(0).filter(|op| op.invoked.seq > 0);
     let times = sent.map(|op| op.invoked.time).zip(case.time_missed());
     let is_old = |limits: &Retention| match (limits.least_age(), times) {
         (Some(1..), Some((sent, missed))) => limits.expired_if_sent_by(missed) >= Some(sent),
         (least_age, _) => least_age.is_some(),
     };
-    claim(case.is_due(is_old)?, "the record was old enough")
+    require(case.is_due(is_old)?, "the record was old enough")
 }
 
-fn retention_by_clock(case: &Case) -> Claim {
-    claim(
+fn retention_by_clock(case: &Case) -> Confirmed {
+    require(
         case.is_due(|it| it.time.is_some())?,
         "retention.ms is limited",
     )?;
     case.began_in_time(2)
 }
 
-fn retention_by_size(case: &Case) -> Claim {
-    claim(
+fn retention_by_size(case: &Case) -> Confirmed {
+    require(
         case.is_due(|it| it.bytes.is_some())?,
         "retention.bytes is limited",
     )
 }
 
-fn request(case: &Case) -> Claim {
+fn request(case: &Case) -> Confirmed {
     case.shows_deletion(1)?;
     let op = case.op(0).ok_or("it names a request")?;
-    claim(
-        op.invoked.seq < case.about.missed,
+    require(
+        op.invoked.seq < case.claim.missed,
         "it was sent before that",
     )?;
-    let mut without_offset = case.history.deletions_without_offset(Some(case.about.key));
+    let mut without_offset = case.history.deletions_without_offset(Some(case.claim.key));
     if without_offset.any(|it| Some(it) == case.op_id(0)) {
         return Ok(());
     }
     let mut deletions = case.history.deletions();
     let deletion = deletions.find(|it| std::ptr::eq(it.op, op));
     let deletion = deletion.ok_or("it is a DeleteRecords request")?;
-    claim(deletion.key == case.about.key, "it is for that partition")?;
-    claim(
-        Some(deletion.before) > case.about.offset,
+    require(deletion.key == case.claim.key, "it is for that partition")?;
+    require(
+        Some(deletion.before) > case.claim.offset,
         "it covers the record",
     )?;
-    claim(op.outcome != Outcome::Fail, "it did not fail")
+    require(op.outcome != Outcome::Fail, "it did not fail")
 }
 
-fn compaction(case: &Case) -> Claim {
+fn compaction(case: &Case) -> Confirmed {
     let history = case.history;
-    claim(history.compacts(), "the topic is compacted")?;
+    require(history.compacts(), "the topic is compacted")?;
     let Some(later) = case.op(0) else {
         return Ok(());
     };
-    claim(
-        later.invoked.seq < case.about.missed,
+    require(
+        later.invoked.seq < case.claim.missed,
         "it was sent before that",
     )?;
-    let Some((value, writer)) = case.about.value.zip(case.about.writer) else {
+    let Some((value, writer)) = case.claim.value.zip(case.claim.writer) else {
         return case.is_send(0);
     };
     let keyed = |op| {
         history
             .keyed(op)
             .into_iter()
-            .filter(|it| it.key == case.about.key)
+            .filter(|it| it.key == case.claim.key)
     };
     let missing = keyed(history.op(writer)).find(|it| it.value == value);
     // If it was sent twice, another send may have its record key.
@@ -210,44 +210,44 @@ fn compaction(case: &Case) -> Claim {
     };
     let mut others = keyed(later).filter(|it| it.value != value);
     let has_key = others.any(|it| it.record_key == missing.record_key);
-    claim(has_key, "it sent another record with that key")
+    require(has_key, "it sent another record with that key")
 }
 
-fn tombstone(case: &Case) -> Claim {
+fn tombstone(case: &Case) -> Confirmed {
     let writer = case.op(0).ok_or("it names the send")?;
     let mut keyed = case.history.keyed(writer).into_iter();
-    let is_tombstone = keyed.any(|it| it.key == case.about.key && it.is_tombstone);
-    claim(is_tombstone, "it sent a tombstone")
+    let is_tombstone = keyed.any(|it| it.key == case.claim.key && it.is_tombstone);
+    require(is_tombstone, "it sent a tombstone")
 }
 
-fn rebalance(case: &Case) -> Claim {
+fn rebalance(case: &Case) -> Confirmed {
     let Some(op) = case.op(0) else {
         return Ok(());
     };
-    claim(
-        op.completed.seq <= case.about.missed,
+    require(
+        op.completed.seq <= case.claim.missed,
         "it came before the poll",
     )?;
     let detail = case.history.detail(op);
-    let is_logged = detail.is_some_and(|detail| detail.rebalanced.contains(&case.about.key));
+    let is_logged = detail.is_some_and(|detail| detail.rebalanced.contains(&case.claim.key));
     let attaches = matches!(op.function, Function::Assign | Function::Subscribe);
-    claim(
+    require(
         is_logged || attaches || op.outcome != Outcome::Ok,
         "it may have moved the consumer on that partition",
     )
 }
 
-fn late_commit(case: &Case) -> Claim {
+fn late_commit(case: &Case) -> Confirmed {
     let history = case.history;
     let op = case.op(0).ok_or("it names a commit")?;
     let is_commit = matches!(op.function, Function::CommitOffsets | Function::Txn);
-    claim(is_commit, "it committed offsets")?;
-    claim(
-        op.invoked.seq < case.about.missed,
+    require(is_commit, "it committed offsets")?;
+    require(
+        op.invoked.seq < case.claim.missed,
         "it was sent before that",
     )?;
     let is_open = matches!(op.outcome, Outcome::Info | Outcome::Open);
-    claim(
+    require(
         is_open || may_be_in_transit(history, op),
         "a request was in transit",
     )
@@ -264,11 +264,11 @@ fn may_be_in_transit(history: &History, op: &Op) -> bool {
     is_unanswered || has_counts || history.nemesis.iter().any(resends)
 }
 
-fn late_end_txn(case: &Case) -> Claim {
+fn late_end_txn(case: &Case) -> Confirmed {
     let history = case.history;
     let sender = case.op(0).ok_or("it names a transaction")?;
-    claim(sender.transactional, "it is a transaction")?;
-    claim(
+    require(sender.transactional, "it is a transaction")?;
+    require(
         may_be_in_transit(history, sender),
         "a request was in transit",
     )?;
@@ -276,38 +276,38 @@ fn late_end_txn(case: &Case) -> Claim {
         return Ok(());
     };
     let is_earlier = sender.completed.seq <= victim.completed.seq;
-    claim(is_earlier, "it came before the transaction that it ended")?;
+    require(is_earlier, "it came before the transaction that it ended")?;
     let epoch = |op: &Op| history.detail(op)?.producer;
-    claim(
+    require(
         epoch(sender) == epoch(victim),
         "both have one producer epoch",
     )
 }
 
-fn deposed_leader(case: &Case) -> Claim {
+fn deposed_leader(case: &Case) -> Confirmed {
     case.op(0).ok_or("it names a response")?;
     // The response of a read has no leader epoch of its own.
     let Some((response, later)) = case.sample(0).zip(case.sample(1)) else {
         return Ok(());
     };
     let is_later = later.epoch > response.epoch || response.epoch.is_none();
-    claim(is_later, "the other leader has a higher epoch")
+    require(is_later, "the other leader has a higher epoch")
 }
 
-fn stable_log_start(case: &Case) -> Claim {
+fn stable_log_start(case: &Case) -> Confirmed {
     let response = case.sample(0).ok_or("it names a response")?;
     let mut samples = case.history.samples.iter();
     let is_start = samples.any(|it| it.key == response.key && it.log_start == response.last_stable);
-    claim(is_start, "the log started at that last stable offset")
+    require(is_start, "the log started at that last stable offset")
 }
 
-fn transaction_in_span(case: &Case) -> Claim {
+fn transaction_in_span(case: &Case) -> Confirmed {
     let op = case.op(0).ok_or("it names a transaction")?;
-    claim(op.transactional, "it is a transaction")?;
-    claim(op.invoked.seq <= case.about.missed, "it began before that")
+    require(op.transactional, "it is a transaction")?;
+    require(op.invoked.seq <= case.claim.missed, "it began before that")
 }
 
-fn fault_in_span(case: &Case) -> Claim {
+fn fault_in_span(case: &Case) -> Confirmed {
     case.began_in_time(0)?;
     let Some(first) = case.step(0) else {
         return Ok(());
@@ -317,12 +317,12 @@ fn fault_in_span(case: &Case) -> Claim {
     let was_over = |it: &NemesisStep| {
         it.step == checker_history::FaultStage::Verified
             && it.value["measured"]["finished"] != false
-            && (first.at.seq..case.about.sent).contains(&{ it.at.seq })
+            && (first.at.seq..case.claim.sent).contains(&{ it.at.seq })
     };
-    claim(!steps.any(was_over), "the fault was not over before it")
+    require(!steps.any(was_over), "the fault was not over before it")
 }
 
-fn crash(case: &Case) -> Claim {
+fn crash(case: &Case) -> Confirmed {
     let effect = case.step(0).map(|first| {
         let steps = case.history.nemesis.iter();
         let own = steps.filter(|step| step.id == first.id && step.fault == first.fault);
@@ -330,72 +330,72 @@ fn crash(case: &Case) -> Claim {
         let all = side_effects.chain([first.effects()]);
         all.map(Effect::worst_of).fold(Effect::None, Effect::max)
     });
-    claim(
+    require(
         effect.is_none_or(|it| it >= Effect::Shutdown),
         "the fault restarts a broker",
     )?;
     fault_in_span(case)
 }
 
-fn election(case: &Case) -> Claim {
+fn election(case: &Case) -> Confirmed {
     let new = case.sample(1).ok_or("it names the new leader")?;
     let old_epoch = case.sample(0).map_or(Some(0), |it| it.epoch);
     let is_later = new.epoch > old_epoch || new.epoch.is_none();
-    claim(is_later, "the new leader has a higher epoch")
+    require(is_later, "the new leader has a higher epoch")
 }
 
-fn unreplicated(case: &Case) -> Claim {
-    claim(!case.about.was_read, "no consumer polled it")?;
+fn unreplicated(case: &Case) -> Confirmed {
+    require(!case.claim.was_read, "no consumer polled it")?;
     let covered = case.sample(0).and_then(|it| it.high_watermark);
-    let is_above = case.about.offset.is_none_or(|it| Some(it) >= covered);
-    claim(is_above, "the old leader's high watermark did not cover it")?;
+    let is_above = case.claim.offset.is_none_or(|it| Some(it) >= covered);
+    require(is_above, "the old leader's high watermark did not cover it")?;
     election(case)
 }
 
-fn unclean_election(case: &Case) -> Claim {
-    claim(
+fn unclean_election(case: &Case) -> Confirmed {
+    require(
         elects_uncleanly(case.history) || elects_coordinators_uncleanly(case.history),
         "unclean elections are enabled",
     )?;
     case.sample(1).map_or(Ok(()), |_| election(case))
 }
 
-fn no_acknowledgement(case: &Case) -> Claim {
-    claim(!case.about.was_read, "no consumer polled it")
+fn no_acknowledgement(case: &Case) -> Confirmed {
+    require(!case.claim.was_read, "no consumer polled it")
 }
 
-fn read_uncommitted(case: &Case) -> Claim {
-    claim(
+fn read_uncommitted(case: &Case) -> Confirmed {
+    require(
         case.history.reads_uncommitted(),
         "consumers used read_uncommitted",
     )
 }
 
-fn not_idempotent(case: &Case) -> Claim {
+fn not_idempotent(case: &Case) -> Confirmed {
     let is_on = case
         .history
         .config
         .get("idempotence")
         .is_some_and(|it| *it == true);
     let needs_all = case.history.acks() == Some(Acks::All);
-    claim(!(is_on && needs_all), "the producers were not idempotent")?;
+    require(!(is_on && needs_all), "the producers were not idempotent")?;
     case.is_send(0)?;
     case.step(1).map_or(Ok(()), |_| case.began_in_time(1))
 }
 
-fn epoch_bump(case: &Case) -> Claim {
+fn epoch_bump(case: &Case) -> Confirmed {
     case.is_send(0)?;
     let is_bumped = case.op(0).is_some_and(|op| case.history.renewed(op));
-    claim(is_bumped, "its producer bumped its epoch")
+    require(is_bumped, "its producer bumped its epoch")
 }
 
-fn forgotten_producer(case: &Case) -> Claim {
+fn forgotten_producer(case: &Case) -> Confirmed {
     case.shows_deletion(0)?;
     let new = case.sample(1).ok_or("it names the new leader")?;
     let samples = case.history.samples.iter();
     let mut earlier = samples.filter(|it| it.key == new.key && it.op < new.op);
     let is_other = earlier.any(|it| it.leader != new.leader);
-    claim(is_other, "another broker had led before")?;
+    require(is_other, "another broker had led before")?;
     case.step(2).map_or(Ok(()), |_| case.began_in_time(2))
 }
 
@@ -412,10 +412,10 @@ mod tests {
             {"process":7,"type":"invoke","f":"delete-records","value":{"key":"x","before":1}}
             {"process":7,"type":"ok","f":"delete-records","value":{"key":"x","before":1}}"#,
         );
-        let on = |key: &str| About::from(history.keys().find(key).expect("a key"));
-        let confirmed = |about: About, op| {
+        let on = |key: &str| Claim::from(history.keys().find(key).expect("a key"));
+        let confirmed = |claim: Claim, op| {
             let reason = Excuse::Request.because([Some(OpId(op).into())]);
-            confirm(&history, &about, &reason)
+            confirm(&history, &claim, &reason)
         };
         assert_eq!(confirmed(on("x").at(0), 1), Ok(()));
         assert_eq!(
@@ -435,7 +435,7 @@ mod tests {
         let config = r#"{"process":"sampler","type":"ok","f":"config","value":{"acks":"all",
             "idempotence":true,"isolation":"read_committed","topic-config":{}}}"#;
         let history = script(&format!("{}\n0 ok send x=1@0", config.replace('\n', "")));
-        let polled = About::message(history.keys().find("x").expect("a key"), true);
+        let polled = Claim::of_message(history.keys().find("x").expect("a key"), true);
         // Many histories do not record what a rebalance needs, so that reason may name nothing.
         for excuse in Excuse::ALL.iter().filter(|it| **it != Excuse::Rebalance) {
             assert!(

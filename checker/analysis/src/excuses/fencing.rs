@@ -4,7 +4,7 @@ use checker_history::{History, KeyId, Moment, Op, OpId, Outcome, RunKind};
 use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
-use super::{About, Excuse, Excuses, Ruling};
+use super::{Claim, Excuse, Excuses, Ruling};
 use crate::facts::late_requests::InTransit;
 
 pub(crate) struct Fencing<'h> {
@@ -56,17 +56,17 @@ impl<'h> Fencing<'h> {
         }
     }
 
-    /// About a transaction that was fenced with the error `code`, and for how long the coordinator
-    /// may have known it. `all` are the operations with its transactional id. Returns `None` if the
-    /// history does not show when its producer or the transaction began.
+    /// The claim about a transaction that was fenced with the error `code`, and for how long the
+    /// coordinator may have known it. `all` are the operations with its transactional id. Returns
+    /// `None` if the history does not show when its producer or the transaction began.
     ///
     /// It must be called in the order of the transactions' completions.
-    pub fn about(
+    pub fn claim(
         &mut self,
         excuses: &Excuses,
         (fenced, code): (OpId, &str),
         all: &[OpId],
-    ) -> Option<(About, i64)> {
+    ) -> Option<(Claim, i64)> {
         let history = self.history;
         let fenced = history.op(fenced);
         let earlier = all.iter().map(|&id| (id, history.op(id)));
@@ -112,8 +112,8 @@ impl<'h> Fencing<'h> {
             .or_else(|| excuses.wrong_clock(timed_since, fenced.completed.seq, too_early))
             .or_else(|| self.take_late_init(init_id, earlier).map(because));
         let since = dismissal.map_or(init.invoked.seq, |_| idle_since);
-        let about = About::from(KeyId(0)).between(since, fenced.completed.seq);
-        Some((about.dismissed(dismissal), age))
+        let claim = Claim::of_coordinator(KeyId(0)).between(since, fenced.completed.seq);
+        Some((claim.dismissed(dismissal), age))
     }
 
     fn may_open_late(&self, op: &Op) -> bool {

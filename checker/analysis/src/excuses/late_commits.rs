@@ -4,7 +4,7 @@
 use checker_history::KeyId;
 use rustc_hash::FxHashMap;
 
-use super::{About, Excuse, Ruling};
+use super::{Claim, Excuse, Ruling};
 use crate::evidence::group_offsets::{Entry, Source};
 
 /// How often the requests of one commit are known to have arrived late.
@@ -39,7 +39,7 @@ impl<'e> LateCommits<'e> {
         commits.any(|(_, commit)| commit.requests_in_transit == 0)
     }
 
-    /// About an offset that is `observed` although `proof` had replaced it.
+    /// The claim about an offset that is `observed` although `proof` had replaced it.
     pub fn explain(&mut self, proof: &Entry, observed: &Entry) -> Option<Ruling> {
         let arrivals = |at: usize| self.arrivals.get(&at).copied().unwrap_or_default();
         let mut commits = self.commits(proof, observed);
@@ -84,8 +84,8 @@ impl<'e> LateCommits<'e> {
     }
 
     /// The partition, and the events between which the offset changed.
-    pub fn about(&self, proof: &Entry, observed: &Entry) -> About {
-        About::from(self.key).between(proof.invoked, observed.completed)
+    pub fn claim(&self, proof: &Entry, observed: &Entry) -> Claim {
+        Claim::of_coordinator(self.key).between(proof.invoked, observed.completed)
     }
 
     fn ruling(commit: &Entry) -> Ruling {

@@ -13,7 +13,7 @@ mod shares;
 
 use checker_history::{History, Op, OpId};
 
-use super::{About, Excuse, Reason};
+use super::{Claim, Excuse, Grounds, Reason};
 use crate::facts::Facts;
 use crate::facts::late_end_txn::{End, Victim};
 use requests::{Requests, needed_for_records};
@@ -21,15 +21,15 @@ pub(crate) use shares::Shares;
 
 /// Adds what a profile needs to know about the operations that a finding blames: whether they are
 /// transactions, and whether a late EndTxn may have ended one of them.
-pub(crate) fn blaming(facts: &Facts, about: About, ops: &[OpId]) -> About {
-    blaming_for(facts, about, ops, End::against)
+pub(crate) fn blaming(facts: &Facts, claim: Claim, ops: &[OpId]) -> Claim {
+    blaming_for(facts, claim, ops, End::against)
 }
 
 /// Like [`blaming`], for a finding that only the request `end` explains.
-pub(crate) fn blaming_for(facts: &Facts, about: About, ops: &[OpId], end: fn(&Op) -> End) -> About {
-    let about = about.transactional(ops.iter().any(|&op| facts.history.op(op).transactional));
+pub(crate) fn blaming_for(facts: &Facts, claim: Claim, ops: &[OpId], end: fn(&Op) -> End) -> Claim {
+    let claim = claim.transactional(ops.iter().any(|&op| facts.history.op(op).transactional));
     let Some(late) = facts.late_end_txn() else {
-        return about;
+        return claim;
     };
     let with_sender = |&transaction: &OpId| {
         let end = end(facts.history.op(transaction));
@@ -40,13 +40,13 @@ pub(crate) fn blaming_for(facts: &Facts, about: About, ops: &[OpId], end: fn(&Op
     };
     let mut possible = ops.iter().filter_map(with_sender);
     let Some((sender, victim)) = possible.next() else {
-        return about.inexcusable(true);
+        return claim;
     };
+    let reason = reason(facts.history, sender, victim);
     // If several transactions are possible, none is known to have used a request.
-    let is_only_one = possible.next().is_none();
-    About {
-        victim: is_only_one.then_some(victim),
-        ..about.because(reason(facts.history, sender, victim))
+    match possible.next() {
+        Some(_) => claim.because(reason),
+        None => claim.on(Grounds::Contested(reason, victim)),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use checker_history::{KeyId, OpId, Sample};
 
-use super::{About, Excuse, Excuses, Lack, Ruling};
+use super::{Claim, Excuse, Excuses, Lack, Ruling};
 use crate::evidence::presence::{known_since, proven_at};
 use crate::evidence::reported_watermarks::ReportedWatermarks;
 use crate::timeline::disturbances::{Disturbance, Effect};
@@ -10,33 +10,33 @@ use crate::timeline::elections::Election;
 use crate::timeline::watermarks::ListOffsetsResponse;
 
 impl Excuses<'_> {
-    /// About the response at `position`, in which the offset that `end` selects does not cover a
-    /// record that was known before the request.
+    /// The claim about the response at `position`, in which the offset that `end` selects does not
+    /// cover a record that was known before the request.
     pub fn of_low_response(
         &self,
         key: KeyId,
         position: usize,
         offset: i64,
         end: fn(&Sample) -> Option<i64>,
-    ) -> About {
+    ) -> Claim {
         let responses = self.watermarks.of(key);
         let response = &responses.answers[position];
-        let about = About::from(key).missed(response.completed);
+        let claim = Claim::from(key).missed(response.completed);
         if responses.is_from_leader_by(position, offset, end) {
-            return about;
+            return claim;
         }
         let next = self.election_after(key, response.term);
         let had_no_successor = next.is_some_and(|it| response.invoked <= it.earliest);
         if had_no_successor && responses.claims_latest_term(position) {
-            return about;
+            return claim;
         }
         let is_overdue = next.is_some_and(|election| self.is_overdue(response, election));
         if is_overdue && !response.is_of_follower() {
-            return about;
+            return claim;
         }
         let [_, successor] = next.map_or([None; 2], |it| it.events());
         let reason = Excuse::DeposedLeader.because([Some(response.sample.op.into()), successor]);
-        about.dismissed(Some(Ruling::Excused(reason)))
+        claim.dismissed(Some(Ruling::Excused(reason)))
     }
 
     /// Whether a record that was known by the event `known` cannot have come from a successor
@@ -130,7 +130,7 @@ impl Excuses<'_> {
         term: Option<i64>,
         deleted: u32,
         served: OpId,
-    ) -> Option<About> {
+    ) -> Option<Claim> {
         let election = self.election_after(key, term)?;
         let op = self.facts.history.op(served);
         let has_successor = election.new.is_some() && !election.keeps_broker;
@@ -153,16 +153,16 @@ impl Excuses<'_> {
         }
         let [_, successor] = election.events();
         let reason = Excuse::DeposedLeader.because([Some(served.into()), successor]);
-        let about = About::from(key).missed(op.completed.seq);
-        Some(about.dismissed(Some(Ruling::Excused(reason))))
+        let claim = Claim::from(key).missed(op.completed.seq);
+        Some(claim.dismissed(Some(Ruling::Excused(reason))))
     }
 
-    /// About a broker's response with a lower leader epoch than its `earlier` one.
+    /// The claim about a broker's response with a lower leader epoch than its `earlier` one.
     pub fn of_older_epoch(
         &self,
         earlier: &ListOffsetsResponse,
         response: &ListOffsetsResponse,
-    ) -> About {
+    ) -> Claim {
         let history = self.facts.history;
         let faults = &self.risks().disturbances;
         let from = earlier.invoked;
@@ -175,22 +175,22 @@ impl Excuses<'_> {
             response.invoked < faults.recovered_by(history, started, self.recovery_limit)
         });
         let reason = recent.map(|it| Excuse::MetadataReplay.because([Some(it.event)]));
-        let about = About::from(response.sample.key).between(from, to);
-        about.dismissed(reason.map(Ruling::Excused))
+        let claim = Claim::from(response.sample.key).between(from, to);
+        claim.dismissed(reason.map(Ruling::Excused))
     }
 
-    /// About a broker that served records or offsets below a log start offset that held from the
-    /// event `from` on. `had_it` says that this broker had reported that offset itself, and `term`
-    /// is its leader's term, if that is known.
+    /// The claim about a broker that served records or offsets below a log start offset that held
+    /// from the event `from` on. `had_it` says that this broker had reported that offset itself,
+    /// and `term` is its leader's term, if that is known.
     pub fn of_lower_log_start(
         &self,
         key: KeyId,
         (broker, term): (Option<i64>, Option<i64>),
         (from, to): (u32, u32),
         had_it: bool,
-    ) -> About {
+    ) -> Claim {
         let risks = self.risks();
-        let about = About::from(key).between(from, to);
+        let claim = Claim::from(key).between(from, to);
         // A crash before the broker's own report is over, and one after it would end its epoch.
         let next = self.election_after(key, term).filter(|_| had_it);
         let is_steady = next.is_some_and(|election| {
@@ -206,7 +206,7 @@ impl Excuses<'_> {
             || (risks.disturbances.restarts(broker, from, to)).filter(|fault| !is_over(fault));
         let crashes = Effect::Kill..Effect::Unknown;
         if let Some(crash) = restarts().find(|it| crashes.contains(&it.effect)) {
-            return about.because(Excuse::LogStartInCrash.because([Some(crash.event)]));
+            return claim.because(Excuse::LogStartInCrash.because([Some(crash.event)]));
         }
         let elections = risks.elections.of_key(key).iter();
         let mut takeovers = elections.filter(|it| {
@@ -221,13 +221,13 @@ impl Excuses<'_> {
             && risks.move_of(key, from, to).is_none();
         match takeovers.next().filter(|_| !has_one_replica) {
             Some(election) if election.new.is_some() => {
-                about.because(Excuse::LogStartOfNewLeader.because(election.events()))
+                claim.because(Excuse::LogStartOfNewLeader.because(election.events()))
             }
-            Some(_) => about.dismissed(Some(Ruling::NotJudged(Lack::LeaderEpochs))),
+            Some(_) => claim.dismissed(Some(Ruling::NotJudged(Lack::LeaderEpochs))),
             None if restarts().any(|it| it.effect == Effect::Unknown) => {
-                about.dismissed(Some(Ruling::NotJudged(Lack::FaultEffect)))
+                claim.dismissed(Some(Ruling::NotJudged(Lack::FaultEffect)))
             }
-            None => about.inexcusable(true),
+            None => claim,
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What the profile needs to know about a missing message, and what removed it in the end.
+//! The claim about a missing message, and what removed it in the end.
 
 use std::ops::Range;
 
@@ -6,7 +6,7 @@ use checker_history::{Acks, KeyId};
 
 use super::late_end_txn::blaming;
 use super::removal::Removal;
-use super::{About, Excuse, Excuses, Lack, Ruling};
+use super::{Claim, Excuse, Excuses, Lack, Lost, Ruling};
 use crate::evidence::full_reads::FullReads;
 use crate::evidence::presence::proven_at;
 use crate::evidence::survivors::Acknowledgement;
@@ -15,8 +15,8 @@ use crate::facts::{Message, NONE};
 use crate::timeline::watermarks::ListOffsetsResponse;
 
 impl<'h> Excuses<'h> {
-    /// About a message that is missing. No removal is considered.
-    pub fn of_message(&self, key: KeyId, message: &Message) -> About {
+    /// The claim about a message that is missing. No removal is considered.
+    pub fn of_message(&self, key: KeyId, message: &Message) -> Claim {
         let history = self.facts.history;
         let log = self.facts.key(key);
         let writer = message.writer().map(|writer| history.op(writer));
@@ -29,14 +29,14 @@ impl<'h> Excuses<'h> {
             fetched.is_some_and(|it| it.value == message.value)
         };
         let was_fetched = self.facts.acks != Acks::All && offset.is_some_and(was_fetched);
-        About {
+        Claim {
             sent: sent.map_or(0, |it| it.invoked.seq),
             stored: writer.map_or(u32::MAX, |writer| writer.completed.seq),
             offset,
             value: Some(message.value),
             writer: message.writer(),
             acknowledgement: self.acknowledgement(key, message),
-            ..About::message(key, message.read_ok() || was_fetched)
+            ..Claim::of_message(key, message.read_ok() || was_fetched)
         }
     }
 
@@ -51,34 +51,31 @@ impl<'h> Excuses<'h> {
         Acknowledgement::of(history, self.watermarks.of(key), key, history.op(send))
     }
 
-    /// About a message that a read has missed at `offset`, by the time of `removal`.
+    /// The claim about a message that a read has missed at `offset`, by the time of `removal`.
     pub fn of_missing(
         &self,
         key: KeyId,
         number: u32,
         offset: Option<i64>,
         removal: &Removal,
-    ) -> About {
+    ) -> Claim {
         let message = &self.facts.key(key).messages[number as usize];
-        let about = self.of_message(key, message).missed(removal.at.seq);
+        let claim = self.of_message(key, message).missed(removal.at.seq);
         if let Some(ruling) = removal.of_message(number, offset) {
-            return About { offset, ..about }.dismissed(Some(ruling));
+            return Claim { offset, ..claim }.dismissed(Some(ruling));
         }
         let is_hole = self.leaves_hole(key, message) && offset >= Some(removal.bound());
-        // What was polled may be the tail of a log that was truncated, and never grew again.
-        let is_beyond_truncation = is_hole && !message.read();
-        self.of_lost(
-            About {
-                is_beyond_truncation,
-                ..about
-            }
-            .inexcusable(is_hole),
-        )
+        let lost = match is_hole {
+            false => Lost::Tail,
+            true if message.read() => Lost::PolledHole,
+            true => Lost::Middle,
+        };
+        self.of_lost(claim.losing(lost))
     }
 
     /// Adds whether a late EndTxn request may have hidden a lost message.
-    pub fn of_lost(&self, about: About) -> About {
-        blaming(self.facts, about, about.writer.as_slice())
+    pub fn of_lost(&self, claim: Claim) -> Claim {
+        blaming(self.facts, claim, claim.writer.as_slice())
     }
 
     /// Without `acks=all`, records that only the leader had are truncated along with everything
@@ -144,8 +141,9 @@ impl<'e> FinalRemoval<'e> {
         removal.excuse(message, offset).filter(|_| is_gone)
     }
 
-    /// About a message that is not known to be in the log at the end, if its removal is ruled on.
-    pub fn of(&mut self, number: u32) -> Option<About> {
+    /// The claim about a message that is not known to be in the log at the end, if its removal is
+    /// ruled on.
+    pub fn of(&mut self, number: u32) -> Option<Claim> {
         let excuses = self.excuses;
         let key = self.key;
         let log = excuses.facts.key(key);
@@ -158,8 +156,8 @@ impl<'e> FinalRemoval<'e> {
         let last = Some(log.last(message)).filter(|it| *it != NONE);
         let offset = last.map(|index| log.log.offsets.at(index));
         let ruled = |ruling, missed| {
-            let about = excuses.of_message(key, message).missed(missed);
-            Some(About { offset, ..about }.dismissed(Some(ruling)))
+            let claim = excuses.of_message(key, message).missed(missed);
+            Some(Claim { offset, ..claim }.dismissed(Some(ruling)))
         };
         // If the first response above the message was wrong, the deletion may have come later.
         let first = offset.and_then(|it| responses.first_above(it));
@@ -190,8 +188,9 @@ impl<'e> FinalRemoval<'e> {
         )
     }
 
-    /// About an unread message that consumers may have passed when they reset their positions.
-    pub fn of_skipped(&self, message: &Message) -> Option<About> {
+    /// The claim about an unread message that consumers may have passed when they reset their
+    /// positions.
+    pub fn of_skipped(&self, message: &Message) -> Option<Claim> {
         let has_deletions = self.at_end.deleted_below() > 0;
         let ruling = self.excuses.of_reset().filter(|_| has_deletions)?;
         Some(
@@ -302,15 +301,15 @@ pub(crate) struct Vacancies<'e> {
 }
 
 impl Vacancies<'_> {
-    /// About a message without an offset, if it can have had one of these.
-    pub fn take(&mut self, message: &Message) -> Option<About> {
-        let about = self.excuses.of_message(self.key, message);
-        if self.left <= 0 || self.sent_before.is_none_or(|it| about.sent >= it) {
+    /// The claim about a message without an offset, if it can have had one of these.
+    pub fn take(&mut self, message: &Message) -> Option<Claim> {
+        let claim = self.excuses.of_message(self.key, message);
+        if self.left <= 0 || self.sent_before.is_none_or(|it| claim.sent >= it) {
             return None;
         }
         let ruling = self.removal.of_deleted(message, self.last)?;
         self.left -= 1;
-        let about = about.at(self.last).missed(self.removal.at.seq);
-        Some(about.dismissed(Some(ruling)))
+        let claim = claim.at(self.last).missed(self.removal.at.seq);
+        Some(claim.dismissed(Some(ruling)))
     }
 }

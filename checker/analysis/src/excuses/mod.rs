@@ -1,15 +1,14 @@
-//! The one place that decides whether Kafka's rules allow what a check has seen.
+//! Decides whether Kafka's rules allow what a check has seen.
 //!
-//! A check reports what it sees, whatever the settings are. This layer then looks for a [`Reason`]:
-//! the events of the history that one [`Excuse`] needs, on the right brokers, partitions and span
-//! of time. Its [`Ruling`] is that reason, or what the history [lacks](Lack) to decide, or that the
+//! A check reports what it sees as a [`Claim`], whatever the settings are. [`Excuses`] builds the
+//! claim, with the [`Reason`] that the history shows for it: the events that one [`Excuse`] needs,
+//! on the right brokers, partitions and span of time. [`rule`] alone then gives the [`Ruling`]: a
+//! reason that the profile accepts, or what the history [lacks](Lack) to decide, or that the
 //! finding stands.
 //!
 //! Ordinary behaviour, such as retention, is excused under every profile, and is no anomaly at all.
-//! [`Excuses`] puts such a ruling into the finding's [`About`]. An excuse that harms users
-//! counts only if the [profile](crate::profile) accepts it for that type of anomaly.
 
-mod about;
+mod claim;
 mod confirm;
 mod definitions;
 mod describe;
@@ -30,12 +29,14 @@ pub(crate) mod skips;
 use std::sync::OnceLock;
 
 pub(crate) use crate::timeline::event::Event;
-pub use about::About;
+pub use claim::Claim;
+pub(crate) use claim::{Grounds, Lost};
 pub(crate) use confirm::confirm;
 pub use definitions::{Definition, Excuse};
 pub use describe::Description;
 pub use lack::Lack;
-pub use ruling::{Reason, Ruling};
+pub(crate) use ruling::rule;
+pub use ruling::{Judge, Reason, Ruling, Strict};
 
 use crate::evidence::consumer_starts::ConsumerStarts;
 use crate::evidence::group_offsets::GroupOffsets;

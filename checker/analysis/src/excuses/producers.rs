@@ -2,7 +2,7 @@
 
 use checker_history::{KeyId, OpId, Outcome};
 
-use super::{About, Event, Excuse, Excuses, Reason, Ruling};
+use super::{Claim, Event, Excuse, Excuses, Reason, Ruling};
 use crate::facts::{Message, idempotent};
 use crate::timeline::disturbances::{ClockError, Disturbance, Effect};
 use crate::timeline::watermarks::ListOffsetsResponse;
@@ -11,16 +11,17 @@ use crate::timeline::watermarks::ListOffsetsResponse;
 const NEIGHBOURS: usize = 64;
 
 impl Excuses<'_> {
-    /// About a message that was stored at each of these offsets, in ascending order.
-    pub fn of_duplicate(&self, key: KeyId, message: &Message, offsets: &[i64]) -> About {
+    /// The claim about a message that was stored at each of these offsets, in ascending order.
+    pub fn of_duplicate(&self, key: KeyId, message: &Message, offsets: &[i64]) -> Claim {
         let history = self.facts.history;
         let (&[.., earlier, last], Some(send)) = (offsets, message.writer()) else {
-            return About::from(key);
+            // Nothing refutes a retry of a send that the history lacks.
+            return Claim::from(key).because(Excuse::NotIdempotent.because([]));
         };
         let was_stored_late = || message.acknowledged() && self.follows_later_send(key, send, last);
-        let about = About::from(key).at(earlier);
+        let claim = Claim::from(key).at(earlier);
         if !idempotent(history, self.facts.acks) {
-            return self.by_retry(about, send, was_stored_late);
+            return self.by_retry(claim, send, was_stored_late);
         }
         // Once a broker has stored the new epoch's copy, it refuses the old epoch's.
         let reason = match history.renewed(history.op(send)) && !was_stored_late() {
@@ -32,11 +33,7 @@ impl Excuses<'_> {
                 reason.filter(|_| has_one_for_each_copy)
             }
         };
-        About {
-            renewed: reason.is_some(),
-            candidate: reason,
-            ..about
-        }
+        reason.map_or(claim, |reason| claim.because(reason))
     }
 
     /// Whether the record at an offset follows one whose send began after `send` had completed.

@@ -154,8 +154,8 @@ impl Search<'_, '_> {
             return false;
         }
         let skip = self.excuses.skip_in(jump);
-        let about = self.excuses.of_skip(&skip, jump.key.into());
-        about.is_none_or(|about| about.dismissal.is_some())
+        let claim = self.excuses.of_skip(&skip, jump.key.into());
+        claim.is_none_or(|claim| claim.dismissal().is_some())
             || self.excuses.is_only_a_loss(jump, &skip)
             || self.compacts_unknown_keys
     }

@@ -9,7 +9,7 @@ use checker_history::{Acks, History, KeyId, Op, OpId, Outcome, Value};
 use super::{Event, Excuse, Excuses};
 use crate::evidence::jumps::Jump;
 use crate::evidence::survivors::Acknowledgement;
-use crate::excuses::About;
+use crate::excuses::Claim;
 use crate::facts::{acknowledged, idempotent};
 use crate::timeline::disturbances::Effect;
 use crate::timeline::watermarks::Epochs;
@@ -33,29 +33,30 @@ fn too_quick_for_a_retry(history: &History) -> i64 {
 }
 
 impl Excuses<'_> {
-    /// About two messages of one operation that were stored in reverse order.
-    pub fn of_reordered_batch(&self, jump: &Jump) -> About {
-        let about = self.by_retry(self.of_jump(jump), jump.to_op, || false);
+    /// The claim about two messages of one operation that were stored in reverse order.
+    pub fn of_reordered_batch(&self, jump: &Jump) -> Claim {
+        let claim = self.by_retry(self.of_jump(jump), jump.to_op, || false);
         let history = self.facts.history;
         let send = history.op(jump.to_op);
+        let is_beyond_retry = !claim.has_grounds() && !idempotent(history, self.facts.acks);
         // A later batch needs no retry to get a lower offset from another leader.
         let may_have_two_leaders = history.acknowledged_by(send, jump.key).is_none();
         match self.election_during(jump.key, send) {
-            Some(election) if about.is_beyond_retry && may_have_two_leaders => {
+            Some(election) if is_beyond_retry && may_have_two_leaders => {
                 let reason =
                     Excuse::NotIdempotent.because([Some(jump.to_op.into()), Some(election)]);
                 self.of_jump(jump).because(reason)
             }
-            _ => about,
+            _ => claim,
         }
     }
 
-    /// About a producer's message that was stored before the one of its previous send.
-    pub fn of_reordered_sends(&self, jump: &Jump) -> About {
+    /// The claim about a producer's message that was stored before the one of its previous send.
+    pub fn of_reordered_sends(&self, jump: &Jump) -> Claim {
         let facts = self.facts;
-        let about = self.of_jump(jump);
+        let claim = self.of_jump(jump);
         if idempotent(facts.history, facts.acks) {
-            return about;
+            return claim;
         }
         let (earlier, later) = (facts.history.op(jump.from_op), facts.history.op(jump.to_op));
         let (record, _) = jump.from;
@@ -66,14 +67,14 @@ impl Excuses<'_> {
             && earlier.precedes(later)
             && is_placed;
         match was_stored_first {
-            true => about.without_retry(),
-            false => about.because(Excuse::NotIdempotent.because([Some(jump.from_op.into())])),
+            true => claim,
+            false => claim.because(Excuse::NotIdempotent.because([Some(jump.from_op.into())])),
         }
     }
 
-    /// About a message at an offset, if a leader that acknowledged it with `acks=1` may have lost
-    /// it. `order` is about the finding that such a loss would explain.
-    pub fn of_truncated(&self, order: About, (value, offset): (Value, i64)) -> Option<About> {
+    /// The claim about a message at an offset, if a leader that acknowledged it with `acks=1` may
+    /// have lost it. `order` is about the finding that such a loss would explain.
+    pub fn of_truncated(&self, order: Claim, (value, offset): (Value, i64)) -> Option<Claim> {
         let key = self.facts.key(order.key);
         let message = &key.messages[key.find(value)? as usize];
         // A message with several copies may have been polled at another offset.
@@ -82,13 +83,13 @@ impl Excuses<'_> {
             return None;
         }
         let send = self.facts.history.op(message.writer()?);
-        let about = About {
+        let claim = Claim {
             value: Some(value),
             writer: message.writer(),
             acknowledgement: self.acknowledgement(order.key, message),
             ..order.between(send.invoked.seq, order.missed)
         };
-        Some(about.stored(send.completed.seq).at(offset))
+        Some(claim.stored(send.completed.seq).at(offset))
     }
 
     fn acknowledgement_of_value(&self, key: KeyId, value: Value) -> Option<Acknowledgement> {
@@ -112,7 +113,7 @@ impl Excuses<'_> {
 
     /// Whether one broker acknowledged two messages, and can neither have restarted nor have
     /// followed another leader in the time of the finding `order`.
-    pub(crate) fn are_of_one_leader(&self, order: About, values: [Value; 2]) -> bool {
+    pub(crate) fn are_of_one_leader(&self, order: Claim, values: [Value; 2]) -> bool {
         let known = values.map(|value| self.acknowledgement_of_value(order.key, value));
         let [Some(one), Some(other)] = known else {
             return false;
@@ -130,7 +131,7 @@ impl Excuses<'_> {
 
     /// Whether the leader can have changed between the acknowledgements of an earlier and a later
     /// message. `order` is about the finding that they are out of order.
-    pub(crate) fn has_election_between(&self, order: About, values: [Value; 2]) -> bool {
+    pub(crate) fn has_election_between(&self, order: Claim, values: [Value; 2]) -> bool {
         let [earlier, later] = values.map(|value| self.epochs_of_acknowledgement(order.key, value));
         let elections = self.risks().elections.of_key(order.key);
         elections.iter().any(|election| {
@@ -141,26 +142,26 @@ impl Excuses<'_> {
         })
     }
 
-    /// Adds to `about` whether the producer may have retried a send. `was_stored_late` says whether
+    /// Adds to a claim whether the producer may have retried a send. `was_stored_late` says whether
     /// an attempt is known to have been stored after the send completed.
     pub(super) fn by_retry(
         &self,
-        about: About,
+        claim: Claim,
         send: OpId,
         was_stored_late: impl FnOnce() -> bool,
-    ) -> About {
+    ) -> Claim {
         let history = self.facts.history;
         if idempotent(history, self.facts.acks) {
-            return about;
+            return claim;
         }
         let op = history.op(send);
-        let was_retried = history.was_retried(op, about.key);
+        let was_retried = history.was_retried(op, claim.key);
         let disturbance = match was_retried {
             Some(false) => {
                 let mut faults = self.risks().disturbances.of_requests_during(op);
                 faults.next().map(|fault| fault.event)
             }
-            _ => self.disturbance(about.key, op),
+            _ => self.disturbance(claim.key, op),
         };
         // Some clients retry at once on a broken connection, which an unrecorded fault may cause.
         let may_have_retried = || {
@@ -170,8 +171,8 @@ impl Excuses<'_> {
         };
         let is_possible = disturbance.is_some() || was_retried.unwrap_or_else(may_have_retried);
         match is_possible {
-            true => about.because(Excuse::NotIdempotent.because([Some(send.into()), disturbance])),
-            false => about.without_retry(),
+            true => claim.because(Excuse::NotIdempotent.because([Some(send.into()), disturbance])),
+            false => claim,
         }
     }
 

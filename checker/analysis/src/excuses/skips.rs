@@ -5,7 +5,7 @@ use std::ops::Range;
 use checker_history::KeyId;
 
 use super::removal::{Reader, Reading};
-use super::{About, Excuses, Reason};
+use super::{Claim, Excuses, Reason};
 use crate::evidence::consumer_starts::FirstPoll;
 use crate::evidence::jumps::Jump;
 use crate::facts::Dialect;
@@ -21,8 +21,8 @@ pub(crate) struct Skip {
 }
 
 impl<'h> Excuses<'h> {
-    /// About a jump within one operation, or between two sends.
-    pub fn of_jump(&self, jump: &Jump) -> About {
+    /// The claim about a jump within one operation, or between two sends.
+    pub fn of_jump(&self, jump: &Jump) -> Claim {
         let history = self.facts.history;
         let key = self.facts.key(jump.key);
         // Either end may be what replaced a lost record, and so may what follows the first.
@@ -35,16 +35,13 @@ impl<'h> Excuses<'h> {
             writer.map_or(0, |writer| history.op(writer).invoked.seq)
         };
         let sent = messages.map(sent_at).min().unwrap_or(0);
-        About::from(jump.key).between(sent, history.op(jump.to_op).completed.seq)
+        Claim::from(jump.key).between(sent, history.op(jump.to_op).completed.seq)
     }
 
-    /// About a jump from one poll to the next, with the rebalance that explains it.
-    pub fn of_jump_between_polls(&self, jump: &Jump, rebalance: Option<Reason>) -> About {
-        let about = self.of_jump(jump);
-        match rebalance {
-            Some(reason) => about.because(reason),
-            None => about.inexcusable(true),
-        }
+    /// The claim about a jump from one poll to the next, with the rebalance that explains it.
+    pub fn of_jump_between_polls(&self, jump: &Jump, rebalance: Option<Reason>) -> Claim {
+        let claim = self.of_jump(jump);
+        rebalance.map_or(claim, |reason| claim.because(reason))
     }
 
     /// What a forward jump has passed.
@@ -122,11 +119,11 @@ impl<'h> Excuses<'h> {
         jump.may_pass_losses(self.facts) && !self.uncompacted(skip).any(was_polled)
     }
 
-    /// Adds to `about` a skip whether its records had been removed. Returns `None` if the consumer
-    /// only followed a wrong log start offset, which is a finding of its own.
-    pub fn of_skip(&self, skip: &Skip, about: About) -> Option<About> {
+    /// Adds to the claim about a skip whether its records had been removed. Returns `None` if the
+    /// consumer only followed a wrong log start offset, which is a finding of its own.
+    pub fn of_skip(&self, skip: &Skip, claim: Claim) -> Option<Claim> {
         if self.facts.dialect == Dialect::Jepsen {
-            return Some(about);
+            return Some(claim);
         }
         let key = self.facts.key(skip.key);
         let log = &key.log;
@@ -134,7 +131,7 @@ impl<'h> Excuses<'h> {
         let remaining = Vec::from_iter(removal.clone().uncompacted(skip.indices.clone()));
         let uncompacted = || remaining.iter().rev().copied();
         let Some(&last) = remaining.last() else {
-            return Some(about.dismissed(removal.of_compacted_at(skip.indices.start)));
+            return Some(claim.dismissed(removal.of_compacted_at(skip.indices.start)));
         };
         // It goes on at the log start offset, or at the first record that is left from there.
         let is_refuted = |index: u32| {
@@ -153,20 +150,20 @@ impl<'h> Excuses<'h> {
         let position = skip.position;
         if !is_deleted {
             let reset = (position < removal.deleted_below()).then(|| self.of_reset());
-            return Some(about.dismissed(reset.flatten()));
+            return Some(claim.dismissed(reset.flatten()));
         }
         match removal.of_position(position) {
-            Some(ruling) => Some(about.at(position).dismissed(Some(ruling))),
+            Some(ruling) => Some(claim.at(position).dismissed(Some(ruling))),
             None if removal.is_below_reported_start(position) => None,
-            None => Some(about),
+            None => Some(claim),
         }
     }
 
-    /// About what a consumer has passed before its first record. No rebalance moves it, because its
-    /// partitions are assigned manually.
-    pub fn of_first_poll(&self, skip: &Skip) -> Option<About> {
+    /// The claim about what a consumer has passed before its first record. No rebalance moves it,
+    /// because its partitions are assigned manually.
+    pub fn of_first_poll(&self, skip: &Skip) -> Option<Claim> {
         let sent = self.sent_at(skip.key, skip.indices.start).unwrap_or(0);
-        let about = About::from(skip.key).between(sent, skip.reading.until.seq);
-        self.of_skip(skip, about.inexcusable(true))
+        let claim = Claim::from(skip.key).between(sent, skip.reading.until.seq);
+        self.of_skip(skip, claim)
     }
 }

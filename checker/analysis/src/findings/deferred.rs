@@ -3,7 +3,7 @@
 use super::losses::ProvenLosses;
 use super::{Finding, Findings};
 use crate::excuses::late_end_txn::Shares;
-use crate::excuses::{About, Ruling};
+use crate::excuses::{Claim, Ruling};
 use crate::facts::Facts;
 use crate::kind::Kind;
 
@@ -11,7 +11,7 @@ use crate::kind::Kind;
 pub(super) struct Deferred {
     pub kind: Kind,
     pub total: u64,
-    pub about: About,
+    pub claim: Claim,
     /// The ruling that its analysis was given.
     pub provisional: Ruling,
     pub finding: Finding,
@@ -20,8 +20,8 @@ pub(super) struct Deferred {
 impl Deferred {
     /// Whether that ruling may yet change.
     #[inline]
-    pub fn is_needed(about: &About, ruling: Ruling) -> bool {
-        about.victim.is_some() && about.dismissal.is_none() && ruling != Ruling::Forbidden
+    pub fn is_needed(claim: &Claim, ruling: Ruling) -> bool {
+        claim.victim().is_some() && ruling != Ruling::Forbidden
     }
 }
 
@@ -37,21 +37,21 @@ impl Findings<'_> {
             return;
         }
         let all = std::mem::take(&mut self.deferred);
-        let victims = all.iter().filter_map(|deferred| deferred.about.victim);
+        let victims = all.iter().filter_map(|deferred| deferred.claim.victim());
         let shares = Shares::of(facts, victims);
         for Deferred {
             kind,
             total,
-            about,
+            claim,
             provisional,
             finding,
         } in all
         {
-            let about = shares.settle(facts.history, about);
-            let ruling = self.add_several(kind, total, Some(about), || finding);
-            let key = facts.key(about.key);
-            if let Some(number) = about.value.and_then(|value| key.find(value)) {
-                losses.revise((about.key, number), provisional, ruling);
+            let claim = shares.settle(facts.history, claim);
+            let ruling = self.add_several(kind, total, claim, || finding);
+            let key = facts.key(claim.key);
+            if let Some(number) = claim.value.and_then(|value| key.find(value)) {
+                losses.revise((claim.key, number), provisional, ruling);
             }
         }
         self.describe_rulings(facts.history);

@@ -4,7 +4,7 @@
 use checker_history::KeyId;
 use rustc_hash::FxHashMap;
 
-use crate::excuses::{About, Ruling};
+use crate::excuses::{Claim, Ruling};
 
 /// The messages that an analysis has found missing, by key and message number.
 #[derive(Debug, Default)]
@@ -33,11 +33,11 @@ impl ProvenLosses {
     }
 
     /// Records the ruling on a message that a read has missed. One that was removed is no loss.
-    pub(crate) fn missed(&mut self, about: &About, number: u32, ruling: Ruling) {
+    pub(crate) fn missed(&mut self, claim: &Claim, number: u32, ruling: Ruling) {
         match ruling {
-            Ruling::NotJudged(_) => self.insert(false, (about.key, number), ruling),
-            _ if about.dismissal.is_some() => {}
-            _ => self.insert(true, (about.key, number), ruling),
+            Ruling::NotJudged(_) => self.insert(false, (claim.key, number), ruling),
+            _ if claim.dismissal().is_some() => {}
+            _ => self.insert(true, (claim.key, number), ruling),
         }
     }
 

@@ -20,7 +20,8 @@ use checker_history::History;
 
 use crate::cycles::component::Component;
 use crate::definition::{ListContext, ListSearch};
-use crate::findings::{About, Details, Findings, Judge};
+use crate::excuses::{Claim, Judge, Ruling};
+use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::list_facts::Lists;
 use crate::models;
@@ -91,6 +92,10 @@ impl Demand {
         models::standing_of(&(&weakest | &stronger), tested)
     }
 
+    pub fn allows(&self, kind: Kind) -> bool {
+        !self.prohibited.contains(kind.name())
+    }
+
     fn clock(&self) -> Clock {
         let any = |suffix: &str| {
             classes::ALL.iter().any(|class| {
@@ -107,8 +112,8 @@ impl Demand {
 }
 
 impl Judge for Demand {
-    fn allows(&self, kind: Kind, _: Option<About>) -> bool {
-        !self.prohibited.contains(kind.name())
+    fn outright(&self, kind: Kind, _: &Claim) -> Option<Ruling> {
+        self.allows(kind).then_some(Ruling::Allowed)
     }
 }
 

@@ -3,7 +3,7 @@
 use checker_history::{Op, Outcome, RunKind};
 use serde_json::Value as Json;
 
-use super::{Claim, Listed, Lookup, claim, integers};
+use super::{Confirmed, Listed, Lookup, integers, require};
 
 /// The run kinds that are writes and reads in a model.
 struct Accesses {
@@ -12,23 +12,23 @@ struct Accesses {
 }
 
 /// Checks a cycle of logs.
-pub fn of_logs(raw: &Lookup, finding: &Listed) -> Claim {
+pub fn of_logs(raw: &Lookup, finding: &Listed) -> Confirmed {
     let (write, read) = (RunKind::Send, RunKind::Poll);
     check(raw, finding, &Accesses { write, read })
 }
 
 /// Checks a cycle of lists.
-pub fn of_lists(raw: &Lookup, finding: &Listed) -> Claim {
+pub fn of_lists(raw: &Lookup, finding: &Listed) -> Confirmed {
     let (write, read) = (RunKind::Append, RunKind::Read);
     check(raw, finding, &Accesses { write, read })
 }
 
-fn check(raw: &Lookup, finding: &Listed, by: &Accesses) -> Claim {
+fn check(raw: &Lookup, finding: &Listed, by: &Accesses) -> Confirmed {
     let cycle = finding.details.get("cycle").ok_or("it has no cycle")?;
     let cycle: Vec<i64> = integers(cycle).collect();
     let steps = finding.details.get("steps").and_then(Json::as_array);
     let steps = steps.ok_or("it has no steps")?;
-    claim(
+    require(
         cycle.len() == steps.len() + 1 && cycle.len() > 2 && cycle.first() == cycle.last(),
         "its operations make a cycle",
     )?;
@@ -44,7 +44,7 @@ fn check(raw: &Lookup, finding: &Listed, by: &Accesses) -> Claim {
     Ok(())
 }
 
-fn edge(raw: &Lookup, step: &Json, a: &Op, b: &Op, by: &Accesses) -> Claim {
+fn edge(raw: &Lookup, step: &Json, a: &Op, b: &Op, by: &Accesses) -> Confirmed {
     let key = step.get("key").and_then(Json::as_str).unwrap_or("");
     let has = |op: &Op, kind: RunKind, field: &str| {
         step.get(field)
@@ -52,35 +52,35 @@ fn edge(raw: &Lookup, step: &Json, a: &Op, b: &Op, by: &Accesses) -> Claim {
     };
     match step.get("type").and_then(Json::as_str) {
         Some("ww") => {
-            claim(
+            require(
                 has(a, by.write, "value"),
                 "the first wrote the earlier value",
             )?;
-            claim(
+            require(
                 has(b, by.write, "value'"),
                 "the second wrote the later value",
             )
         }
         Some("wr") => {
-            claim(has(a, by.write, "value"), "the first wrote what was read")?;
-            claim(has(b, by.read, "value"), "the second read it")
+            require(has(a, by.write, "value"), "the first wrote what was read")?;
+            require(has(b, by.read, "value"), "the second read it")
         }
         Some("rw") => {
             let empty = step.get("value").is_none_or(Json::is_null);
-            claim(
+            require(
                 empty || has(a, by.read, "value"),
                 "the first read the earlier value",
             )?;
-            claim(
+            require(
                 has(b, by.write, "value'"),
                 "the second wrote the later value",
             )
         }
-        Some("process") => claim(
+        Some("process") => require(
             a.process == b.process && a.completed.seq < b.completed.seq,
             "one process did one after the other",
         ),
-        Some("realtime") => claim(
+        Some("realtime") => require(
             a.outcome == Outcome::Ok && a.precedes(b),
             "the first was over when the second began",
         ),

@@ -4,7 +4,7 @@ use checker_history::{Op, Run, RunKind};
 use serde_json::Value as Json;
 
 use super::Listed;
-use super::{Lookup, claim};
+use super::{Lookup, require};
 
 /// Whether a run appends to that key.
 pub fn appends(raw: &Lookup, run: &Run, key: &str) -> bool {
@@ -43,7 +43,7 @@ pub fn named_read<'f>(raw: &'f Lookup, finding: &'f Listed) -> Result<NamedRead<
         Json::Null => Json::Array(Vec::new()),
         list => list.clone(),
     };
-    claim(
+    require(
         reads(raw, op, key).any(|read| read == list),
         "the operation has that read",
     )?;

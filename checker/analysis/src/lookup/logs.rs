@@ -4,7 +4,7 @@ use checker_history::{Op, OpId, Outcome, RunKind, Sample, TopicState};
 use serde_json::Value as Json;
 
 use super::reads::has_returned;
-use super::{Claim, Listed, Lookup, Seen, claim, integer, text};
+use super::{Confirmed, Listed, Lookup, Seen, integer, require, text};
 use crate::evidence::topics::SETTLED;
 
 /// An operation's ListOffsets samples for the finding's key.
@@ -34,9 +34,14 @@ pub fn among(raw: &Lookup, op: Option<&Op>, all: &[(OpId, Option<i64>)]) -> bool
 }
 
 /// Confirms that one process stepped from one record to the next by a `wrong` distance.
-pub fn jump_holds(raw: &Lookup, finding: &Listed, run: RunKind, wrong: fn(i64) -> bool) -> Claim {
+pub fn jump_holds(
+    raw: &Lookup,
+    finding: &Listed,
+    run: RunKind,
+    wrong: fn(i64) -> bool,
+) -> Confirmed {
     let delta = integer(finding, "delta").ok_or("it has a delta")?;
-    claim(wrong(delta), "its delta is of its type")?;
+    require(wrong(delta), "its delta is of its type")?;
     let (from, to) = match finding.details.get("ops") {
         Some(_) => match raw.ops(finding, "ops")[..] {
             [from, to] => (from, to),
@@ -47,24 +52,24 @@ pub fn jump_holds(raw: &Lookup, finding: &Listed, run: RunKind, wrong: fn(i64) -
             (op, op)
         }
     };
-    claim(from.process == to.process, "they are of one process")?;
-    claim(
+    require(from.process == to.process, "they are of one process")?;
+    require(
         from.completed.seq <= to.completed.seq,
         "one came after the other",
     )?;
     let values = finding.details.get("values").and_then(Json::as_array);
     let Some([first, second]) = values.map(Vec::as_slice) else {
-        return claim(
+        return require(
             raw.touches(to, run, finding.key),
             "the later one is about the key",
         );
     };
     let key = text(finding, "key");
-    claim(
+    require(
         raw.has(from, run, key, first),
         "the earlier one has the earlier value",
     )?;
-    claim(
+    require(
         raw.has(to, run, key, second),
         "the later one has the later value",
     )
@@ -72,10 +77,10 @@ pub fn jump_holds(raw: &Lookup, finding: &Listed, run: RunKind, wrong: fn(i64) -
 
 /// Confirms that the operation in field `by` knew an offset that a later high watermark does not
 /// cover.
-pub fn uncovered_holds(raw: &Lookup, finding: &Listed, by: &str, run: RunKind) -> Claim {
+pub fn uncovered_holds(raw: &Lookup, finding: &Listed, by: &str, run: RunKind) -> Confirmed {
     let known = raw.op(finding, by).ok_or("somebody knew the offset")?;
     let queried = raw.op(finding, "op").ok_or("ListOffsets was sent")?;
-    claim(
+    require(
         known.precedes(queried),
         "it was known before ListOffsets was sent",
     )?;
@@ -84,7 +89,7 @@ pub fn uncovered_holds(raw: &Lookup, finding: &Listed, by: &str, run: RunKind) -
         integer(finding, "high-watermark"),
     );
     let stable = integer(finding, "lso");
-    claim(
+    require(
         stable.or(watermark) <= offset && offset.is_some(),
         "the watermark does not cover it",
     )?;
@@ -95,14 +100,14 @@ pub fn uncovered_holds(raw: &Lookup, finding: &Listed, by: &str, run: RunKind) -
         .filter(|r| r.kind == run && Some(r.key) == finding.key);
     let mut records = runs.flat_map(|run| raw.history.records(run));
     let was_read = !known.function.is_data() && has_returned(raw, known, finding, offset);
-    claim(
+    require(
         was_read || records.any(|record| record.offset() == offset),
         "the operation has that offset",
     )?;
     let reports = samples(raw, queried, finding).any(|sample| {
         sample.high_watermark == watermark && (stable.is_none() || sample.last_stable == stable)
     });
-    claim(reports, "the response says so")
+    require(reports, "the response says so")
 }
 
 /// Confirms that the value that `select` returns decreased between two responses. If the finding
@@ -111,15 +116,15 @@ pub fn regression_holds(
     raw: &Lookup,
     finding: &Listed,
     [from, to]: [fn(&Sample) -> Option<i64>; 2],
-) -> Claim {
+) -> Confirmed {
     let [earlier, later] = raw.ops(finding, "ops")[..] else {
         return Err("it names two responses");
     };
-    claim(
+    require(
         earlier.precedes(later),
         "the first arrived before the second was requested",
     )?;
-    claim(
+    require(
         integer(finding, "from") > integer(finding, "to"),
         "the second is lower",
     )?;
@@ -129,7 +134,7 @@ pub fn regression_holds(
         samples(raw, op, finding)
             .any(|sample| select(sample) == value && (queried.is_none() || sample.asked == queried))
     };
-    claim(
+    require(
         reports(earlier, "from", from) && reports(later, "to", to),
         "the response says so",
     )
@@ -141,7 +146,7 @@ pub fn contradiction_holds(
     raw: &Lookup,
     finding: &Listed,
     contradicts: impl Fn(&TopicState, &TopicState) -> bool,
-) -> Claim {
+) -> Confirmed {
     let [change, first, last] = raw.ops(finding, "ops")[..] else {
         return Err("it names three operations");
     };
@@ -156,17 +161,17 @@ pub fn contradiction_holds(
     };
     let wanted = state(change)?;
     for reported in [state(first)?, state(last)?] {
-        claim(
+        require(
             reported.asked == integer(finding, "asked"),
             "that broker responded",
         )?;
-        claim(
+        require(
             contradicts(wanted, reported),
             "the responses contradict the change",
         )?;
     }
     let apart = last.invoked.time.saturating_sub(first.completed.time);
-    claim(
+    require(
         change.precedes(first) && apart >= SETTLED,
         "the broker had time to hear of it",
     )

@@ -12,7 +12,7 @@ use checker_history::{History, KeyId, Op, OpId, RunKind, Value};
 use rustc_hash::FxHashMap;
 use serde_json::{Map, Value as Json};
 
-pub use crate::claim::{Claim, claim};
+pub use crate::confirmed::{Confirmed, require};
 use crate::findings::{Finding, Role};
 
 /// A finding as the verdict lists it. That is what a recheck verifies.

@@ -3,7 +3,7 @@
 use checker_history::Op;
 use checker_history::random_reads::RandomRead;
 
-use super::{Claim, Listed, Lookup, claim, integer};
+use super::{Confirmed, Listed, Lookup, integer, require};
 
 /// The request and the result of an operation, for a recheck.
 pub fn raw_read(raw: &Lookup, op: Option<&Op>) -> Result<RandomRead, &'static str> {
@@ -23,10 +23,10 @@ pub fn raw_record(raw: &Lookup, finding: &Listed) -> Result<(i64, i64, i64), &'s
 }
 
 /// Confirms that the finding's message was polled or acknowledged at its offset.
-pub fn was_stored(raw: &Lookup, finding: &Listed) -> Claim {
+pub fn was_stored(raw: &Lookup, finding: &Listed) -> Confirmed {
     let seen = raw.message(finding)?;
     let mut all = seen.polls.iter().chain(&seen.sends);
-    claim(
+    require(
         all.any(|it| it.1 == integer(finding, "offset")),
         "it was polled or acknowledged there",
     )

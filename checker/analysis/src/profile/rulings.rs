@@ -1,102 +1,71 @@
-//! Applies a profile's clause to one finding: which excuses it accepts, if they have a reason.
+//! A profile as a set of accepted reasons for each type of anomaly.
+
+use checker_history::KeyId;
 
 use super::{AppliedProfile, PROFILES};
 use crate::excuses::replication::Risks;
-use crate::excuses::{Excuse, Lack, Ruling};
-use crate::findings::{About, Judge};
+use crate::excuses::{Claim, Excuse, Judge, Lack, Ruling, rule};
 use crate::kind::Kind;
 use crate::promise::{Allowed, ProfileId};
 
 impl Judge for AppliedProfile {
-    fn allows(&self, kind: Kind, about: Option<About>) -> bool {
-        self.rule(kind, about.as_ref()) != Ruling::Forbidden
-    }
-
-    fn rule(&self, kind: Kind, about: Option<&About>) -> Ruling {
+    fn outright(&self, kind: Kind, claim: &Claim) -> Option<Ruling> {
         if self.always_forbidden.contains(&kind) {
-            return Ruling::Forbidden;
+            return Some(Ruling::Forbidden);
         }
         if self.may_be_compacted(kind) {
-            return Ruling::NotJudged(Lack::RecordKeys);
+            return Some(Ruling::NotJudged(Lack::RecordKeys));
         }
-        // These profiles only add to what `safe` allows.
-        if matches!(self.profile.id, ProfileId::OneCopy | ProfileId::Acks1) {
-            let safe = PROFILES[ProfileId::Safe as usize].clause(kind);
-            let ruling = self.rule_by(safe.allowed, about);
-            if ruling != Ruling::Forbidden {
-                return ruling;
-            }
-        }
-        match (self.profile.clause(kind).allowed, self.profile.id) {
-            (Allowed::Always, ProfileId::OneCopy) => {
-                self.by_risks(about, Risks::loss_by_coordinator)
-            }
-            (Allowed::Always, ProfileId::AtMostOnce) if kind == Kind::Unseen => {
-                Ruling::Excused(Excuse::NoAcknowledgement.because([]))
-            }
-            (allowed, _) => self.rule_by(allowed, about),
-        }
+        let promises_nothing = |allowed| match allowed {
+            Allowed::Never | Allowed::For { .. } => false,
+            Allowed::Always => true,
+            Allowed::Subscribed => self.subscribed,
+            Allowed::WriteDependencies => self.ww_deps,
+            Allowed::NotIsolated => !claim.is_cycle_of_reads,
+            Allowed::UnlessStrictReads => !self.strict_reads,
+        };
+        let is_allowed = self.clauses(kind).any(promises_nothing);
+        is_allowed.then_some(Ruling::Allowed)
+    }
+
+    fn accepts(&self, kind: Kind, excuse: Excuse) -> bool {
+        let fits_settings = match excuse {
+            Excuse::Rebalance => self.subscribed,
+            Excuse::NotIdempotent => !self.idempotent,
+            Excuse::ReadUncommitted => self.reads_uncommitted,
+            Excuse::LateAbort | Excuse::LateCommit => self.before_kip_890,
+            _ => true,
+        };
+        fits_settings && self.clauses(kind).any(|allowed| allowed.names(excuse))
+    }
+
+    fn risks(&self) -> Option<&Risks> {
+        self.risks.as_deref()
     }
 }
 
 impl AppliedProfile {
-    /// Applies the condition of a clause.
-    fn rule_by(&self, allowed: Allowed, about: Option<&About>) -> Ruling {
-        let is = |property: fn(&About) -> bool| about.is_some_and(property);
-        let is_excusable = !is(|it| it.inexcusable);
-        let allowed_if = |holds: bool| match holds {
-            true => Ruling::Allowed,
-            false => Ruling::Forbidden,
-        };
-        let by_setting = |holds: bool, excuse: Excuse| match holds {
-            true => Ruling::Excused(excuse.because([])),
-            false => Ruling::Forbidden,
-        };
-        // A caller that has no history at hand gives no reason.
-        let by_candidate = |holds: bool| match about.and_then(|it| it.candidate) {
-            Some(reason) if holds => Ruling::Excused(reason),
-            _ => allowed_if(holds),
-        };
-        match allowed {
-            Allowed::Never => Ruling::Forbidden,
-            Allowed::Always => Ruling::Allowed,
-            Allowed::Subscribed => allowed_if(self.subscribed),
-            Allowed::WriteDependencies => allowed_if(self.ww_deps),
-            Allowed::NotIsolated => allowed_if(is_excusable),
-            Allowed::UnlessStrictReads => allowed_if(!self.strict_reads),
-            Allowed::Rebalanced => by_candidate(self.subscribed && is_excusable),
-            Allowed::CrashedOrReplaced => by_candidate(is_excusable),
-            Allowed::NotIdempotent if self.idempotent => by_candidate(is(|it| it.renewed)),
-            Allowed::NotIdempotent if is(|about| about.candidate.is_some()) => by_candidate(true),
-            Allowed::NotIdempotent => {
-                by_setting(!is(|about| about.is_beyond_retry), Excuse::NotIdempotent)
-            }
-            Allowed::ReadUncommitted => {
-                let is_transactional = about.is_none_or(|it| it.transactional);
-                by_setting(
-                    self.reads_uncommitted && is_transactional,
-                    Excuse::ReadUncommitted,
-                )
-            }
-            Allowed::Unread => by_setting(!is(|it| it.was_read), Excuse::NoAcknowledgement),
-            // A message that was read was committed, and no EndTxn can undo that.
-            Allowed::BeforeKip890 => by_candidate(
-                self.before_kip_890 && is_excusable && is(|it| it.transactional && !it.was_read),
-            ),
-            Allowed::LeaderChangedUnread if is(|it| it.was_read || it.inexcusable) => {
-                Ruling::Forbidden
-            }
-            Allowed::LeaderChangedUnread => self.by_risks(about, Risks::loss_with_acks_1),
-            Allowed::LeaderChanged | Allowed::LeaderChangedOrRebalanced => {
-                self.by_risks(about, Risks::loss_of_only_copy)
-            }
-        }
+    /// The profiles for weak replication only add to what `safe` allows.
+    fn clauses(&self, kind: Kind) -> impl Iterator<Item = Allowed> {
+        let adds_to_safe = matches!(self.profile.id, ProfileId::OneCopy | ProfileId::Acks1);
+        let safe = adds_to_safe.then(|| &PROFILES[ProfileId::Safe as usize]);
+        let profiles = safe.into_iter().chain([self.profile]);
+        profiles.map(move |profile| profile.clause(kind).allowed)
     }
 
-    fn by_risks(&self, about: Option<&About>, rule: fn(&Risks, &About) -> Ruling) -> Ruling {
-        match self.risks.as_deref().zip(about) {
-            Some((risks, about)) => rule(risks, about),
-            None => Ruling::NotJudged(Lack::LeaderEpochs),
-        }
+    /// Whether a finding of a run in progress may turn out to have a reason. `may_end_late` says
+    /// that a late EndTxn request has not been ruled out.
+    pub fn may_allow(&self, kind: Kind, may_end_late: bool) -> bool {
+        let may_end_late = may_end_late && self.excuses_aborts();
+        let claim = Claim::from(KeyId(0)).transactional(may_end_late);
+        let mut unrefuted = vec![
+            Excuse::Rebalance,
+            Excuse::NotIdempotent,
+            Excuse::LogStartInCrash,
+        ];
+        unrefuted.extend(may_end_late.then_some(Excuse::LateAbort));
+        let reasons = unrefuted.into_iter().map(|excuse| excuse.because([]));
+        let mut claims = reasons.map(|reason| claim.because(reason));
+        claims.any(|claim| rule(self, kind, &claim) != Ruling::Forbidden)
     }
 }

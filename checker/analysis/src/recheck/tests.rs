@@ -5,19 +5,12 @@ use checker_history::script::script;
 use checker_history::{History, KeyId, Value};
 use serde_json::{Value as Json, json};
 
+use crate::Strict;
 use crate::facts::{Dialect, Facts};
-use crate::findings::{About, Details, Finding, Findings};
+use crate::findings::{Claim, Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::list_append::Demand;
 use crate::{Judge, recheck};
-
-struct Strict;
-
-impl Judge for Strict {
-    fn allows(&self, _: Kind, _: Option<About>) -> bool {
-        false
-    }
-}
 
 const TEXT: &str = "
     0 ok send x=1@0 x=2@1 x=3@2

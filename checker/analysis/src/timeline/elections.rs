@@ -327,11 +327,11 @@ impl Builder<'_> {
         latest_first
             .take_while(|response| response.completed >= old.first.completed)
             .filter(|response| response.term == Some(old.term) && !response.is_of_follower())
-            .find_map(|claim| {
-                let asked = self.history.op(claim.sample.op).invoked.time;
+            .find_map(|require| {
+                let asked = self.history.op(require.sample.op).invoked.time;
                 let since = asked.saturating_sub(CAUGHT_UP_NS);
                 let is_in_effect = |fault: &Disturbance| {
-                    fault.began.seq <= claim.completed
+                    fault.began.seq <= require.completed
                         && fault.ended.is_none_or(|ended| ended.time >= since)
                 };
                 let mut faults = self.faults.iter().filter(|fault| delays_metadata(fault));

@@ -354,16 +354,17 @@ impl KeyResponses {
     }
 
     fn infer_terms(&mut self, leadership_losses: &LeadershipLosses, cut_off: bool) {
-        let claim = |response: &ListOffsetsResponse| {
+        let require = |response: &ListOffsetsResponse| {
             let broker = response.sample.asked.or(response.sample.leader);
-            Some(without_epochs::Claim {
+            Some(without_epochs::Confirmed {
                 broker: broker.filter(|&broker| broker >= 0 && !response.is_of_follower())?,
                 completed: response.completed,
                 watermark: response.sample.high_watermark,
             })
         };
-        let claims: Vec<without_epochs::Claim> = self.answers.iter().filter_map(claim).collect();
-        let claiming = self.answers.iter_mut().filter(|one| claim(one).is_some());
+        let claims: Vec<without_epochs::Confirmed> =
+            self.answers.iter().filter_map(require).collect();
+        let claiming = self.answers.iter_mut().filter(|one| require(one).is_some());
         for (response, term) in
             claiming.zip(without_epochs::infer(&claims, leadership_losses, cut_off))
         {

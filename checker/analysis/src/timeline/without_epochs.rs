@@ -57,7 +57,7 @@ impl LeadershipLosses {
     }
 
     /// Whether a broker stopped leading between two consecutive claims of its own.
-    fn between(&self, earlier: &Claim, later: &Claim) -> bool {
+    fn between(&self, earlier: &Confirmed, later: &Confirmed) -> bool {
         let any_between = |events: &[u32]| {
             let next = events.partition_point(|&at| at <= earlier.completed);
             events.get(next).is_some_and(|&at| at < later.completed)
@@ -68,19 +68,23 @@ impl LeadershipLosses {
 }
 
 /// A response by which a broker claims to lead a partition.
-pub(super) struct Claim {
+pub(super) struct Confirmed {
     pub broker: i64,
     pub completed: u32,
     pub watermark: Option<i64>,
 }
 
 /// For each claim, the highest watermark that its broker reports later in the same leadership.
-fn watermarks_ahead(claims: &[Claim], leadership_losses: &LeadershipLosses) -> Vec<Option<i64>> {
+fn watermarks_ahead(
+    claims: &[Confirmed],
+    leadership_losses: &LeadershipLosses,
+) -> Vec<Option<i64>> {
     let mut ahead = vec![None; claims.len()];
     let mut next_of: FxHashMap<i64, usize> = FxHashMap::default();
-    for (at, claim) in claims.iter().enumerate().rev() {
-        let next = next_of.insert(claim.broker, at);
-        if let Some(next) = next.filter(|&next| !leadership_losses.between(claim, &claims[next])) {
+    for (at, require) in claims.iter().enumerate().rev() {
+        let next = next_of.insert(require.broker, at);
+        if let Some(next) = next.filter(|&next| !leadership_losses.between(require, &claims[next]))
+        {
             ahead[at] = ahead[next].max(claims[next].watermark);
         }
     }
@@ -89,7 +93,7 @@ fn watermarks_ahead(claims: &[Claim], leadership_losses: &LeadershipLosses) -> V
 
 /// The term of each claim that can be attributed to the leader of its time.
 pub(super) fn infer(
-    claims: &[Claim],
+    claims: &[Confirmed],
     leadership_losses: &LeadershipLosses,
     cut_off: bool,
 ) -> Vec<Option<i64>> {
@@ -102,22 +106,22 @@ pub(super) fn infer(
     let mut highest = None;
     let mut last_of: FxHashMap<i64, usize> = FxHashMap::default();
     for streak in claims.chunk_by(|a, b| a.broker == b.broker) {
-        let reached = streak.iter().filter_map(|claim| claim.watermark).max();
+        let reached = streak.iter().filter_map(|require| require.watermark).max();
         let leader_goes_on = current.is_some_and(|(leader, _)| ahead[last_of[&leader]] > highest);
         let is_last = terms.len() + streak.len() == claims.len();
         let confirmed =
             reached > highest || reached == highest && !leader_goes_on || is_last && !cut_off;
         let mut took_over = false;
-        for claim in streak {
-            let before = last_of.insert(claim.broker, terms.len());
+        for require in streak {
+            let before = last_of.insert(require.broker, terms.len());
             let lost_leadership =
-                before.is_none_or(|at| leadership_losses.between(&claims[at], claim));
-            let leads = current.is_some_and(|(leader, _)| leader == claim.broker);
-            let is_new = lost_leadership || !leads && claim.watermark > highest;
+                before.is_none_or(|at| leadership_losses.between(&claims[at], require));
+            let leads = current.is_some_and(|(leader, _)| leader == require.broker);
+            let is_new = lost_leadership || !leads && require.watermark > highest;
             if is_new && confirmed && !took_over {
-                current = Some((claim.broker, current.map_or(0, |(_, term)| term + 1)));
+                current = Some((require.broker, current.map_or(0, |(_, term)| term + 1)));
             }
-            let own = current.filter(|&(leader, _)| leader == claim.broker);
+            let own = current.filter(|&(leader, _)| leader == require.broker);
             terms.push(own.map(|(_, term)| term));
             took_over |= own.is_some();
         }

@@ -17,7 +17,7 @@ use checker_analysis::facts::{Dialect, Facts};
 use checker_analysis::list_append::{self, Demand};
 use checker_analysis::profile::AppliedProfile;
 use checker_analysis::wording::points_at;
-use checker_analysis::{About, Finding, Judge, Kind};
+use checker_analysis::{Finding, Judge, Kind, Strict};
 use checker_base::{CheckError, Model, Options};
 use checker_history::{EXCERPT, Function, History, KeyId, OpId, RunKind, Value};
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -322,7 +322,7 @@ impl Search<'_> {
         };
         let (judge, facts): (&dyn Judge, _) = match &applied {
             Some(applied) => (applied, Facts::judged_by(&part, applied)),
-            None => (&Everything, Facts::derive(&part, self.dialect)),
+            None => (&Strict, Facts::derive(&part, self.dialect)),
         };
         let (findings, _) = checker_analysis::run(&facts, judge, &self.options);
         findings.forbidden().any(is_it)
@@ -500,15 +500,6 @@ const LEVELS: [Level; 4] = [
     Level::SameKeys,
     Level::Everything,
 ];
-
-/// Forbids everything.
-struct Everything;
-
-impl Judge for Everything {
-    fn allows(&self, _: Kind, _: Option<About>) -> bool {
-        false
-    }
-}
 
 /// Whether two findings of one type are the same: by their message if they have one, a cycle by its
 /// operations, an aggregate by its keys, and others by their identifying fields.

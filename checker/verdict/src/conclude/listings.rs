@@ -77,7 +77,7 @@ pub(super) fn harmful(applied: &AppliedProfile, findings: &Findings) -> BTreeMap
         |kind| Profile::named("safe").is_ok_and(|safe| safe.clause(kind).allowed == Allowed::Never);
     let is_harmful = |kind| {
         sentence::is_severe(kind)
-            || applied.profile.clause(kind).allowed == Allowed::BeforeKip890
+            || applied.profile.clause(kind).allowed == Allowed::BEFORE_KIP_890
             || is_forbidden_if_safe(kind)
     };
     let mut counts = BTreeMap::new();
@@ -118,7 +118,7 @@ fn of_late_end_txn<'f>(
     findings: &'f Findings,
 ) -> impl Iterator<Item = (Kind, &'f Found)> {
     findings.allowed().filter(|&(kind, _)| {
-        applied.profile.clause(kind).allowed == Allowed::BeforeKip890
+        applied.profile.clause(kind).allowed == Allowed::BEFORE_KIP_890
             && !applied.may_be_compacted(kind)
     })
 }

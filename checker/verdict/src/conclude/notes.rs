@@ -307,10 +307,10 @@ fn fitting_profile(
         })
     };
     let may_have_one_copy = acknowledges_one_copy(history) && !history.has_shared_storage();
-    let suggestion = if may_have_one_copy && may_allow_any("one-copy", Allowed::LeaderChanged) {
+    let suggestion = if may_have_one_copy && may_allow_any("one-copy", Allowed::ONLY_COPY) {
         "min.insync.replicas is 1, so a missing message may have been on only one broker. \
          `--profile one-copy` allows losses that a failed disk explains."
-    } else if profile::before_kip_890(history) && may_allow_any("txn", Allowed::BeforeKip890) {
+    } else if profile::before_kip_890(history) && may_allow_any("txn", Allowed::BEFORE_KIP_890) {
         "transaction-version is below 2, where a late EndTxn request may tear transactions. \
          `--profile txn` reports those cases separately."
     } else {

@@ -6,9 +6,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use checker_analysis::Kind;
 use checker_analysis::facts::acknowledged;
 use checker_analysis::profile::AppliedProfile;
-use checker_analysis::{About, Judge as _, Kind};
 use checker_history::build::Builder;
 use checker_history::{Function, History, KeyId, Op, Outcome, ProcessId, Record, RunKind, Value};
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -41,9 +41,7 @@ impl Alarm {
 
     pub(super) fn judge(&mut self, applied: &AppliedProfile) {
         // Only a full check, whose alarms have a sentence, can rule out a late EndTxn request.
-        let may_be_excused = applied.excuses_aborts() && self.sentence.is_none();
-        let about = About::from(self.about).transactional(may_be_excused);
-        self.allowed = applied.allows(self.kind, Some(about));
+        self.allowed = applied.may_allow(self.kind, self.sentence.is_none());
     }
 }
 

@@ -19,7 +19,7 @@ use crate::evidence::timeouts;
 use crate::excuses::Ruling;
 use crate::excuses::fencing::Fencing;
 use crate::facts::late_requests::InTransit;
-use crate::findings::{About, Findings};
+use crate::findings::{Claim, Findings};
 use crate::kind::Kind;
 use crate::timeline::disturbances::Effect;
 
@@ -194,8 +194,8 @@ impl<'c, 'h> Causes<'c, 'h> {
             }),
             // A profile that lets a coordinator forget a producer's epoch lets it forget the rest.
             Cause::LostState => {
-                let about = About::from(KeyId(0)).between(self.began(error), seen);
-                findings.rule(Kind::WronglyFenced, &about) != Ruling::Forbidden
+                let claim = Claim::from(KeyId(0)).between(self.began(error), seen);
+                findings.rule(Kind::WronglyFenced, &claim) != Ruling::Forbidden
             }
             Cause::BrokenDisk => {
                 use FaultEffect::{Damage, DiskFailure};
@@ -308,10 +308,10 @@ impl<'c, 'h> Causes<'c, 'h> {
             return true;
         }
         let (fenced, all) = ((transaction, error.code), self.with_same_id(error));
-        let about = fencing
+        let claim = fencing
             .borrow_mut()
-            .about(self.context.excuses, fenced, all);
-        about.is_none_or(|(about, _)| about.dismissal.is_some())
+            .claim(self.context.excuses, fenced, all);
+        claim.is_none_or(|(claim, _)| claim.dismissal().is_some())
     }
 
     fn is_before_kip_890(&self) -> bool {

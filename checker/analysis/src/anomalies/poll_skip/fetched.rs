@@ -11,7 +11,7 @@ use crate::definition::Context;
 use crate::evidence::jumps::SKIPPED_MAX;
 use crate::facts::Facts;
 use crate::facts::random_reads::Fetched;
-use crate::findings::{About, Details, Findings};
+use crate::findings::{Claim, Details, Findings};
 use crate::kind::Kind;
 
 pub(super) fn find(context: &Context, findings: &mut Findings) {
@@ -95,8 +95,8 @@ fn report(
     let number = context.facts.key(key).find(skipped[0].value);
     let removal = context.excuses.removal(key, polled);
     let dismissal = number.and_then(|number| removal.of_compacted(number));
-    let about = About::from(key).missed(polled.seq).dismissed(dismissal);
-    findings.add(Kind::PollSkip, about.inexcusable(true), || {
+    let claim = Claim::from(key).missed(polled.seq).dismissed(dismissal);
+    findings.add(Kind::PollSkip, claim, || {
         let values = skipped.iter().take(SKIPPED_MAX).map(|record| record.value);
         Details::new(history)
             .key(key)

@@ -7,7 +7,7 @@ use serde_json::Value as Json;
 
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
-use crate::lookup::{Claim, Listed, Lookup, claim, text};
+use crate::lookup::{Confirmed, Listed, Lookup, require, text};
 
 /// Reports one finding for each observation whose kind is the anomaly's name.
 pub fn report(history: &History, kind: Kind, findings: &mut Findings) {
@@ -54,9 +54,9 @@ pub fn named<'h>(raw: &Lookup<'h>, finding: &Listed) -> Result<Observation<'h>, 
 }
 
 /// Confirms that the finding matches the observation.
-pub fn recheck(raw: &Lookup, finding: &Listed) -> Claim {
+pub fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let observed = named(raw, finding)?.message();
-    claim(observed == text(finding, "message"), "that was observed")
+    require(observed == text(finding, "message"), "that was observed")
 }
 
 /// Returns the observation's message as a sentence.

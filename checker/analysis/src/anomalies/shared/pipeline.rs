@@ -16,6 +16,7 @@ use checker_history::{History, KeyId, OpId, Value};
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::{Value as Json, json};
 
+use crate::excuses::Claim;
 use crate::facts::{Facts, NONE};
 use crate::findings::losses::ProvenLosses;
 use crate::findings::{Details, Findings};
@@ -307,7 +308,8 @@ impl<'h> Pipeline<'h> {
         let last = affected.next_back().unwrap_or(first);
         // The time of a list says nothing about that of an output.
         let ops = [if self.is_listed { first.writer } else { ops[0] }, ops[1]];
-        findings.add_several(kind, inputs.len() as u64, key.map(Into::into), || {
+        let claim = key.map_or_else(Claim::of_run, Claim::from);
+        findings.add_several(kind, inputs.len() as u64, claim, || {
             let details = self.details();
             let details = match key {
                 Some(key) => details.key(key).value(first.value),

@@ -14,13 +14,13 @@ use crate::definition::Context;
 use crate::excuses::removal::{Reading, Removal};
 use crate::facts::Message;
 use crate::facts::random_reads::Read;
-use crate::findings::{About, Details, Isolation};
+use crate::findings::{Claim, Details, Isolation};
 use crate::promise::{Allowed, ProfileId, Rule, rule, source};
 use crate::timeline::watermarks::ListOffsetsResponse;
 use crate::wording::{field, has};
 
 pub const EXCEPTIONS: &[(ProfileId, Rule)] = &[rule(
-    Allowed::LeaderChanged,
+    Allowed::ONLY_COPY,
     "messages that were committed before the loss are replaced after it",
     source::KIP_966,
 )
@@ -145,9 +145,9 @@ impl<'h> Context<'h> {
         (read.value.epoch).or_else(|| self.serving_term(read).filter(|_| has_epochs))
     }
 
-    /// About a read that is wrong at `offset`: the time from that record's send until the response.
-    /// Another record may have replaced it later, so a crash after the read counts too.
-    pub(crate) fn about_read(&self, read: &Read, offset: i64) -> About {
+    /// The claim about a read that is wrong at `offset`: the time from that record's send until the
+    /// response. Another record may have replaced it later, so a crash after the read counts too.
+    pub(crate) fn claim_of_read(&self, read: &Read, offset: i64) -> Claim {
         let history = self.facts.history;
         let witness = self.committed_at(read.key, offset).map(|(_, it)| it);
         let time = |op: Option<OpId>| op.map(|it| history.op(it));
@@ -160,7 +160,7 @@ impl<'h> Context<'h> {
         } else {
             0
         };
-        About::from(read.key).between(from, known.max(read_at.completed.seq))
+        Claim::from(read.key).between(from, known.max(read_at.completed.seq))
     }
 
     /// The details of a read, and of the witness at `offset`, if there is one.

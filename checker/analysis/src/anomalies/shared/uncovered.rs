@@ -5,8 +5,9 @@ use checker_history::{History, OpId, Sample};
 
 use crate::definition::Context;
 use crate::evidence::visibility_delay::VisibilityDelay;
+use crate::excuses::{Grounds, Lost};
 use crate::facts::random_reads::Read;
-use crate::findings::{About, Details, Finding};
+use crate::findings::{Claim, Details, Finding};
 use crate::timeline::watermarks::{Frontiers, Watermarks};
 
 /// A response in which the high watermark or the last stable offset does not cover an offset that
@@ -78,15 +79,16 @@ pub(crate) fn uncovered_reads<'w>(
 
 impl Uncovered<'_> {
     /// What its ruling depends on.
-    pub fn about(&self, context: &Context, end: End) -> About {
+    pub fn claim(&self, context: &Context, end: End) -> Claim {
         let key = self.sample.key;
         let log = context.facts.key(self.sample.key);
         let excuses = context.excuses;
-        let mut about = excuses.of_low_response(key, self.position, self.offset, end);
+        let mut claim = excuses.of_low_response(key, self.position, self.offset, end);
         let mut offset = self.offset;
         let (first_offset, known_since) = self.first_known;
-        if about.dismissal.is_some() && excuses.misses_own_record(key, self.position, known_since) {
-            about = about.dismissed(None);
+        if claim.dismissal().is_some() && excuses.misses_own_record(key, self.position, known_since)
+        {
+            claim = claim.on(Grounds::None);
             offset = first_offset;
         }
         // A crash explains it only if it took the record.
@@ -96,12 +98,13 @@ impl Uncovered<'_> {
             .filter(|index| !log.log.has_conflict(*index));
         let writer = index.and_then(|index| log.at_index(index).writer());
         let sent = writer.map_or(0, |writer| context.facts.history.op(writer).invoked.seq);
-        if about.dismissal.is_none() {
-            about.loss.missed_in = self.sample.epoch;
-            about.is_beyond_truncation =
-                excuses.keeps_excluded_record(key, self.position, end, context.ends);
+        if claim.dismissal().is_none() {
+            claim.loss.missed_in = self.sample.epoch;
+            if excuses.keeps_excluded_record(key, self.position, end, context.ends) {
+                claim.lost = Lost::Middle;
+            }
         }
-        about.between(sent, about.missed)
+        claim.between(sent, claim.missed)
     }
 
     /// The details of a finding; `role` is that of the operation that knew the offset.

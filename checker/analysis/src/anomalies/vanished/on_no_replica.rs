@@ -63,8 +63,8 @@ pub(super) fn find(context: &Context, losses: &mut ProvenLosses, findings: &mut 
             {
                 continue;
             }
-            let about = excuses.of_missing(key.key, number, Some(offset), &removal);
-            let ruling = findings.add(Kind::Vanished, about, || {
+            let claim = excuses.of_missing(key.key, number, Some(offset), &removal);
+            let ruling = findings.add(Kind::Vanished, claim, || {
                 let brokers: BTreeSet<i64> = later.iter().map(|audit| audit.broker).collect();
                 details_of_missing(facts, key.key, number)
                     .key(key.key)
@@ -76,7 +76,7 @@ pub(super) fn find(context: &Context, losses: &mut ProvenLosses, findings: &mut 
                     .op(later.last().map(|audit| audit.op))
                     .finish()
             });
-            losses.missed(&about, number, ruling);
+            losses.missed(&claim, number, ruling);
         }
     }
 }

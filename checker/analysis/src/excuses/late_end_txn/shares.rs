@@ -8,7 +8,7 @@ use rustc_hash::FxHashMap;
 
 use super::reason;
 use super::requests::{Requests, needed_for_records};
-use crate::excuses::About;
+use crate::excuses::{Claim, Grounds};
 use crate::facts::Facts;
 use crate::facts::late_end_txn::{End, Victim};
 
@@ -45,14 +45,14 @@ impl Shares {
     }
 
     /// Replaces a finding's provisional reason with the request that its victim got, if any.
-    pub fn settle(&self, history: &History, mut about: About) -> About {
-        let Some(victim) = about.victim.take() else {
-            return about;
+    pub fn settle(&self, history: &History, claim: Claim) -> Claim {
+        let Some(victim) = claim.victim() else {
+            return claim;
         };
-        let sender = self.0.get(&victim);
-        about.candidate = sender.map(|&sender| reason(history, sender, victim));
-        about.inexcusable |= sender.is_none();
-        about
+        match self.0.get(&victim) {
+            Some(&sender) => claim.because(reason(history, sender, victim)),
+            None => claim.on(Grounds::None),
+        }
     }
 }
 
