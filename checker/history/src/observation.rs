@@ -47,6 +47,10 @@ pub const SEQUENCE_REFUSED: &str = "sequence-refused";
 pub const LATE_DELIVERY: &str = "late-delivery";
 /// A broker kept running after a failed fsync.
 pub const GOES_ON_AFTER_FAILED_SYNC: &str = "goes-on-after-failed-sync";
+/// A producer without a transactional id got the `producer` id and epoch from InitProducerId.
+pub const PRODUCER_ID: &str = "producer-id";
+/// An in-sync replica, the `broker`, could not be read to its end while it led the partition `key`.
+pub const UNREADABLE_REPLICA: &str = "unreadable-replica";
 /// The test bed failed, so the run proves nothing about the broker.
 pub const TESTBED_FAILURE: &str = "testbed-failure";
 /// The field of a `list-offsets` operation with the keys that got OFFSET_NOT_AVAILABLE.

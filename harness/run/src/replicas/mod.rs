@@ -2,7 +2,7 @@
 //!
 //! What a replica served is recorded as an `audit` operation, like a log that was read from disk.
 //! A replica that could not be made leader, or not be read to its end, is left out: a partial log
-//! could look like a loss.
+//! could look like a loss. If the replica is to blame, that is the anomaly `unreadable-replica`.
 //!
 //! * `elect`, `restart`: the two ways to move leadership
 //! * `read`: reading the current leaders

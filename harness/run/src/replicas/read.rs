@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use checker_history::observation::UNREADABLE_REPLICA;
 use harness_base::history::Polled;
-use harness_workload::clients::{ClientSettings, OffsetReset, Reader, run_concurrently};
+use harness_workload::clients::{ClientSettings, Library, OffsetReset, Reader, run_concurrently};
 use harness_workload::traffic::consumers::POLL;
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 use tokio::time::{Instant, sleep};
 
 use super::{AGAIN, Comparison, Partitions, WITHIN};
@@ -16,8 +17,6 @@ use crate::shutdown::ShutdownSignal;
 
 /// A new leader's high watermark has caught up within this time.
 const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(10);
-/// A consumer that receives nothing for this long gives up.
-const SILENCE: Duration = Duration::from_secs(10);
 /// Settings by which a consumer would read from a follower, or wait for more records.
 const UNWANTED: [&str; 3] = ["client.rack", "fetch.min.bytes", "fetch.wait.max.ms"];
 
@@ -30,7 +29,17 @@ struct Log {
     at: i64,
     /// The records as JSON, each followed by a comma.
     records: String,
-    error: Option<String>,
+    /// A consumer of committed records ends here.
+    last_stable: i64,
+    error: Option<ReadError>,
+}
+
+/// Why a log was not read to its end.
+#[derive(Clone)]
+enum ReadError {
+    /// The replica is to blame.
+    Unreadable(String),
+    Other(String),
 }
 
 type Logs = BTreeMap<i32, Log>;
@@ -44,8 +53,8 @@ impl Comparison<'_> {
         }
         let mut settings = self.clients.settings.clone();
         (settings.options.reset, settings.options.seeks_by_time) = (OffsetReset::Error, false);
-        // Elections are what makes librdkafka deadlock. The comparison is then incomplete.
-        settings.options.is_expendable = true;
+        // Elections can make librdkafka deadlock, which must not pass for an unreadable replica.
+        settings.library = Library::Own;
         let is_wanted = |(name, _): &(String, String)| !UNWANTED.contains(&name.as_str());
         settings.tuning.retain(is_wanted);
         let (topic, run) = (self.clients.topic.clone(), self.clients.run);
@@ -58,12 +67,19 @@ impl Comparison<'_> {
         let mut entries = Vec::new();
         for (partition, log) in logs {
             let term = |all: &Partitions| all.get(&partition).map(|it| (it.leader, it.epoch));
-            let problem = match () {
-                () if term(before) != term(&after) => "its leader changed meanwhile",
-                () if log.at < log.high_watermark => log.error.as_deref().unwrap_or("it stalled"),
-                () => {
+            let key = self.clients.key(partition);
+            let problem = match &log.error {
+                _ if term(before) != term(&after) => "its leader changed meanwhile",
+                Some(ReadError::Unreadable(why)) => {
                     self.unread.remove(&(partition, log.broker));
-                    entries.push(log.encode(&self.clients.key(partition)));
+                    self.observe_unreadable(&key, partition, &log, why);
+                    continue;
+                }
+                Some(ReadError::Other(why)) => why,
+                None if log.at < log.high_watermark => "it stalled",
+                None => {
+                    self.unread.remove(&(partition, log.broker));
+                    entries.push(log.encode(&key));
                     continue;
                 }
             };
@@ -74,6 +90,16 @@ impl Comparison<'_> {
             let logs = format!("{{{}}}", entries.join(","));
             audit::record_logs(&self.clients.recorder, logs, took);
         }
+    }
+
+    fn observe_unreadable(&self, key: &str, partition: i32, log: &Log, why: &str) {
+        let (broker, at, end) = (log.broker, log.at, log.high_watermark);
+        let message = format!(
+            "broker {broker} was in the ISR of partition {partition}, and could be read only up to \
+             offset {at} of {end} when it led: {why}"
+        );
+        let fields = json!({"broker": broker, "partition": partition, "key": key});
+        (self.clients.recorder).observe_with(UNREADABLE_REPLICA, &message, fields);
     }
 
     fn note_problem(&mut self, partition: i32, broker: i32, problem: &str) {
@@ -98,7 +124,7 @@ impl Comparison<'_> {
                 for (partition, offsets) in offsets.await.unwrap_or_default() {
                     let bounds = offsets.log_start.zip(offsets.high_watermark);
                     if let Some(bounds) = bounds.filter(|_| partitions.contains(&partition)) {
-                        logs.insert(partition, Log::new(broker, bounds));
+                        logs.insert(partition, Log::new(broker, bounds, offsets.lso));
                     }
                 }
                 let has_caught_up = |partition| {
@@ -141,29 +167,41 @@ async fn consume(
         Ok(reader) => reader,
         Err(why) => {
             logs.values_mut()
-                .for_each(|log| log.error = Some(why.clone()));
+                .for_each(|log| log.error = Some(ReadError::Other(why.clone())));
             return logs;
         }
     };
     reader.await_slow_responses();
-    let mut last_progress = Instant::now();
-    while logs.values().any(Log::is_open)
-        && Instant::now() < deadline.min(last_progress + SILENCE)
-        && !shutdown.is_requested()
-    {
+    let is_over = || Instant::now() >= deadline || shutdown.is_requested();
+    let mut silence = settings.options.limits.silence().wait(&is_over);
+    while logs.values().any(Log::is_open) {
+        if let Err(unmet) = silence.check("it served nothing more") {
+            let Some(expired) = unmet.expired() else {
+                break;
+            };
+            // An open transaction holds every replica back, and is a finding of its own.
+            let stuck = logs
+                .values_mut()
+                .filter(|log| log.is_open() && log.at < log.last_stable);
+            stuck.for_each(|log| log.error = Some(ReadError::Unreadable(expired.to_string())));
+            break;
+        }
         let received = reader.poll(POLL).await;
         for record in &received.records {
             if let Some(log) = logs.get_mut(&record.partition).filter(|it| it.is_open()) {
                 log.push(record);
-                last_progress = Instant::now();
+                silence.restart();
             }
         }
-        // librdkafka skips a corrupt batch, which must not pass for a hole.
-        let fatal = received.problems.iter();
-        for problem in fatal.filter(|it| it.ends || it.code == "_BAD_MSG") {
+        for problem in received.problems.iter().filter(|problem| problem.ends) {
+            // Retention may have overtaken the reader, or it may lack a right.
+            let error = match problem.code == "_BAD_MSG" {
+                true => ReadError::Unreadable(problem.message.clone()),
+                false => ReadError::Other(problem.message.clone()),
+            };
             for (partition, log) in &mut logs {
-                if problem.partition.is_none_or(|it| it == *partition) {
-                    (log.at, log.error) = (i64::MIN, Some(problem.message.clone()));
+                if log.is_open() && problem.partition.is_none_or(|it| it == *partition) {
+                    log.error = Some(error.clone());
                 }
             }
         }
@@ -178,11 +216,12 @@ async fn consume(
 }
 
 impl Log {
-    fn new(broker: i32, (start, high_watermark): (i64, i64)) -> Self {
+    fn new(broker: i32, (start, high_watermark): (i64, i64), last_stable: Option<i64>) -> Self {
         Self {
             broker,
             start,
             high_watermark,
+            last_stable: last_stable.unwrap_or(high_watermark),
             at: start,
             records: String::new(),
             error: None,

@@ -60,9 +60,6 @@ pub struct ClientOptions {
     /// Records pass between the harness and that process as they are. Otherwise the process makes
     /// and verifies them, which spares both sides their encoding.
     pub forwards_records: bool,
-    /// The verdict does not rest on this client, so its deadlock is no failure of the run.
-    #[serde(skip)]
-    pub is_expendable: bool,
     /// The least time that librdkafka waits for a response.
     #[serde(default, skip_serializing_if = "Duration::is_zero")]
     pub least_timeout: Duration,
@@ -85,7 +82,6 @@ impl Default for ClientOptions {
             breaches: ProtocolViolations::default(),
             program: "/proc/self/exe".into(),
             forwards_records: false,
-            is_expendable: false,
             records: None,
             limits: Limits::default(),
             least_timeout: Duration::ZERO,

@@ -2,6 +2,7 @@
 //! them, so no operation may show them. The checker decides whether they had a reason.
 
 use checker_history::fatal_errors::{Api, ERROR_RESPONSE, Judgement};
+use checker_history::observation::PRODUCER_ID;
 use serde_json::{Value as Json, json};
 
 use crate::clients::{ClientSettings, ProtocolViolations};
@@ -47,6 +48,14 @@ impl ErrorLog {
     pub fn note_from(&self, broker: i32, api: Api, code: &str) {
         let log = self.clone().with("broker", json!(broker));
         log.note(api.name(), code);
+    }
+
+    /// Records the id that a producer without a transactional id has got.
+    pub fn note_producer(&self, id: i64, epoch: i16) {
+        let mut fields = self.fields.clone();
+        fields["producer"] = json!([id, epoch]);
+        let message = format!("a new producer got the id {id}");
+        self.violations.observe(PRODUCER_ID, &message, fields);
     }
 
     /// A listener for the errors of a coordinator.

@@ -387,6 +387,7 @@ async fn init_producer_id(conn: &mut Conn, errors: &ErrorLog) -> Option<(i64, i1
         errors.note(Api::InitProducerId.name(), &name_of(response.error_code));
         return None;
     }
+    errors.note_producer(response.producer_id.0, response.producer_epoch);
     Some((response.producer_id.0, response.producer_epoch))
 }
 

@@ -36,7 +36,6 @@ pub(super) struct Watchdog {
     limits: Limits,
     delivery_timeout: Duration,
     least_timeout: Duration,
-    is_expendable: bool,
     _watched: Watched,
 }
 
@@ -52,7 +51,6 @@ impl Watchdog {
             limits: settings.options.limits.clone(),
             delivery_timeout: settings.delivery_timeout,
             least_timeout: settings.least_timeout(),
-            is_expendable: settings.options.is_expendable,
         };
         Ok((watchdog, input, output))
     }
@@ -95,7 +93,7 @@ impl Watchdog {
                 let _ = signals::send(&self.process, GIVE_UP);
             }
             let is_stuck = wait.is_over();
-            if is_stuck && !self.is_expendable {
+            if is_stuck {
                 let seconds = wait.limit().time().as_secs();
                 self.report(&format!(
                     "did not respond to `{name}` for {seconds} s, probably because librdkafka has \
