@@ -43,6 +43,7 @@ pub use checker_report::{RenderError, render};
 pub use checker_simulate::{Injection, Plan, generate};
 pub use checker_verdict::online::{Alarm, Session};
 pub use checker_verdict::{
-    Conclusion, Counts, Exception, ExpiredLimit, Explained, Fingerprint, Incident, Messages,
-    Missing, Reason, Story, Transactions, Verdict, Whereabouts, check, check_path, check_reader,
+    Conclusion, Counts, Exception, ExcusedErrors, ExpiredLimit, Explained, Fingerprint, Incident,
+    Messages, Missing, Reason, Story, Transactions, Verdict, Whereabouts, check, check_path,
+    check_reader,
 };

@@ -5,8 +5,10 @@
 
 use std::collections::BTreeMap;
 
+use checker_history::client_library::LIBRARY_NAME;
+use checker_history::conformance;
 use checker_history::fault_effects::FaultEffect;
-use checker_history::observation::RECOVERED;
+use checker_history::observation::{PRODUCER_ID, RECOVERED};
 use checker_history::record_keys::TOMBSTONES;
 use checker_history::transactions::{BY_TIME, UNANSWERED};
 use checker_history::{Acks, Detail, FaultStage, Function, History, Op, Outcome, RunKind};
@@ -91,6 +93,34 @@ impl Need {
             Need::RecoveryCheckOrFullRead => {
                 !history.drains.is_empty() || Need::RecoveryCheck.is_met(facts)
             }
+            Need::ProducerIds => {
+                any_detail(|detail| detail.producer.is_some())
+                    || history.observed(PRODUCER_ID).next().is_some()
+            }
+            Need::Fetches => !facts.random_reads().fetches.is_empty(),
+            Need::Searches => !facts.random_reads().searches.is_empty(),
+            Need::EpochEnds => !facts.random_reads().epoch_ends.is_empty(),
+            Need::Application => history.has_application(),
+            Need::Library => history.config.contains_key(LIBRARY_NAME),
+            Need::TopicChanges => history
+                .ops()
+                .iter()
+                .any(|op| op.function == Function::ChangeTopic),
+            Need::Conformance => history.config.contains_key(conformance::SETTING),
+            Need::Harness => history.config.contains_key("runtime"),
+            Need::FailedSync => facts
+                .timeline
+                .faults
+                .iter()
+                .any(|fault| fault.has_acted() && fault.effects.has(FaultEffect::DiskFailure)),
+            Need::CalmSimulation => {
+                history.config.get("runtime").is_some_and(|it| it == "sim")
+                    && history.nemesis.is_empty()
+            }
+            Need::FailoverLimit => history
+                .config
+                .get("limits")
+                .is_some_and(|limits| limits["failover"].as_f64() > Some(0.0)),
             Need::BrokerProcesses => {
                 let full_reads = history.config.get("passes").and_then(|it| it.as_u64());
                 let restarts = full_reads > Some(1) || history.restarts().next().is_some();

@@ -8,10 +8,11 @@ pub(crate) mod losses;
 
 use std::collections::BTreeMap;
 
-use checker_history::{History, KeyId};
+use checker_history::fatal_errors::Api;
+use checker_history::{History, KeyId, OpId};
 
 pub(crate) use crate::excuses::Claim;
-use crate::excuses::{Excuse, Judge, Lack, Ruling, rule};
+use crate::excuses::{Excuse, Judge, Lack, Reason, Ruling, rule};
 use crate::kind::Kind;
 use deferred::Deferred;
 pub use finding::{Details, End, Finding, Isolation, REASON, Role};
@@ -84,6 +85,18 @@ impl Repeats {
     }
 }
 
+/// A fatal error that has a reason.
+#[derive(Clone, Debug)]
+pub struct ExcusedError {
+    /// The observation, or the operation that reports it.
+    pub op: OpId,
+    pub code: String,
+    /// The APIs from which it may have come.
+    pub apis: Vec<Api>,
+    pub broker: Option<i64>,
+    pub reason: Reason,
+}
+
 /// The findings of one type.
 #[derive(Clone, Debug, Default)]
 pub struct Found {
@@ -105,6 +118,8 @@ pub struct Findings<'j> {
     undescribed: Vec<(Kind, usize, KeyId, Ruling)>,
     /// The findings that are not counted until [`Findings::settle`] has ruled on them.
     deferred: Vec<Deferred>,
+    /// All of them, in the order of the history.
+    pub excused_errors: Vec<ExcusedError>,
 }
 
 impl<'j> Findings<'j> {
@@ -119,12 +134,14 @@ impl<'j> Findings<'j> {
             not_judged: BTreeMap::new(),
             undescribed: Vec::new(),
             deferred: Vec::new(),
+            excused_errors: Vec::new(),
         }
     }
 
     /// Merges in the findings of another analysis.
     pub fn absorb(&mut self, other: Findings) {
         self.deferred.extend(other.deferred);
+        self.excused_errors.extend(other.excused_errors);
         for (place, case) in other.excused {
             self.excused.entry(place).or_default().absorb(case);
         }

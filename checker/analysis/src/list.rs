@@ -110,6 +110,8 @@ macro_rules! every_anomaly {
             read_below_log_start: ReadBelowLogStart;
             wrong_offset_metadata: WrongOffsetMetadata;
             producer_stuck: ProducerStuck;
+            reused_producer_id: ReusedProducerId;
+            unreadable_replica: UnreadableReplica;
         }
     };
 }

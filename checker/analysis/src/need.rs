@@ -37,6 +37,18 @@ pub(crate) enum Need {
     BrokerProcesses,
     RecordKeys,
     Tombstones,
+    ProducerIds,
+    Fetches,
+    Searches,
+    EpochEnds,
+    Application,
+    Library,
+    TopicChanges,
+    Conformance,
+    Harness,
+    FailedSync,
+    CalmSimulation,
+    FailoverLimit,
 }
 
 impl Need {
@@ -79,6 +91,18 @@ impl Need {
             }
             Need::RecordKeys => "there was no compacted topic with record keys",
             Need::Tombstones => "no tombstone was sent to a compacted topic",
+            Need::ProducerIds => "the clients do not record producer ids",
+            Need::Fetches => "no single fetch was recorded",
+            Need::Searches => "no search by time was recorded",
+            Need::EpochEnds => "no OffsetForLeaderEpoch response was recorded",
+            Need::Application => "no application was tested",
+            Need::Library => "no client library was tested",
+            Need::TopicChanges => "no topic was changed",
+            Need::Conformance => "no conformance case ran",
+            Need::Harness => "only the harness observes it",
+            Need::FailedSync => "no disk failed",
+            Need::CalmSimulation => "the run was no simulation without faults",
+            Need::FailoverLimit => "the run had no failover limit",
             Need::BrokerProcesses => {
                 "the harness neither paused a broker nor made its final restart"
             }

@@ -33,6 +33,7 @@ impl Allowed {
             Excuse::NotIdempotent,
             Excuse::EpochBump,
             Excuse::ForgottenProducer,
+            Excuse::ProducerExpiry,
         ],
         says: "allowed without idempotence, where a retry may explain it",
     };

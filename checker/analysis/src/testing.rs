@@ -6,10 +6,9 @@ use checker_history::script::script;
 
 use crate::Strict;
 use crate::facts::{Dialect, Facts};
-use crate::findings::{Claim, Findings};
-use crate::kind::Kind;
+use crate::findings::Findings;
 use crate::profile::AppliedProfile;
-use crate::{Judge, recheck, run};
+use crate::{recheck, run};
 
 /// The findings for a script, in the checker's own dialect.
 pub(crate) fn own(text: &str) -> Findings<'static> {

@@ -28,9 +28,13 @@ impl History {
     /// rack may have fetched from a follower (KIP-392), and its client does not tell.
     pub fn served_by(&self, poll: &Op, key: KeyId) -> Option<i64> {
         let broker = self.responder(poll, SERVED_BY, key)?;
+        (!self.may_poll_followers()).then_some(broker)
+    }
+
+    /// Whether consumers have a `client.rack`, so that any replica may serve them.
+    pub fn may_poll_followers(&self) -> bool {
         let client_config = self.config.get("client-config");
-        let rack = client_config.and_then(|config| config.get("client.rack"));
-        rack.is_none().then_some(broker)
+        client_config.is_some_and(|config| config.get("client.rack").is_some())
     }
 
     /// Whether a send may have repeated a request for one key; `None` if its client does not tell.

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use checker::api::{Options, check, read_path};
 use checker_analysis::Kind;
+use checker_analysis::excuses::Excuse;
 use checker_history::fatal_errors::{Api, Cause, Codes, Judgement, Row, TABLE};
 
 const BEGIN: &str =
@@ -27,8 +28,12 @@ fn line(row: &Row) -> String {
     let judgement = match row.judgement {
         Judgement::Needs([]) => "**Always a finding.**".to_owned(),
         Judgement::Needs(causes) => {
-            let phrases = causes.iter().map(|cause| cause.phrase());
-            format!("**Needs one of:** {}.", joined(phrases, "; "))
+            let link = |cause: &Cause| {
+                let name = Excuse::Error(*cause).definition().name;
+                format!("[{}](excuses.md#{name})", cause.phrase())
+            };
+            let links: Vec<String> = causes.iter().map(link).collect();
+            format!("**Needs one of:** {}.", links.join("; "))
         }
         Judgement::LeftTo(anomaly) => {
             assert!(Kind::named(anomaly).is_some(), "{anomaly}");
@@ -40,25 +45,10 @@ fn line(row: &Row) -> String {
     format!("| {apis} | {codes} | {} | {judgement} |\n", row.clients)
 }
 
-fn causes() -> Vec<Cause> {
-    let mut all = Vec::new();
-    for row in TABLE {
-        if let Judgement::Needs(causes) = row.judgement {
-            all.extend_from_slice(causes);
-        }
-    }
-    all.sort_by_key(|cause| *cause as usize);
-    all.dedup();
-    all
-}
-
 fn generated_part() -> String {
-    let cause_line = |cause: Cause| format!("| {} | {} |\n", cause.phrase(), cause.condition());
     format!(
-        "\n## The causes\n\n| cause | what the history must show |\n|---|---|\n{}\
-         \n## The codes\n\nThe first row that matches a response applies.\n\n\
+        "\n## The codes\n\nThe first row that matches a response applies.\n\n\
          | API | code | what clients do | what the checker does |\n|---|---|---|---|\n{}",
-        String::from_iter(causes().into_iter().map(cause_line)),
         String::from_iter(TABLE.iter().map(line)),
     )
 }
@@ -96,4 +86,21 @@ fn an_incident_names_the_api_the_code_the_client_and_what_would_justify_it() {
         assert!(told.contains(text), "{text}: {told}");
     }
     assert_eq!(serde_json::json!(incident.blame), "broker");
+}
+
+#[test]
+fn the_verdict_lists_an_excused_error_with_its_fault() {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/hard-cases");
+    let path = folder.join("fatal-corrupt-batch-long-after-a-flipped-bit.jsonl");
+    let verdict = check(&read_path(&path).expect("a history"), &Options::default());
+    let [errors] = &verdict.expect("a verdict").excused_errors[..] else {
+        panic!("it has one error");
+    };
+    assert_eq!(
+        (errors.error.as_str(), errors.broker),
+        ("CORRUPT_MESSAGE", Some(1))
+    );
+    assert_eq!(errors.operations, [13]);
+    assert_eq!(errors.reason.excuse.as_deref(), Some("broken-disk"));
+    assert_eq!(errors.reason.faults, ["1"]);
 }

@@ -13,6 +13,7 @@ use checker_analysis::{Evidence, Findings, Kind, coverage};
 use checker_base::Options;
 use checker_history::History;
 
+use crate::ExcusedErrors;
 use crate::messages::{Explained, Messages, Missing};
 use crate::sentence::{self, Summary};
 use crate::{Conclusion, Counts, Incident, Verdict, application, client_library, incident, story};
@@ -70,6 +71,7 @@ pub fn conclude(
         messages: checked.account_of_messages(),
         missing: checked.missing_messages(),
         explained: Explained::list(history, findings),
+        excused_errors: ExcusedErrors::list(history, findings),
         worst_realtime_lag: Some(counts::worst_lag(history, evidence)),
         info_txn_causes: info_txn_causes(history),
         library_fatal_errors: client_library::fatal_errors(history),

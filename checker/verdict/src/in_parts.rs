@@ -292,6 +292,12 @@ fn add(sum: &mut Verdict, part: Verdict, options: &Options) {
     sum.missing.extend(part.missing);
     sum.missing.truncate(MISSING_LISTED);
     sum.explained.extend(part.explained);
+    // Every part has all errors.
+    for errors in part.excused_errors {
+        if !sum.excused_errors.contains(&errors) {
+            sum.excused_errors.push(errors);
+        }
+    }
     // Every part counts all events, but only the messages of its own keys.
     let (counts, more) = (&mut sum.counts, &part.counts);
     counts.acknowledged += more.acknowledged;

@@ -13,6 +13,7 @@ mod compaction;
 mod conclude;
 mod conformance;
 mod error_codes;
+mod excused_errors;
 mod exercise;
 mod expired_limits;
 mod fault_window;
@@ -47,6 +48,7 @@ pub use check_file::{bound, check_path, check_reader};
 pub use checker_analysis::excuses::Description as Reason;
 pub use checker_base::Conclusion;
 pub use conclude::{NOTE_KINDS, NoteKind, needs_whole_run};
+pub use excused_errors::ExcusedErrors;
 pub use expired_limits::ExpiredLimit;
 pub use fault_window::FaultWindow;
 pub use incident::{Exception, ExceptionReader, Fingerprint, Incident, Replica, Rule, Step};
@@ -240,6 +242,9 @@ pub struct Verdict {
     /// Everything that a check saw and that has a reason, or could not be judged.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub explained: Vec<Explained>,
+    /// Every fatal error that has a reason.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub excused_errors: Vec<ExcusedErrors>,
     /// The worst staleness, where there was any poll.
     pub worst_realtime_lag: Option<Lag>,
     /// The first few distinct errors of indeterminate data operations.

@@ -25,6 +25,8 @@ use serde_json::Value as Json;
 use crate::Criterion;
 use crate::exercise::{Partitions, operations_in_faults};
 use crate::fault_window::acknowledged_in;
+use checker_history::transactions::FENCED;
+use std::collections::BTreeMap;
 
 const ACKNOWLEDGED_INSIDE: f64 = 0.10;
 const ACKNOWLEDGED_OUTSIDE: f64 = 0.95;
@@ -298,7 +300,21 @@ struct Tally {
 impl Tally {
     fn of(history: &History, faults: &[Fault]) -> Tally {
         let mut tally = Tally::default();
-        for op in history.ops().iter().filter(|op| op.function.is_data()) {
+        let mut last_epochs = BTreeMap::new();
+        for (id, epoch) in history.details.iter().filter_map(|detail| detail.producer) {
+            let last = last_epochs.entry(id).or_insert(epoch);
+            *last = epoch.max(*last);
+        }
+        // A broker must refuse the plain sends of a producer that has a successor.
+        let is_of_zombie = |op: &Op| {
+            let detail = history.detail(op).filter(|_| !op.transactional);
+            let producer = detail.and_then(|detail| detail.producer);
+            let code = detail.and_then(|detail| detail.error.as_ref()?["code"].as_str());
+            code.is_some_and(|code| FENCED.contains(&code))
+                && producer.is_some_and(|(id, epoch)| epoch < last_epochs[&id])
+        };
+        let ops = history.ops().iter();
+        for op in ops.filter(|op| op.function.is_data() && !is_of_zombie(op)) {
             tally.add(history, faults, op);
         }
         tally

@@ -7,6 +7,7 @@ use super::shared::observed;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
 use crate::findings::Findings;
 use crate::kind::Kind;
+use crate::need::Need;
 use crate::promise::{Allowed, rule};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -32,6 +33,7 @@ const IN_LOGS: InLogs = InLogs {
         "responses had the wrong correlation id",
     ),
     picture: Picture::Recovery,
+    needs: &[Need::Harness],
     ..InLogs::found_by(Search::Alone(find), observed::recheck)
 };
 

@@ -6,6 +6,7 @@ use super::shared::observed;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
 use crate::findings::Findings;
 use crate::kind::Kind;
+use crate::need::Need;
 use crate::promise::{Allowed, rule, source};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -28,6 +29,7 @@ const IN_LOGS: InLogs = InLogs {
     tags: &[Tag::Keyless],
     counted: Counted::Once("the application failed"),
     picture: Picture::Recovery,
+    needs: &[Need::Application],
     ..InLogs::found_by(Search::Alone(find), observed::recheck)
 };
 

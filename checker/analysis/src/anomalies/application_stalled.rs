@@ -15,6 +15,7 @@ use crate::findings::Findings;
 use crate::findings::losses::ProvenLosses;
 use crate::kind::Kind;
 use crate::lookup::{Confirmed, Listed, Lookup, require};
+use crate::need::Need;
 use crate::promise::{Allowed, rule, source};
 use crate::wording::has;
 
@@ -39,6 +40,7 @@ const IN_LOGS: InLogs = InLogs {
     tags: &[Tag::Liveness],
     counted: Counted::Once("the application stopped making progress"),
     picture: Picture::Recovery,
+    needs: &[Need::Application],
     ..InLogs::found_by(Search::Messages(find), recheck)
 };
 

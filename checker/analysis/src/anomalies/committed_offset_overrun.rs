@@ -162,6 +162,9 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
                 Some(commit) => blaming(facts, claim, &commit.maybe_ended_late),
                 None => claim,
             };
+            // A member with `auto.offset.reset=latest` goes on at the end.
+            let expiry = (context.excuses).of_expired_offset((group, key), entry.invoked, entry.op);
+            let claim = claim.dismissed(expiry.filter(|_| entry.source == Source::Resumed));
             findings.add(Kind::CommittedOffsetOverrun, claim, || {
                 let details = Details::new(facts.history)
                     .key(key)

@@ -85,7 +85,11 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
                     && !auto_committed(offsets, (group, key), (proof, observed))
             });
             let Some(higher) = higher else { continue };
-            let claim = match late.explain(higher, observed) {
+            let has_none = observed.offset < 0 || observed.source != Source::Fetched;
+            let expiry =
+                (context.excuses).of_expired_offset((group, key), observed.invoked, observed.op);
+            let ruling = expiry.filter(|_| has_none);
+            let claim = match ruling.or_else(|| late.explain(higher, observed)) {
                 Some(ruling) => late.claim(higher, observed).dismissed(Some(ruling)),
                 None => blaming(facts, late.claim(higher, observed), &[higher.op]),
             };

@@ -12,6 +12,7 @@ use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::lookup::logs::contradiction_holds;
 use crate::lookup::{Confirmed, Listed, Lookup};
+use crate::need::Need;
 use crate::promise::{Allowed, rule};
 use crate::wording::{field, operations_of};
 
@@ -35,6 +36,7 @@ const IN_LOGS: InLogs = InLogs {
     tags: &[Tag::Keyless],
     counted: Counted::Each("deleted topic reappeared", "deleted topics reappeared"),
     picture: Picture::Topic,
+    needs: &[Need::TopicChanges],
     ..InLogs::found_by(Search::Alone(find), recheck)
 };
 

@@ -122,7 +122,9 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
         };
         let claim =
             Claim::of_coordinator(key).between(history.op(by[0]).invoked.seq, last.completed.seq);
-        let claim = blaming(facts, claim, ended);
+        let again = by[by.len() - 1];
+        let expiry = (context.excuses).of_expired_offset((group, key), last.invoked.seq, again);
+        let claim = blaming(facts, claim, ended).dismissed(expiry);
         findings.add(Kind::DoubleConsume, claim, || {
             Details::new(history)
                 .key(key)

@@ -11,6 +11,7 @@ use crate::findings::Findings;
 use crate::findings::losses::ProvenLosses;
 use crate::kind::Kind;
 use crate::lookup::{Confirmed, Listed, Lookup, require};
+use crate::need::Need;
 use crate::promise::{Allowed, rule, source};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -33,6 +34,7 @@ const IN_LOGS: InLogs = InLogs {
     ),
     counted: Counted::Each("input has several outputs", "inputs have several outputs"),
     picture: Picture::Recovery,
+    needs: &[Need::Application],
     ..InLogs::found_by(Search::Messages(find), recheck)
 };
 

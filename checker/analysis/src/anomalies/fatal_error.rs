@@ -7,23 +7,20 @@
 //! operation may have used. The errors of a client library under test are left out, because it may
 //! report Kafka's codes for failures of its own.
 
-mod causes;
-mod received;
-
 use checker_history::fatal_errors::{Cause, ERROR_RESPONSE, Judgement, kafka_name};
 use checker_history::{History, conformance};
 use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
-use crate::findings::{Details, Findings};
+use crate::evidence::received_errors::{self, ReceivedError};
+use crate::excuses::Ruling;
+use crate::excuses::errors::Causes;
+use crate::findings::{Details, ExcusedError, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Confirmed, Listed, Lookup, require, text};
-use crate::promise::{Allowed, rule};
+use crate::promise::{Allowed, ProfileId, rule, source};
 use crate::wording::{field, has};
-use causes::Causes;
-use received::ReceivedError;
-pub(super) use received::named_api;
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "fatal-error",
@@ -44,6 +41,12 @@ const IN_LOGS: InLogs = InLogs {
         "a broker returns an error that ends a client only for a reason",
         "Kafka protocol guide, error codes; the handlers of the Java client and librdkafka",
     ),
+    exceptions: &[rule(
+        Allowed::ONLY_COPY,
+        "the coordinator's state may have been on the lost disk",
+        source::KIP_966,
+    )
+    .under(ProfileId::OneCopy)],
     tags: &[Tag::Keyless],
     counted: Counted::Each(
         "fatal error was returned without a reason",
@@ -75,24 +78,21 @@ fn find(context: &Context, findings: &mut Findings) {
     if history.config.contains_key(conformance::SETTING) {
         return;
     }
-    let causes = Causes::new(context);
+    let causes = Causes::new(context.excuses);
     // A response that was observed may also be the error of its operation.
     let mut last_observed: FxHashMap<&str, u32> = FxHashMap::default();
-    for error in received::errors(history) {
+    for error in received_errors::errors(history) {
         let Some(needed) = needed_causes(&error) else {
             continue;
         };
         let op = history.op(error.op);
         let observed = last_observed.get(error.code);
         let is_reported = !error.is_observation && observed.is_some_and(|at| *at > op.invoked.seq);
-        if is_reported || causes.justify(&error, &needed, findings) {
+        if is_reported {
             continue;
         }
-        if error.is_observation {
-            last_observed.insert(error.code, op.completed.seq);
-        }
-        let operation = causes.transaction(&error);
-        findings.add_whole(Kind::FatalError, 1, || {
+        let ruling = findings.add(Kind::FatalError, causes.claim(&error, &needed), || {
+            let operation = causes.transaction(&error);
             let process = operation.or((!error.is_observation).then_some(error.op));
             let process = process.map(|id| history.client_name(history.op(id)));
             details(history, &error, &needed)
@@ -100,6 +100,17 @@ fn find(context: &Context, findings: &mut Findings) {
                 .ops(operation.filter(|id| *id != error.op).as_slice())
                 .finish()
         });
+        if let Ruling::Excused(reason) = ruling {
+            findings.excused_errors.push(ExcusedError {
+                op: error.op,
+                code: error.code.to_owned(),
+                apis: error.apis,
+                broker: error.broker,
+                reason,
+            });
+        } else if error.is_observation {
+            last_observed.insert(error.code, op.completed.seq);
+        }
     }
 }
 

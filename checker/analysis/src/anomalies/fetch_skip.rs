@@ -19,6 +19,7 @@ use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::lookup::reads::{raw_read, was_stored};
 use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
+use crate::need::Need;
 use crate::promise::{Allowed, rule};
 use crate::wording::{field, message};
 
@@ -44,6 +45,7 @@ const IN_LOGS: InLogs = InLogs {
     exceptions: EXCEPTIONS,
     tags: &[Tag::Compaction],
     counted: Counted::Each("fetch left out messages", "fetches left out messages"),
+    needs: &[Need::Fetches],
     ..InLogs::found_by(Search::Alone(find), recheck)
 };
 

@@ -19,6 +19,7 @@ use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::lookup::reads::{raw_read, was_stored};
 use crate::lookup::{Confirmed, Listed, Lookup, require};
+use crate::need::Need;
 use crate::promise::{Allowed, rule};
 use crate::wording::{field, message};
 
@@ -47,6 +48,7 @@ const IN_LOGS: InLogs = InLogs {
         "offset could not be fetched",
         "offsets could not be fetched",
     ),
+    needs: &[Need::Fetches],
     ..InLogs::found_by(Search::Alone(find), recheck)
 };
 

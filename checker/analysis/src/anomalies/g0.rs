@@ -5,6 +5,7 @@
 
 use crate::definition::{Anomaly, Counted, InLogs, Search, Tag};
 use crate::lookup::cycles::of_logs;
+use crate::need::Need;
 use crate::promise::{Allowed, rule, source};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -23,6 +24,7 @@ const IN_LOGS: InLogs = InLogs {
     promise: rule(Allowed::Always, "writes are not isolated", source::REDPANDA),
     tags: &[Tag::Jepsen],
     counted: Counted::Cycles,
+    needs: &[Need::Transactions],
     ..InLogs::found_by(Search::Cycles, of_logs)
 };
 

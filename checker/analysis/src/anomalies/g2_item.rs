@@ -5,6 +5,7 @@
 
 use crate::definition::{Anomaly, Counted, InLogs, Search, Tag};
 use crate::lookup::cycles::of_logs;
+use crate::need::Need;
 use crate::promise::{Allowed, rule, source};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -26,6 +27,7 @@ const IN_LOGS: InLogs = InLogs {
     ),
     tags: &[Tag::Jepsen],
     counted: Counted::Cycles,
+    needs: &[Need::TransactionsThatPoll],
     ..InLogs::found_by(Search::Cycles, of_logs)
 };
 

@@ -7,6 +7,7 @@ use super::shared::observed;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
 use crate::findings::Findings;
 use crate::kind::Kind;
+use crate::need::Need;
 use crate::promise::{Allowed, rule};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -29,6 +30,7 @@ const IN_LOGS: InLogs = InLogs {
     tags: &[Tag::Keyless],
     counted: Counted::Each("failed fsync was ignored", "failed fsyncs were ignored"),
     picture: Picture::Recovery,
+    needs: &[Need::FailedSync],
     ..InLogs::found_by(Search::Alone(find), observed::recheck)
 };
 

@@ -13,6 +13,7 @@ use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::lookup::logs::jump_holds;
 use crate::lookup::{Confirmed, Listed, Lookup};
+use crate::need::Need;
 use crate::promise::{Allowed, rule, source};
 use crate::wording::{field, operations_of, pair, some};
 
@@ -39,6 +40,7 @@ const IN_LOGS: InLogs = InLogs {
         "time a batch was interleaved with other messages",
         "times a batch was interleaved with other messages",
     ),
+    needs: &[Need::Acknowledgements],
     ..InLogs::found_by(Search::Jumps(find), recheck)
 };
 

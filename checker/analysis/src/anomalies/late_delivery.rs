@@ -7,6 +7,7 @@ use super::shared::observed;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
 use crate::findings::Findings;
 use crate::kind::Kind;
+use crate::need::Need;
 use crate::promise::{Allowed, rule};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -33,6 +34,7 @@ const IN_LOGS: InLogs = InLogs {
         "acknowledged messages were delivered late",
     ),
     picture: Picture::Recovery,
+    needs: &[Need::CalmSimulation],
     ..InLogs::found_by(Search::Alone(find), observed::recheck)
 };
 

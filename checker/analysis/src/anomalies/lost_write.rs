@@ -13,6 +13,7 @@
 
 use crate::findings::Role;
 use std::cell::LazyCell;
+use std::ops::RangeInclusive;
 
 use checker_history::{KeyId, OpId, Outcome, RunKind};
 use rustc_hash::FxHashMap;
@@ -20,6 +21,7 @@ use serde_json::Value as Json;
 
 use super::shared::compaction::details_of_missing;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
+use crate::evidence::consumer_starts::Reset;
 use crate::evidence::full_reads::FullReads;
 use crate::evidence::jumps::Jump;
 use crate::evidence::survivors::Survivors;
@@ -121,6 +123,13 @@ fn find(
             .filter(|(_, message)| key.last(message) != NONE && key.last(message) <= bound)
             .filter(|(_, message)| is_unread(facts, message))
             .collect();
+        if facts.dialect == Dialect::Own && !unread.is_empty() {
+            let passed = passed_by_consumers(context, key.key);
+            unread.retain(|(_, message)| {
+                let offset = key.log.offsets.at(key.last(message));
+                (passed.as_ref()).is_none_or(|all| all.iter().any(|range| range.contains(&offset)))
+            });
+        }
         unread.sort_by_key(|(_, message)| key.last(message));
         let responses = context.watermarks.of(key.key);
         let survivors = Survivors::new(facts, key, responses, full_reads.of(key.key));
@@ -165,6 +174,29 @@ fn is_unread(facts: &Facts, message: &Message) -> bool {
             !message.read() && (message.acknowledged() || is_committed())
         }
     }
+}
+
+/// The offsets that each consumer has passed, if any has `auto.offset.reset=latest`. Such a
+/// consumer never asked for what precedes its first record.
+fn passed_by_consumers(context: &Context, key: KeyId) -> Option<Vec<RangeInclusive<i64>>> {
+    let history = context.facts.history;
+    let starts = context.excuses.consumer_starts();
+    if !starts.has_latest {
+        return None;
+    }
+    let mut passed = FxHashMap::default();
+    for (_, op) in context.facts.data_ops() {
+        let polls = history
+            .runs_of(op, RunKind::Poll)
+            .filter(|run| run.key == key);
+        let is_latest = (starts.before(op)).is_some_and(|start| start.reset == Some(Reset::Latest));
+        for record in polls.flat_map(|run| history.records(run)) {
+            let from = if is_latest { record.offset } else { 0 };
+            let range = passed.entry(op.process).or_insert(from..=record.offset);
+            *range = from.min(*range.start())..=record.offset.max(*range.end());
+        }
+    }
+    Some(passed.into_values().collect())
 }
 
 /// For each unread message, the read that first skipped it although neither a deletion nor a

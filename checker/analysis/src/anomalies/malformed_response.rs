@@ -6,6 +6,7 @@ use super::shared::observed;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
 use crate::findings::Findings;
 use crate::kind::Kind;
+use crate::need::Need;
 use crate::promise::{Allowed, rule};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -31,6 +32,7 @@ const IN_LOGS: InLogs = InLogs {
         "response could not be decoded",
         "responses could not be decoded",
     ),
+    needs: &[Need::Harness],
     ..InLogs::found_by(Search::Alone(find), observed::recheck)
 };
 

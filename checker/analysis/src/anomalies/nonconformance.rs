@@ -10,6 +10,7 @@ use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag}
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Confirmed, Listed, Lookup, require};
+use crate::need::Need;
 use crate::promise::{Allowed, rule};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -32,6 +33,7 @@ const IN_LOGS: InLogs = InLogs {
     tags: &[Tag::Keyless],
     picture: Picture::Recovery,
     counted: Counted::Each("conformance case failed", "conformance cases failed"),
+    needs: &[Need::Conformance],
     ..InLogs::found_by(Search::Alone(find), recheck)
 };
 

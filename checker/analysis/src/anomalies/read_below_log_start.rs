@@ -24,6 +24,7 @@ use crate::kind::Kind;
 use crate::lookup::logs::samples;
 use crate::lookup::reads::has_returned;
 use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
+use crate::need::Need;
 use crate::promise::{Allowed, rule};
 use crate::timeline::watermarks::ListOffsetsResponse;
 use crate::wording::field;
@@ -50,6 +51,7 @@ const IN_LOGS: InLogs = InLogs {
         "read returned a deleted record",
         "reads returned a deleted record",
     ),
+    needs: &[Need::LogStart],
     ..InLogs::found_by(Search::Alone(find), recheck)
 };
 

@@ -5,6 +5,7 @@
 
 use crate::definition::{Anomaly, Counted, InLogs, Search};
 use crate::lookup::cycles::of_logs;
+use crate::need::Need;
 use crate::promise::{Allowed, rule, source};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -24,5 +25,6 @@ const IN_LOGS: InLogs = InLogs {
         source::REDPANDA,
     ),
     counted: Counted::Cycles,
+    needs: &[Need::Deliveries],
     ..InLogs::found_by(Search::Cycles, of_logs)
 };

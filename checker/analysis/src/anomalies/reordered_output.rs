@@ -14,6 +14,7 @@ use crate::findings::Findings;
 use crate::findings::losses::ProvenLosses;
 use crate::kind::Kind;
 use crate::lookup::{Confirmed, Listed, Lookup, require};
+use crate::need::Need;
 use crate::promise::{Allowed, rule, source};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -37,6 +38,7 @@ const IN_LOGS: InLogs = InLogs {
     ),
     counted: Counted::Each("output is out of order", "outputs are out of order"),
     picture: Picture::Recovery,
+    needs: &[Need::Application],
     ..InLogs::found_by(Search::Messages(find), recheck)
 };
 

@@ -14,6 +14,7 @@ use crate::findings::Findings;
 use crate::findings::losses::ProvenLosses;
 use crate::kind::Kind;
 use crate::lookup::{Confirmed, Listed, Lookup, require, text};
+use crate::need::Need;
 use crate::promise::{Allowed, rule, source};
 use crate::wording::field;
 
@@ -41,6 +42,7 @@ const IN_LOGS: InLogs = InLogs {
         "keys are in several partitions",
     ),
     picture: Picture::Recovery,
+    needs: &[Need::Application],
     ..InLogs::found_by(Search::Messages(find), recheck)
 };
 

@@ -13,6 +13,7 @@ use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::lookup::reads::{raw_read, raw_record, was_stored};
 use crate::lookup::{Confirmed, Listed, Lookup, require};
+use crate::need::Need;
 use crate::promise::{Allowed, rule};
 use crate::wording::{field, message};
 
@@ -40,6 +41,7 @@ const IN_LOGS: InLogs = InLogs {
         "search by time returned too old a message",
         "searches by time returned too old a message",
     ),
+    needs: &[Need::Searches],
     ..InLogs::found_by(Search::Alone(find), recheck)
 };
 

@@ -15,6 +15,7 @@ use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::lookup::logs::contradiction_holds;
 use crate::lookup::{Confirmed, Listed, Lookup, text};
+use crate::need::Need;
 use crate::promise::{Allowed, rule};
 use crate::wording::{field, operations_of};
 
@@ -39,6 +40,7 @@ const IN_LOGS: InLogs = InLogs {
     tags: &[Tag::Keyless],
     counted: Counted::Each("topic setting was reverted", "topic settings were reverted"),
     picture: Picture::Topic,
+    needs: &[Need::TopicChanges],
     ..InLogs::found_by(Search::Alone(find), recheck)
 };
 

@@ -16,6 +16,7 @@ use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::groups::offsets_of;
 use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
+use crate::need::Need;
 use crate::promise::{Allowed, ProfileId, rule, source};
 use crate::wording::{field, has, operations_of};
 
@@ -49,6 +50,7 @@ const IN_LOGS: InLogs = InLogs {
         "time a rewound or deleted offset came back",
         "times a rewound or deleted offset came back",
     ),
+    needs: &[Need::Commits],
     ..InLogs::found_by(Search::Groups(find), recheck)
 };
 

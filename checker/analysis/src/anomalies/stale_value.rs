@@ -18,6 +18,7 @@ use crate::findings::Findings;
 use crate::findings::losses::ProvenLosses;
 use crate::kind::Kind;
 use crate::lookup::{Confirmed, Listed, Lookup, integer, require, text};
+use crate::need::Need;
 use crate::promise::{Allowed, rule, source};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -45,6 +46,7 @@ const IN_LOGS: InLogs = InLogs {
         "keys lack their latest values",
     ),
     picture: Picture::Recovery,
+    needs: &[Need::Application],
     ..InLogs::found_by(Search::Messages(find), recheck)
 };
 

@@ -12,6 +12,7 @@ use crate::findings::Findings;
 use crate::findings::losses::ProvenLosses;
 use crate::kind::Kind;
 use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
+use crate::need::Need;
 use crate::promise::{Allowed, rule, source};
 use crate::wording::{field, has};
 
@@ -35,6 +36,7 @@ const IN_LOGS: InLogs = InLogs {
     tags: &[Tag::Keyless],
     counted: Counted::Each("output matches no input", "outputs match no input"),
     picture: Picture::Recovery,
+    needs: &[Need::Application],
     ..InLogs::found_by(Search::Messages(find), recheck)
 };
 

@@ -14,6 +14,7 @@ use crate::findings::{Claim, Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::groups::offsets_of;
 use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
+use crate::need::Need;
 use crate::promise::{Allowed, rule, source};
 use crate::wording::{field, operations_of};
 
@@ -39,6 +40,7 @@ const IN_LOGS: InLogs = InLogs {
         "offset was fetched that nobody had committed",
         "offsets were fetched that nobody had committed",
     ),
+    needs: &[Need::Commits],
     ..InLogs::found_by(Search::Groups(find), recheck)
 };
 

@@ -9,6 +9,7 @@ use super::shared::observed;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
 use crate::findings::Findings;
 use crate::kind::Kind;
+use crate::need::Need;
 use crate::promise::{Allowed, rule};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -37,6 +38,7 @@ const IN_LOGS: InLogs = InLogs {
         "failovers blocked writes for too long",
     ),
     picture: Picture::Recovery,
+    needs: &[Need::FailoverLimit],
     ..InLogs::found_by(Search::Alone(find), observed::recheck)
 };
 

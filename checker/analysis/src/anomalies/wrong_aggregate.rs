@@ -18,6 +18,7 @@ use crate::findings::losses::ProvenLosses;
 use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Confirmed, Listed, Lookup, integer, require, text};
+use crate::need::Need;
 use crate::promise::{Allowed, rule, source};
 use crate::wording::field;
 
@@ -45,6 +46,7 @@ const IN_LOGS: InLogs = InLogs {
         "keys have wrong final values",
     ),
     picture: Picture::Recovery,
+    needs: &[Need::Application],
     ..InLogs::found_by(Search::Messages(find), recheck)
 };
 

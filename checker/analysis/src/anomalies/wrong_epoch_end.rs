@@ -41,7 +41,7 @@ const IN_LOGS: InLogs = InLogs {
         source::KIP_320,
     ),
     exceptions: EXCEPTIONS,
-    needs: &[Need::Leaders],
+    needs: &[Need::Leaders, Need::EpochEnds],
     counted: Counted::Each(
         "leader epoch had a wrong end offset",
         "leader epochs had a wrong end offset",

@@ -27,6 +27,7 @@ use crate::findings::losses::ProvenLosses;
 use crate::kind::Kind;
 use crate::lookup::reads::raw_read;
 use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
+use crate::need::Need;
 use crate::promise::{Allowed, rule, source};
 use crate::wording::field;
 
@@ -54,6 +55,7 @@ const IN_LOGS: InLogs = InLogs {
         "fetch returned a wrong record",
         "fetches returned a wrong record",
     ),
+    needs: &[Need::Fetches],
     ..InLogs::found_by(Search::Messages(find), recheck)
 };
 

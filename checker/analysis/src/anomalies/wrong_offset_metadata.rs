@@ -8,6 +8,7 @@ use super::shared::observed;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
 use crate::findings::Findings;
 use crate::kind::Kind;
+use crate::need::Need;
 use crate::promise::{Allowed, rule};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -34,6 +35,7 @@ const IN_LOGS: InLogs = InLogs {
         "committed offset came back with wrong metadata",
         "committed offsets came back with wrong metadata",
     ),
+    needs: &[Need::Commits],
     ..InLogs::found_by(Search::Alone(find), observed::recheck)
 };
 

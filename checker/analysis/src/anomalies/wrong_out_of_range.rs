@@ -17,6 +17,7 @@ use crate::kind::Kind;
 use crate::lookup::logs::samples;
 use crate::lookup::reads::raw_read;
 use crate::lookup::{Confirmed, Listed, Lookup, require};
+use crate::need::Need;
 use crate::promise::{Allowed, rule};
 use crate::wording::field;
 
@@ -43,6 +44,7 @@ const IN_LOGS: InLogs = InLogs {
         "leader called a retained offset out of range",
         "leaders called a retained offset out of range",
     ),
+    needs: &[Need::Fetches],
     ..InLogs::found_by(Search::Alone(find), recheck)
 };
 

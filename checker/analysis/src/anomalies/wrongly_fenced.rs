@@ -19,8 +19,8 @@ use checker_history::{History, Op, OpId, Outcome};
 use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
-use super::fatal_error::named_api;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
+use crate::evidence::received_errors::named_api;
 use crate::evidence::timeouts;
 use crate::excuses::fencing::Fencing;
 use crate::findings::{Details, Findings};

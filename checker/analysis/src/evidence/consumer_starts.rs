@@ -10,11 +10,29 @@ use serde_json::Value as Json;
 
 use crate::facts::Facts;
 
+/// Where a consumer begins without a committed offset, by its `auto.offset.reset`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reset {
+    Earliest,
+    Latest,
+}
+
+impl Reset {
+    pub fn declared_by(history: &History, op: &Op) -> Option<Self> {
+        match field(history, op, AUTO_OFFSET_RESET)?.as_str()? {
+            "earliest" => Some(Self::Earliest),
+            "latest" => Some(Self::Latest),
+            _ => None,
+        }
+    }
+}
+
 /// An operation before which a consumer had fetched none of the records that it polls afterwards.
 #[derive(Clone, Copy)]
 pub(crate) struct Start {
     pub op: OpId,
     pub invoked: u32,
+    pub reset: Option<Reset>,
     /// The consumer never goes on after a deleted position without a record of that: it has
     /// `auto.offset.reset=error`, or its polls say when it has reset.
     has_no_silent_resets: bool,
@@ -40,6 +58,8 @@ pub(crate) struct ConsumerStarts {
     resets: FxHashMap<ProcessId, Vec<u32>>,
     /// In a final read only those with a `from`, because it may seek again to where it had stopped.
     pub first_polls: Vec<FirstPoll>,
+    /// Some consumer has declared `latest`.
+    pub has_latest: bool,
 }
 
 /// A consumer that has sought to the beginning, and the keys of which it has polled nothing since.
@@ -72,19 +92,23 @@ impl ConsumerStarts {
                 let is_same = has_no_silent_resets(history, op);
                 if let Some(last) = starts.last_mut() {
                     last.has_no_silent_resets &= is_same;
+                    last.reset
+                        .take_if(|reset| Reset::declared_by(history, op) != Some(*reset));
                 }
             }
             let is_start = starts.is_empty() || seeks || op.function == Function::Drain;
             if is_start && history.process(op.process) != Process::Unknown {
-                let reset = field(history, op, AUTO_OFFSET_RESET);
+                let reset = Reset::declared_by(history, op);
+                all.has_latest |= reset == Some(Reset::Latest);
                 let start = Start {
                     op: id,
                     invoked: op.invoked.seq,
+                    reset,
                     has_no_silent_resets: has_no_silent_resets(history, op),
                 };
                 let position = starts.partition_point(|other| other.invoked <= start.invoked);
                 starts.insert(position, start);
-                if seeks && reset.is_none_or(|policy| policy != "latest") {
+                if seeks && reset != Some(Reset::Latest) {
                     let keys = history.runs(op).iter().map(|run| run.key).collect();
                     let assign = start;
                     waiting.insert(op.process, Waiting { assign, keys });

@@ -19,6 +19,7 @@ use checker_history::{
 };
 use rustc_hash::FxHashMap;
 
+use super::consumer_starts::Reset;
 use crate::facts::Facts;
 use crate::facts::late_end_txn::has_successor;
 use crate::facts::late_requests::{InTransit, LateRequests};
@@ -459,6 +460,7 @@ impl GroupOffsets {
         (process, key): (ProcessId, KeyId),
         between: (u32, u32),
         (log_start, first): (i64, i64),
+        reset: Option<Reset>,
     ) -> Resumption {
         let (rebalanced, polled) = between;
         let Some(group) = self.group_of(process) else {
@@ -467,8 +469,13 @@ impl GroupOffsets {
         let recorded = self.of(group, key).iter().filter(|entry| {
             matches!(entry.source, Source::Attempt | Source::Fetched) && entry.invoked < polled
         });
+        // Without a committed offset, such a member begins where a commit of 0 would lead.
+        let position = |entry: &Entry| match reset {
+            Some(Reset::Earliest) => entry.offset.max(0),
+            _ => entry.offset,
+        };
         let known = (recorded.clone())
-            .filter(|entry| entry.proven && entry.offset >= 0 && entry.completed < rebalanced);
+            .filter(|entry| entry.proven && position(entry) >= 0 && entry.completed < rebalanced);
         let Some(settled) = known.map(|entry| entry.invoked).max() else {
             return Resumption::Anywhere;
         };
@@ -490,7 +497,7 @@ impl GroupOffsets {
         let reached = (polls.iter())
             .filter(|poll| poll.invoked < polled && poll.first < first)
             .map(|poll| poll.next.min(first));
-        let positions = recorded.map(|entry| entry.offset).chain(reached);
+        let positions = recorded.map(position).chain(reached);
         let nearest = positions
             .filter(|offset| (0..=first).contains(offset))
             .max();

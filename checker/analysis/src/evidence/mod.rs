@@ -9,6 +9,7 @@ pub mod jumps;
 pub mod presence;
 pub mod reach;
 pub mod rebalances;
+pub(crate) mod received_errors;
 pub mod reported_watermarks;
 pub mod retention;
 pub mod settings;

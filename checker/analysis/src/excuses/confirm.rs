@@ -4,8 +4,11 @@
 //! and verifies that they are of the right kind, on the right partition, and in the right order.
 
 use checker_history::client_library::may_have_retried;
+use checker_history::fatal_errors::Cause;
+use checker_history::fault_effects::FaultEffect;
 use checker_history::{Acks, Function, History, NemesisStep, Op, OpId, Outcome, RunKind, Sample};
 
+use super::expiry::Lifetime;
 use super::{Claim, Event, Excuse, Reason};
 use crate::confirmed::{Confirmed, require};
 use crate::evidence::retention::{Period, Retention};
@@ -51,6 +54,10 @@ pub(crate) fn confirm(history: &History, claim: &Claim, reason: &Reason) -> Conf
         Excuse::EpochBump => epoch_bump(&case),
         Excuse::ForgottenProducer => forgotten_producer(&case),
         Excuse::LogStartOfNewLeader => election(&case),
+        Excuse::OffsetExpiry => expiry(&case, Lifetime::OF_OFFSET),
+        Excuse::TransactionalIdExpiry => expiry(&case, Lifetime::OF_TRANSACTIONAL_ID),
+        Excuse::ProducerExpiry => expiry(&case, Lifetime::OF_PRODUCER),
+        Excuse::Error(cause) => cause_of_error(&case, cause),
     }
 }
 
@@ -134,6 +141,50 @@ impl<'h> Case<'h> {
             Event::Op(_) | Event::Invocation(_) => 0,
         };
         require(began <= self.claim.missed, "the fault began before that")
+    }
+}
+
+fn expiry(case: &Case, lifetime: Lifetime) -> Confirmed {
+    let history = case.history;
+    let last_use = case.op(0).ok_or("it names the last use")?;
+    let mut steps = history.nemesis.iter();
+    let has_wrong_clock = steps.any(|step| step.effects().has(FaultEffect::Clock));
+    let idle = case.time_missed().map(|time| time - last_use.invoked.time);
+    require(
+        has_wrong_clock || idle >= Some(lifetime.least(history)),
+        "it was old enough",
+    )
+}
+
+/// Whether a cause can count because the history does not rule it out.
+fn may_lack_event(cause: Cause) -> bool {
+    use Cause::{
+        BrokenDisk, ChangedTopic, Injection, LateEndTxn, LaterEpoch, OwnAbort, UnopenedTransaction,
+    };
+    !matches!(
+        cause,
+        Injection
+            | LateEndTxn
+            | UnopenedTransaction
+            | OwnAbort
+            | LaterEpoch
+            | BrokenDisk
+            | ChangedTopic
+    )
+}
+
+fn cause_of_error(case: &Case, cause: Cause) -> Confirmed {
+    match case.reason.events[0] {
+        None => require(may_lack_event(cause), "it names its cause"),
+        Some(Event::Op(id)) => {
+            let began = case.history.op(id).invoked.seq;
+            let is_exit = case.history.op(id).function == Function::Other;
+            require(
+                is_exit || began <= case.claim.missed,
+                "it began before the error",
+            )
+        }
+        Some(_) => case.began_in_time(0),
     }
 }
 
@@ -395,7 +446,10 @@ fn forgotten_producer(case: &Case) -> Confirmed {
     let samples = case.history.samples.iter();
     let mut earlier = samples.filter(|it| it.key == new.key && it.op < new.op);
     let is_other = earlier.any(|it| it.leader != new.leader);
-    require(is_other, "another broker had led before")?;
+    require(
+        is_other || case.reason.events[2].is_some(),
+        "another broker had led before, or it restarted",
+    )?;
     case.step(2).map_or(Ok(()), |_| case.began_in_time(2))
 }
 
@@ -437,7 +491,11 @@ mod tests {
         let history = script(&format!("{}\n0 ok send x=1@0", config.replace('\n', "")));
         let polled = Claim::of_message(history.keys().find("x").expect("a key"), true);
         // Many histories do not record what a rebalance needs, so that reason may name nothing.
-        for excuse in Excuse::ALL.iter().filter(|it| **it != Excuse::Rebalance) {
+        let needs_event = |excuse: &&Excuse| match excuse {
+            Excuse::Error(cause) => !may_lack_event(*cause),
+            other => **other != Excuse::Rebalance,
+        };
+        for excuse in Excuse::ALL.iter().filter(needs_event) {
             assert!(
                 confirm(&history, &polled, &excuse.because([])).is_err(),
                 "{excuse:?}"

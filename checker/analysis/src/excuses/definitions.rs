@@ -1,11 +1,15 @@
 //! Every excuse, with its rule in Kafka. `docs/excuses.md` is generated from this list.
 
+mod errors;
+mod expiry;
 mod groups;
 mod leaders;
 mod producers;
 mod removal;
 mod replication;
 mod transactions;
+
+use checker_history::fatal_errors::Cause;
 
 /// The definition of an excuse.
 #[derive(Clone, Copy, Debug)]
@@ -34,22 +38,27 @@ pub struct Definition {
 }
 
 macro_rules! excuses {
-    ($($variant:ident = $definition:expr;)*) => {
+    ($($variant:ident = $definition:expr;)* [$($cause:ident),*]) => {
         /// A rule of Kafka that allows what would otherwise be an anomaly.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[non_exhaustive]
         pub enum Excuse {
             $(#[doc = "See its [definition](Excuse::definition)."] $variant,)*
+            /// The cause of a fatal error.
+            Error(Cause),
         }
 
         impl Excuse {
             /// Every excuse.
-            pub const ALL: &[Excuse] = &[$(Excuse::$variant,)*];
+            pub const ALL: &[Excuse] =
+                &[$(Excuse::$variant,)* $(Excuse::Error(Cause::$cause),)*];
 
             /// Its definition.
             pub fn definition(self) -> &'static Definition {
-                static DEFINITIONS: &[Definition] = &[$($definition,)*];
-                &DEFINITIONS[self as usize]
+                match self {
+                    $(Excuse::$variant => &$definition,)*
+                    Excuse::Error(cause) => errors::of(cause),
+                }
             }
         }
     };
@@ -83,4 +92,13 @@ excuses! {
     ForgottenProducer = producers::FORGOTTEN_PRODUCER;
     LogStartInCrash = removal::LOG_START_IN_CRASH;
     LogStartOfNewLeader = removal::LOG_START_OF_NEW_LEADER;
+    OffsetExpiry = expiry::OFFSET;
+    TransactionalIdExpiry = expiry::TRANSACTIONAL_ID;
+    ProducerExpiry = expiry::PRODUCER;
+    [
+        Injection, Fencing, LateEndTxn, UnopenedTransaction, OwnAbort, LaterEpoch,
+        RivalInstance, DelayedRequest, Failover, BrokenDisk, WrongClock, TimestampLimit,
+        RemovedRecords, ExpiredProducer, CompactedTopic, ChangedTopic, NoEarlierSuccess,
+        NewerRequest
+    ]
 }

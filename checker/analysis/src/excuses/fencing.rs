@@ -4,6 +4,7 @@ use checker_history::{History, KeyId, Moment, Op, OpId, Outcome, RunKind};
 use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
+use super::expiry::Lifetime;
 use super::{Claim, Excuse, Excuses, Ruling};
 use crate::facts::late_requests::InTransit;
 
@@ -28,7 +29,7 @@ const EXPIRED_ID: &str = "INVALID_PRODUCER_ID_MAPPING";
 
 /// Whether the coordinator has accepted the operation's producer. A client sends no request for an
 /// empty transaction.
-fn has_committed(history: &History, op: &Op) -> bool {
+pub(super) fn has_committed(history: &History, op: &Op) -> bool {
     op.outcome == Outcome::Ok && history.runs_of(op, RunKind::Send).next().is_some()
 }
 
@@ -107,9 +108,17 @@ impl<'h> Fencing<'h> {
         };
         let too_early = (self.timeout / 2).saturating_sub(age);
 
+        let may_have_expired = || {
+            let last_use = last_commit.map_or(init_id, |(id, _)| id);
+            let of_id = (Excuse::TransactionalIdExpiry, Lifetime::OF_TRANSACTIONAL_ID);
+            let expiry = excuses.expiry(of_id, last_use, fenced.completed);
+            expiry.filter(|_| code == EXPIRED_ID)
+        };
+
         // A request in transit is used up, so it is the last resort.
         let dismissal = (rival.map(|(id, _)| id).or(timed_out).map(because))
             .or_else(|| excuses.wrong_clock(timed_since, fenced.completed.seq, too_early))
+            .or_else(may_have_expired)
             .or_else(|| self.take_late_init(init_id, earlier).map(because));
         let since = dismissal.map_or(init.invoked.seq, |_| idle_since);
         let claim = Claim::of_coordinator(KeyId(0)).between(since, fenced.completed.seq);

@@ -12,6 +12,8 @@ mod claim;
 mod confirm;
 mod definitions;
 mod describe;
+pub(crate) mod errors;
+mod expiry;
 pub(crate) mod fencing;
 mod lack;
 pub(crate) mod late_commits;

@@ -2,7 +2,7 @@
 
 use checker_history::{KeyId, OpId, Outcome};
 
-use super::{Claim, Event, Excuse, Excuses, Reason, Ruling};
+use super::{Claim, Event, Excuse, Excuses, Lack, Reason, Ruling};
 use crate::facts::{Message, idempotent};
 use crate::timeline::disturbances::{ClockError, Disturbance, Effect};
 use crate::timeline::watermarks::ListOffsetsResponse;
@@ -33,7 +33,18 @@ impl Excuses<'_> {
                 reason.filter(|_| has_one_for_each_copy)
             }
         };
-        reason.map_or(claim, |reason| claim.because(reason))
+        if let Some(reason) = reason {
+            return claim.because(reason);
+        }
+        // A producer does not expire during a transaction.
+        if history.op(send).transactional || was_stored_late() {
+            return claim;
+        }
+        match self.expiries_during(history.op(send), message.acknowledged()) {
+            None => claim.dismissed(Some(Ruling::NotJudged(Lack::Times))),
+            Some(expiries) if expiries < offsets.len() as i64 - 1 => claim,
+            Some(_) => claim.because(Excuse::ProducerExpiry.because([Some(send.into())])),
+        }
     }
 
     /// Whether the record at an offset follows one whose send began after `send` had completed.
@@ -47,7 +58,8 @@ impl Excuses<'_> {
             && writers.any(|other| history.op(send).precedes(history.op(other)))
     }
 
-    /// The brokers that took over during a send, after the copy at `offset` was deleted.
+    /// The brokers that took over or restarted during a send, after the copy at `offset` was
+    /// deleted.
     fn takeovers(&self, key: KeyId, send: OpId, offset: i64) -> impl Iterator<Item = Reason> {
         let send = self.facts.history.op(send);
         let began = send.invoked.seq;
@@ -63,12 +75,26 @@ impl Excuses<'_> {
         responses.windows(2).filter_map(move |pair| {
             let (old, new) = pair[0].sample.leader.zip(pair[1].sample.leader)?;
             let deletion = pair.iter().find(|it| it.sample.log_start > Some(offset));
-            let deletion = deletion.filter(|_| old != new && may_be_deleted)?;
-            let absence = self.absence(key, new, began, ended.min(pair[1].completed));
+            let deletion = deletion.filter(|_| may_be_deleted)?;
+            let until = ended.min(pair[1].completed);
+            let absence = match old == new {
+                true => Some(self.restart_between(pair, began, until)?),
+                false => self.absence(key, new, began, until),
+            };
             let is_possible = absence.is_some() || self.may_have_lagged(offset, deletion);
             let [deletion, takeover] = [deletion, &pair[1]].map(|it| Some(it.sample.op.into()));
             is_possible.then(|| Excuse::ForgottenProducer.because([deletion, takeover, absence]))
         })
+    }
+
+    /// A restart of the leader of two consecutive responses, within a span of events. It rebuilds
+    /// the producer state from what is left of its log.
+    fn restart_between(&self, pair: &[ListOffsetsResponse], from: u32, to: u32) -> Option<Event> {
+        let (old, new) = (&pair[0], &pair[1]);
+        let is_same_term = old.sample.epoch.is_some() && old.sample.epoch == new.sample.epoch;
+        let faults = &self.risks().disturbances;
+        let mut restarts = faults.restarts(new.sample.leader, from.max(old.invoked), to);
+        Some(restarts.next().filter(|_| !is_same_term)?.event)
     }
 
     /// A fault between two events that may have kept a broker from replicating a partition.

@@ -7,6 +7,7 @@ use checker_history::{KeyId, OpId, ProcessId, RunKind};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::{Event, Excuse, Excuses, Reason};
+use crate::evidence::consumer_starts::Reset;
 use crate::evidence::group_offsets::{Resumption, Source};
 use crate::evidence::jumps::{Jump, Jumps};
 use crate::evidence::rebalances::{Cause, Move, Rebalances};
@@ -173,7 +174,18 @@ impl Search<'_, '_> {
         let positioned = self.own_commit(jump).unwrap_or(poll.completed.seq);
         let between = (facts.history.op(moved.op).invoked.seq, positioned);
         let log_start = self.excuses.removal(jump.key, poll.completed).bound();
-        match offsets.resumption((poll.process, jump.key), between, (log_start, first)) {
+        let (rebalanced, _) = between;
+        let start = self.excuses.consumer_starts().before(poll);
+        let reset = start.and_then(|start| start.reset);
+        let has_expired = offsets.group_of(poll.process).is_some_and(|group| {
+            let expiry =
+                (self.excuses).of_expired_offset((group, jump.key), rebalanced, jump.to_op);
+            expiry.is_some()
+        });
+        if has_expired && (reset != Some(Reset::Earliest) || self.leads_there(0, jump)) {
+            return true;
+        }
+        match offsets.resumption((poll.process, jump.key), between, (log_start, first), reset) {
             Resumption::Anywhere => true,
             Resumption::From(committed) => self.leads_there(committed, jump),
             Resumption::Higher => false,

@@ -16,7 +16,7 @@ mod requests;
 use std::ops::{Range, RangeInclusive};
 use std::sync::OnceLock;
 
-use checker_history::{Function, KeyId, Moment, OpId};
+use checker_history::{Function, KeyId, Moment, Op, OpId, Outcome};
 
 use super::{Event, Excuse, Excuses, Lack, Ruling};
 use crate::evidence::consumer_starts::ConsumerStarts;
@@ -52,7 +52,7 @@ struct Policy {
 
 /// The policies of a run, and what is needed to apply them. Each list is by key.
 pub(super) struct Deletions {
-    has_times: bool,
+    pub has_times: bool,
     /// Whether any topic's settings were changed.
     has_changes: bool,
     /// The settings promise that a new leader has every committed record.
@@ -255,7 +255,7 @@ impl<'h> Excuses<'h> {
         }
     }
 
-    fn deletions(&self) -> &Deletions {
+    pub(super) fn deletions(&self) -> &Deletions {
         self.deletions.get_or_init(|| Deletions::of(self.facts))
     }
 
@@ -616,13 +616,38 @@ impl Removal<'_> {
     /// and retention may delete nearly every message of a run.
     #[inline]
     pub fn excuse(&self, message: &Message, offset: i64) -> Option<Excuse> {
-        if self.requested.is_some_and(|(before, _)| offset < before) {
+        if self.request_for(offset, message.writer()).is_some() {
             return Some(Excuse::Request);
         }
         let is_shown = self.shown_by.is_some() || offset < self.ever_reported;
         self.due_for(offset, message.writer())?
             .excuse()
             .filter(|_| is_shown)
+    }
+
+    /// A request that covers a record. Kafka refuses an offset above the high watermark, so an
+    /// acknowledged request deletes nothing that was sent after it.
+    #[inline]
+    fn request_for(&self, offset: i64, writer: Option<OpId>) -> Option<OpId> {
+        let (_, highest) = self.requested.filter(|&(before, _)| offset < before)?;
+        let history = self.excuses.facts.history;
+        // A log that was taken back is a finding of its own.
+        let has_reused_offsets = !self.excuses.facts.key(self.key).log.conflicts.is_empty();
+        let is_too_early = |request: &Op| {
+            request.outcome == Outcome::Ok
+                && writer.is_some_and(|send| request.precedes(history.op(send)))
+                && !self.excuses.has_late_invocations
+                && !has_reused_offsets
+        };
+        if !is_too_early(history.op(highest)) {
+            return Some(highest);
+        }
+        let mut others = history.deletions().filter(|other| {
+            other.key == self.key && offset < other.before && other.op.outcome != Outcome::Fail
+        });
+        let other =
+            others.find(|other| other.op.invoked.seq < self.at.seq && !is_too_early(other.op));
+        other.map(|other| other.id)
     }
 
     #[inline]
@@ -635,7 +660,7 @@ impl Removal<'_> {
     }
 
     fn deletion(&self, offset: i64, writer: Option<OpId>) -> Option<Ruling> {
-        if let Some((_, request)) = self.requested.filter(|&(before, _)| offset < before) {
+        if let Some(request) = self.request_for(offset, writer) {
             let reason = Excuse::Request.because([Some(request.into())]);
             return Some(Ruling::Excused(reason));
         }

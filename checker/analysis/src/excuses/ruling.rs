@@ -16,6 +16,16 @@ pub struct Reason {
     pub(super) events: [Option<Event>; 3],
 }
 
+impl Reason {
+    /// The position of the first step of the fault on which it rests, if it rests on one.
+    pub fn fault(&self) -> Option<u32> {
+        self.events.iter().find_map(|event| match event {
+            Some(Event::Fault(position)) => Some(*position),
+            _ => None,
+        })
+    }
+}
+
 impl Excuse {
     /// A reason with these events, in the order of the definition's.
     pub(crate) fn because<const N: usize>(self, given: [Option<Event>; N]) -> Reason {

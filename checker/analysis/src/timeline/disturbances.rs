@@ -67,6 +67,10 @@ pub(crate) struct Disturbance {
     /// `None` if it is not recorded.
     pub clock_error: Option<ClockError>,
     pub is_of_clients: bool,
+    /// It makes reads, writes or syncs fail while it lasts.
+    pub fails_disk: bool,
+    /// It may leave corrupt data on a disk for good.
+    pub corrupts: bool,
     /// It may repeat single requests or falsify responses, without the client's knowledge.
     pub is_of_requests: bool,
     /// `None` if its brokers may have run at any time during it.
@@ -156,6 +160,8 @@ impl Disturbance {
             stopped_at: stopped_at.or_else(|| healing_at_point(all())),
             clock_error: ClockError::of(&first.value["skew"], duration),
             is_of_clients: effects.has_any(&[FaultEffect::Clients, FaultEffect::Application]),
+            fails_disk: effects.has(FaultEffect::DiskFailure),
+            corrupts: effects.has(FaultEffect::Damage) && fault.kind != "new-disk",
             is_of_requests: effects.has_any(&[FaultEffect::Requests, FaultEffect::Unknown]),
             event: Event::Fault(fault.position),
             effect,
@@ -238,6 +244,8 @@ fn planned_restarts(history: &History) -> impl Iterator<Item = Disturbance> {
             is_planned: true,
             clock_error: None,
             is_of_clients: false,
+            fails_disk: false,
+            corrupts: false,
             is_of_requests: false,
             outage: None,
             stopped_at: None,
@@ -290,6 +298,8 @@ fn fault_of_exit(history: &History, exit: &Observation, noticed_within: i64) -> 
         is_planned: false,
         clock_error: None,
         is_of_clients: false,
+        fails_disk: false,
+        corrupts: false,
         is_of_requests: false,
         outage: broker.map(|broker| Outage {
             brokers: vec![broker],

@@ -6,9 +6,9 @@ use super::Api::{
     OffsetFetch, OffsetForLeaderEpoch, Produce, SyncGroup, TxnOffsetCommit,
 };
 use super::Cause::{
-    BrokenDisk, ChangedTopic, CompactedTopic, DelayedRequest, Failover, Fencing, LateEndTxn,
-    LaterEpoch, LostState, NoEarlierSuccess, OwnAbort, RemovedRecords, RivalInstance,
-    TimestampLimit, UnopenedTransaction, WrongClock,
+    BrokenDisk, ChangedTopic, CompactedTopic, DelayedRequest, ExpiredProducer, Failover, Fencing,
+    LateEndTxn, LaterEpoch, LostState, NewerRequest, NoEarlierSuccess, OwnAbort, RemovedRecords,
+    RivalInstance, TimestampLimit, UnopenedTransaction, WrongClock,
 };
 use super::Codes::{Any, Named, Retriable};
 use super::Judgement::{LeftTo, Needs, NotFatal, Undecidable};
@@ -40,6 +40,7 @@ const JOIN_FAILS: &str = "Java throws from `poll`: `AbstractCoordinator`, \
                           application: `rdkafka_cgrp.c`.";
 const ANY_HANDLER: &str =
     "Java or librdkafka passes it to the application, from the handler of the API.";
+const ONLY_JAVA_RETRIES: &str = "Java retries. librdkafka passes it to the application.";
 const RETRIED: &str = "Clients retry.";
 const REJOINED: &str = "Clients retry, or join the group again.";
 const UNSEEN_REBALANCE: &str = "A rebalance or the expiry of a session causes it, and a history \
@@ -169,14 +170,31 @@ pub const TABLE: &[Row] = &[
             "OFFSET_NOT_AVAILABLE",
             "UNKNOWN_TOPIC_OR_PARTITION",
             "UNKNOWN_TOPIC_ID",
-            "INCONSISTENT_TOPIC_ID",
-            "UNKNOWN_SERVER_ERROR",
+        ]),
+        clients: RETRIED,
+        judgement: NotFatal,
+    },
+    Row {
+        apis: &[Fetch],
+        codes: Named(&[
             "FETCH_SESSION_ID_NOT_FOUND",
             "INVALID_FETCH_SESSION_EPOCH",
             "FETCH_SESSION_TOPIC_ID_ERROR",
         ]),
-        clients: RETRIED,
-        judgement: NotFatal,
+        clients: ONLY_JAVA_RETRIES,
+        judgement: Needs(&[NewerRequest]),
+    },
+    Row {
+        apis: &[Fetch],
+        codes: Named(&["INCONSISTENT_TOPIC_ID"]),
+        clients: ONLY_JAVA_RETRIES,
+        judgement: Needs(&[ChangedTopic]),
+    },
+    Row {
+        apis: &[Fetch],
+        codes: Named(&["UNKNOWN_SERVER_ERROR"]),
+        clients: ONLY_JAVA_RETRIES,
+        judgement: Needs(&[BrokenDisk]),
     },
     Row {
         apis: &[Fetch],
@@ -224,7 +242,13 @@ pub const TABLE: &[Row] = &[
         codes: Named(&["UNKNOWN_PRODUCER_ID"]),
         clients: "Both abort a transaction, and otherwise bump the epoch if they can: \
                   `TransactionManager.canRetry`, `rd_kafka_handle_idempotent_Produce_error`.",
-        judgement: Needs(&[RemovedRecords, Failover, WrongClock, BrokenDisk]),
+        judgement: Needs(&[
+            RemovedRecords,
+            ExpiredProducer,
+            Failover,
+            WrongClock,
+            BrokenDisk,
+        ]),
     },
     Row {
         apis: &[Produce],
@@ -244,6 +268,16 @@ pub const TABLE: &[Row] = &[
         clients: "Both fail the batch, or end the producer: `Sender.completeBatch`, \
                   `rd_kafka_handle_Produce_error`. In a transaction, the next row applies.",
         judgement: Needs(&[LaterEpoch]),
+    },
+    Row {
+        apis: &[Produce],
+        codes: Named(&[
+            "CONCURRENT_TRANSACTIONS",
+            "UNKNOWN_TOPIC_ID",
+            "INCONSISTENT_TOPIC_ID",
+        ]),
+        clients: ONLY_JAVA_RETRIES,
+        judgement: Needs(&[NewerRequest]),
     },
     // Transactions.
     Row {
@@ -272,18 +306,33 @@ pub const TABLE: &[Row] = &[
         judgement: Undecidable("It only says that another partition has an error."),
     },
     Row {
+        apis: &[AddPartitionsToTxn, EndTxn],
+        codes: Named(&["REQUEST_TIMED_OUT"]),
+        clients: ONLY_JAVA_RETRIES,
+        judgement: Needs(&[Failover]),
+    },
+    Row {
+        apis: &[AddPartitionsToTxn, AddOffsetsToTxn, TxnOffsetCommit],
+        codes: Named(&["REQUEST_TIMED_OUT", "UNKNOWN_TOPIC_OR_PARTITION"]),
+        clients: RETRIED,
+        judgement: NotFatal,
+    },
+    Row {
         apis: OF_TRANSACTION,
         codes: Named(&[
             "NOT_COORDINATOR",
             "COORDINATOR_NOT_AVAILABLE",
             "COORDINATOR_LOAD_IN_PROGRESS",
             "CONCURRENT_TRANSACTIONS",
-            "REQUEST_TIMED_OUT",
-            "UNKNOWN_TOPIC_OR_PARTITION",
-            "UNKNOWN_TOPIC_ID",
         ]),
         clients: RETRIED,
         judgement: NotFatal,
+    },
+    Row {
+        apis: &[TxnOffsetCommit, OffsetCommit],
+        codes: Named(&["UNKNOWN_TOPIC_ID"]),
+        clients: "librdkafka fails the commit, and so does Java's classic consumer.",
+        judgement: Needs(&[NewerRequest]),
     },
     // Groups.
     Row {
@@ -324,8 +373,9 @@ pub const TABLE: &[Row] = &[
     Row {
         apis: &[SyncGroup],
         codes: Named(&["COORDINATOR_LOAD_IN_PROGRESS"]),
-        clients: "Java throws from `poll`, although the code is retriable: `AbstractCoordinator`.",
-        judgement: Needs(&[Failover]),
+        clients: "Java throws from `poll`, although the code is retriable: `AbstractCoordinator`. \
+                  So Kafka 3.9 returns REBALANCE_IN_PROGRESS instead: `GroupCoordinator`.",
+        judgement: Needs(&[]),
     },
     Row {
         apis: &[JoinGroup, SyncGroup, ConsumerGroupHeartbeat, OffsetCommit],
@@ -340,9 +390,15 @@ pub const TABLE: &[Row] = &[
     },
     Row {
         apis: &[JoinGroup],
-        codes: Named(&["MEMBER_ID_REQUIRED", "REBALANCE_IN_PROGRESS"]),
+        codes: Named(&["MEMBER_ID_REQUIRED"]),
         clients: REJOINED,
         judgement: NotFatal,
+    },
+    Row {
+        apis: &[JoinGroup],
+        codes: Named(&["REBALANCE_IN_PROGRESS"]),
+        clients: ONLY_JAVA_RETRIES,
+        judgement: Needs(&[Failover]),
     },
     Row {
         apis: &[SyncGroup],
@@ -358,11 +414,7 @@ pub const TABLE: &[Row] = &[
     },
     Row {
         apis: &[OffsetCommit],
-        codes: Named(&[
-            "REQUEST_TIMED_OUT",
-            "UNKNOWN_TOPIC_OR_PARTITION",
-            "UNKNOWN_TOPIC_ID",
-        ]),
+        codes: Named(&["REQUEST_TIMED_OUT", "UNKNOWN_TOPIC_OR_PARTITION"]),
         clients: RETRIED,
         judgement: NotFatal,
     },
@@ -372,18 +424,78 @@ pub const TABLE: &[Row] = &[
         clients: "Java throws in the classic protocol: `ConsumerCoordinator`.",
         judgement: Needs(&[ChangedTopic, Failover, NoEarlierSuccess]),
     },
-    // The default branches of the handlers.
     Row {
-        apis: &[
-            Produce,
-            ListOffsets,
-            FindCoordinator,
-            InitProducerId,
-            OffsetFetch,
-        ],
+        apis: &[OffsetFetch],
+        codes: Named(&["NOT_COORDINATOR", "COORDINATOR_NOT_AVAILABLE"]),
+        clients: ONLY_JAVA_RETRIES,
+        judgement: Needs(&[Failover, NoEarlierSuccess]),
+    },
+    Row {
+        apis: &[ListOffsets],
+        codes: Named(&["UNKNOWN_TOPIC_OR_PARTITION"]),
+        clients: ONLY_JAVA_RETRIES,
+        judgement: Needs(&[ChangedTopic, Failover, NoEarlierSuccess]),
+    },
+    // The retriable codes that librdkafka retries too.
+    Row {
+        apis: &[Produce, ListOffsets, FindCoordinator, OffsetFetch],
+        codes: Named(&[
+            "COORDINATOR_LOAD_IN_PROGRESS",
+            "CORRUPT_MESSAGE",
+            "KAFKA_STORAGE_ERROR",
+            "NOT_ENOUGH_REPLICAS",
+            "NOT_ENOUGH_REPLICAS_AFTER_APPEND",
+            "REQUEST_TIMED_OUT",
+        ]),
+        clients: RETRIED,
+        judgement: NotFatal,
+    },
+    Row {
+        apis: &[Produce, ListOffsets, FindCoordinator],
+        codes: Named(&[
+            "COORDINATOR_NOT_AVAILABLE",
+            "LEADER_NOT_AVAILABLE",
+            "NOT_COORDINATOR",
+            "NOT_LEADER_OR_FOLLOWER",
+            "REPLICA_NOT_AVAILABLE",
+        ]),
+        clients: RETRIED,
+        judgement: NotFatal,
+    },
+    Row {
+        apis: &[Produce],
+        codes: Named(&["UNKNOWN_TOPIC_OR_PARTITION"]),
+        clients: RETRIED,
+        judgement: NotFatal,
+    },
+    Row {
+        apis: &[ListOffsets],
+        codes: Named(&[
+            "FENCED_LEADER_EPOCH",
+            "OFFSET_NOT_AVAILABLE",
+            "UNKNOWN_LEADER_EPOCH",
+        ]),
+        clients: RETRIED,
+        judgement: NotFatal,
+    },
+    Row {
+        apis: &[OffsetFetch],
+        codes: Named(&["UNSTABLE_OFFSET_COMMIT"]),
+        clients: RETRIED,
+        judgement: NotFatal,
+    },
+    Row {
+        apis: &[InitProducerId],
         codes: Retriable,
         clients: RETRIED,
         judgement: NotFatal,
+    },
+    // The default branches of the handlers.
+    Row {
+        apis: &[Produce, FindCoordinator, OffsetFetch],
+        codes: Retriable,
+        clients: ONLY_JAVA_RETRIES,
+        judgement: Needs(&[]),
     },
     Row {
         apis: &[Produce],

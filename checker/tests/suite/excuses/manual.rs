@@ -2,6 +2,7 @@
 
 use checker::api::Conclusion;
 use checker_analysis::excuses::{Definition, Excuse, Lack};
+use checker_history::fatal_errors::Cause;
 
 use super::{Sample, excuses, tests_folder};
 
@@ -134,6 +135,43 @@ const GROUPS: &[Group] = &[
         reasoning: "Brokers learn of elections asynchronously, so a broker that was deposed or has \
                     just restarted may respond from outdated state.",
         excuses: &[Excuse::DeposedLeader, Excuse::MetadataReplay],
+    },
+    Group {
+        heading: "Expiry",
+        reasoning: "A broker forgets offsets, transactional ids and producers that have been idle \
+                    for a configured time. The checker takes that time from `broker-config`, or \
+                    else assumes Kafka's default.",
+        excuses: &[
+            Excuse::OffsetExpiry,
+            Excuse::TransactionalIdExpiry,
+            Excuse::ProducerExpiry,
+        ],
+    },
+    Group {
+        heading: "Fatal errors",
+        reasoning: "A correct broker returns an error that ends a client only for a reason. \
+                    [The table of codes](fatal-errors.md#the-codes) says which reasons each code \
+                    accepts.",
+        excuses: &[
+            Excuse::Error(Cause::Injection),
+            Excuse::Error(Cause::Fencing),
+            Excuse::Error(Cause::LateEndTxn),
+            Excuse::Error(Cause::UnopenedTransaction),
+            Excuse::Error(Cause::OwnAbort),
+            Excuse::Error(Cause::LaterEpoch),
+            Excuse::Error(Cause::RivalInstance),
+            Excuse::Error(Cause::DelayedRequest),
+            Excuse::Error(Cause::Failover),
+            Excuse::Error(Cause::BrokenDisk),
+            Excuse::Error(Cause::WrongClock),
+            Excuse::Error(Cause::TimestampLimit),
+            Excuse::Error(Cause::RemovedRecords),
+            Excuse::Error(Cause::ExpiredProducer),
+            Excuse::Error(Cause::CompactedTopic),
+            Excuse::Error(Cause::ChangedTopic),
+            Excuse::Error(Cause::NoEarlierSuccess),
+            Excuse::Error(Cause::NewerRequest),
+        ],
     },
 ];
 

@@ -41,6 +41,25 @@ fn moves(excuse: &str) -> &'static [Move] {
         "fencing" => &[timeout_far_away],
         "epoch-bump" => &[epochs_kept],
         "acks-0" | "read-uncommitted" | "not-idempotent" => &[safe_settings],
+        "offset-expiry"
+        | "transactional-id-expiry"
+        | "producer-expiry"
+        | "expired-producer"
+        | "timestamp-limit" => &[default_broker_settings],
+        "injected-error" | "unseen-fencing" | "delayed-request" | "failover" | "wrong-clock" => {
+            &[faults_earlier, faults_later]
+        }
+        "broken-disk" => &[faults_later],
+        "ended-by-a-late-request" => &[requests_of_another_producer],
+        "removed-records" => &[deletions_later, deletions_of_another_partition],
+        "unopened-transaction" => &[transaction_version_2],
+        "changed-topic" => &[changes_of_another_topic],
+        "own-abort"
+        | "later-epoch"
+        | "rival-instance"
+        | "record-without-a-key"
+        | "never-accepted"
+        | "newer-request" => &[code_that_needs_more],
         _ => &[],
     }
 }
@@ -267,6 +286,43 @@ fn epochs_kept(sample: &mut Sample, _: &mut ChaCha8Rng) -> bool {
         .iter_mut()
         .filter_map(|it| it.get_mut("epoch-bumped"));
     bumps.map(|it| *it = false.into()).count() > 0
+}
+
+fn default_broker_settings(sample: &mut Sample, _: &mut ChaCha8Rng) -> bool {
+    let config = sample.config().and_then(Json::as_object_mut);
+    config.is_some_and(|config| config.remove("broker-config").is_some())
+}
+
+fn transaction_version_2(sample: &mut Sample, _: &mut ChaCha8Rng) -> bool {
+    let config = sample.config();
+    config
+        .map(|it| it["transaction-version"] = 2.into())
+        .is_some()
+}
+
+fn changes_of_another_topic(sample: &mut Sample, _: &mut ChaCha8Rng) -> bool {
+    let changes = sample
+        .events
+        .iter_mut()
+        .filter(|it| it["f"] == "change-topic");
+    changes
+        .map(|it| it["value"]["topic"] = "elsewhere".into())
+        .count()
+        > 0
+}
+
+/// A cause justifies only the codes that it can lead to.
+fn code_that_needs_more(sample: &mut Sample, _: &mut ChaCha8Rng) -> bool {
+    for event in &mut sample.events {
+        for place in ["/error/code", "/error/cause/code", "/value/code"] {
+            let code = event.pointer_mut(place).filter(|code| **code != "_ABORTED");
+            code.into_iter()
+                .for_each(|code| *code = "UNKNOWN_SERVER_ERROR".into());
+        }
+        let error = event.get_mut("error").and_then(Json::as_object_mut);
+        error.and_then(|error| error.remove("messages"));
+    }
+    true
 }
 
 fn safe_settings(sample: &mut Sample, _: &mut ChaCha8Rng) -> bool {

@@ -15,6 +15,7 @@ use kafka_protocol::messages::{
 
 use super::code;
 use crate::api::{Context, Pending, encode};
+use kafka_protocol::ResponseError;
 
 fn joiner(ctx: &Context, client: Client, version: i16, member_id: &str) -> Joiner {
     let unique = match member_id {
@@ -73,6 +74,11 @@ pub fn sync(ctx: &Arc<Context>, version: i16, request: SyncGroupRequest) -> Pend
     Box::pin(async move {
         let response = match reply.await {
             DelayedResponse::Synced(response) => response,
+            // Java's consumer throws for that code here, so Kafka 3.9 lets the member join again.
+            DelayedResponse::Refused(ResponseError::CoordinatorLoadInProgress) => {
+                let error = ResponseError::RebalanceInProgress;
+                SyncGroupResponse::default().with_error_code(error.code())
+            }
             DelayedResponse::Refused(error) => {
                 SyncGroupResponse::default().with_error_code(error.code())
             }

@@ -43,15 +43,17 @@ pub(super) const EPOCH_BUMP: Definition = Definition {
 pub(super) const FORGOTTEN_PRODUCER: Definition = Definition {
     name: "forgotten-producer",
     is_harmful: true,
-    what: "An idempotent producer's message is duplicated on a new leader.",
+    what: "An idempotent producer's message is duplicated on a new or restarted leader.",
     only_if: "During the send, the first copy of the message was deleted, and another broker \
               became the leader. The new leader may have restarted its log at the log start \
               offset, without producer state. The checker accepts this if, during the send, a \
               fault hit that broker or the network, or the partition was being reassigned. In \
-              a history that says nothing about faults, a deletion by retention is enough.",
-    refuted_if: "Each change of leader explains only one further copy, and only if the previous \
-                 copy had been deleted.",
-    source: "`UnifiedLog.truncateFullyAndStartAt`",
+              a history that says nothing about faults, a deletion by retention is enough. \
+              A leader that restarts after the deletion forgets the producer too, because it \
+              rebuilds that state from its log.",
+    refuted_if: "Each change or restart of the leader explains only one further copy, and only if \
+                 the previous copy had been deleted.",
+    source: "`UnifiedLog.truncateFullyAndStartAt`; `ProducerStateManager.truncateAndReload`",
     because: "the first copy was deleted, and the new leader never had it",
     events: &[
         "{} showed the deletion",

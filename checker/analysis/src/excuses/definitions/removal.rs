@@ -75,7 +75,8 @@ pub(super) const REQUEST: Definition = Definition {
                  reported afterwards show that [the record was still \
                  there](#reads-that-miss-a-record). A later read refutes it too. Where only \
                  requests delete records, a consumer must go on at an offset that was requested \
-                 or reported as the log start offset, unless an election overlaps its read.",
+                 or reported as the log start offset, unless an election overlaps its read. A \
+                 request deletes no record that was sent after its acknowledgement.",
     source: "KIP-107",
     because: "a client requested its deletion",
     events: &["{} was the request", "{} showed the deletion"],

@@ -204,6 +204,10 @@ impl Replicas {
             let of_broker = || restorations(excuses, key, broker);
             by_leader.entry(broker).or_insert_with(of_broker);
         }
+        // Only a read that names its broker can then be attributed.
+        if history.may_poll_followers() {
+            leaderships.clear();
+        }
         Self {
             leaderships,
             restorations: by_leader,

@@ -18,7 +18,7 @@ const OF_POLL: &[Api] = &[
 ];
 
 /// An error code in a broker's response.
-pub(super) struct ReceivedError<'h> {
+pub(crate) struct ReceivedError<'h> {
     /// The observation, or the operation that reports the error.
     pub op: OpId,
     pub is_observation: bool,
@@ -28,6 +28,8 @@ pub(super) struct ReceivedError<'h> {
     /// The client's name, if an observation has it.
     pub client: Option<&'h str>,
     pub broker: Option<i64>,
+    /// That of the request.
+    pub version: Option<i64>,
     pub transactional_id: Option<&'h str>,
     pub producer: Option<(i64, i64)>,
     pub group: Option<&'h str>,
@@ -35,7 +37,7 @@ pub(super) struct ReceivedError<'h> {
 }
 
 /// The errors in the order of the history, without those that `wrongly-fenced` judges.
-pub(super) fn errors(history: &History) -> Vec<ReceivedError<'_>> {
+pub(crate) fn errors(history: &History) -> Vec<ReceivedError<'_>> {
     let mut errors = of_operations(history);
     if !errors.is_empty()
         && let Some(library) = LibraryProcesses::of(history)
@@ -62,6 +64,7 @@ fn of_observation(op: OpId, value: &Json) -> Option<ReceivedError<'_>> {
         code: value["code"].as_str()?,
         client: value["client"].as_str(),
         broker: value["broker"].as_i64(),
+        version: value["version"].as_i64(),
         transactional_id: value["transactional-id"].as_str(),
         producer: producer[0].as_i64().zip(producer[1].as_i64()),
         group: value["group"].as_str(),
@@ -97,7 +100,8 @@ fn of_operations(history: &History) -> Vec<ReceivedError<'_>> {
                 apis,
                 code,
                 client: None,
-                broker: None,
+                broker: error["broker"].as_i64(),
+                version: error["version"].as_i64(),
                 transactional_id: detail.transactional_id.as_deref(),
                 producer: detail.producer,
                 group: detail.group.as_deref(),
@@ -124,7 +128,7 @@ fn codes(op: &Op, error: &Json) -> Vec<&'static str> {
 }
 
 /// The field `api`. The messages of transactions have it as their first word instead.
-pub(in crate::anomalies) fn named_api(error: &Json) -> Option<Api> {
+pub(crate) fn named_api(error: &Json) -> Option<Api> {
     let of_message = || match error["message"].as_str()? {
         // These are librdkafka's words.
         message if message.contains("Failed to end transaction") => Some("EndTxn"),
