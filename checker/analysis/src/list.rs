@@ -112,6 +112,10 @@ macro_rules! every_anomaly {
             producer_stuck: ProducerStuck;
             reused_producer_id: ReusedProducerId;
             unreadable_replica: UnreadableReplica;
+            missed_write: MissedSeenEarlier = SEEN_EARLIER, MissedSeen = SEEN,
+                MissedCause = CAUSE, MissedOwn = OWN, MissedReadBefore = READ_BEFORE,
+                MissedWrittenBefore = WRITTEN_BEFORE, MissedReadByWriter = READ_BY_WRITER,
+                MissedSessionCause = SESSION_CAUSE;
         }
     };
 }

@@ -28,7 +28,7 @@ use checker_base::{CheckError, suggest};
 
 use crate::kind::Kind;
 use phenomena::{ALIASES, Implication};
-use table::{MODELS, Model};
+use table::{Check, MODELS, Model};
 
 type Names = BTreeSet<&'static str>;
 
@@ -62,6 +62,14 @@ pub fn names() -> Vec<&'static str> {
 pub fn model(name: &str) -> Option<&'static str> {
     let is_meant = |model: &&Model| model.spellings().any(|spelling| spelling == name);
     MODELS.iter().find(is_meant).map(|model| model.name)
+}
+
+/// The stronger model that must hold to prove this one, if its own anomalies cannot.
+pub(crate) fn proof_of(name: &str) -> Option<&'static str> {
+    match MODELS.iter().find(|model| model.name == name)?.check {
+        Check::ImpliedBy(stronger) => Some(stronger),
+        Check::Complete | Check::SameAsIncluded => None,
+    }
 }
 
 /// Each `*-cycle-exists` type with the model that it rules out, weaker models first.
@@ -152,13 +160,8 @@ pub fn ruled_out(anomalies: impl IntoIterator<Item = &'static str>) -> (Names, N
     (weakest, others)
 }
 
-/// The strongest models that remain when these are ruled out, omitting models that prohibit no
-/// anomaly.
-pub fn standing(ruled_out: &Names) -> Vec<String> {
-    standing_of(ruled_out, |_| true)
-}
-
-/// Like [`standing`], but only for models whose anomalies were all `tested`.
+/// The strongest models that hold when these are ruled out. All their anomalies must have been
+/// `tested`.
 pub(crate) fn standing_of(ruled_out: &Names, tested: impl Fn(&str) -> bool) -> Vec<String> {
     let mut strongest = Names::new();
     let mut covered = Names::new();
@@ -167,7 +170,7 @@ pub(crate) fn standing_of(ruled_out: &Names, tested: impl Fn(&str) -> bool) -> V
             covered.extend(model.includes);
             continue;
         }
-        let is_candidate = !ruled_out.contains(model.name) && !anomalies.is_empty();
+        let is_candidate = !ruled_out.contains(model.name) && model.check == Check::Complete;
         if is_candidate && anomalies.iter().copied().all(&tested) {
             strongest.insert(model.name);
             covered.extend(model.includes);
@@ -247,11 +250,8 @@ mod tests {
     fn write_skew_leaves_snapshot_isolation_standing() {
         let (weakest, others) = ruled_out(["G2-item"]);
         assert_eq!(weakest, ["repeatable-read"].into());
-        let remaining = standing(&(&weakest | &others));
-        assert_eq!(
-            remaining,
-            ["update-serializable", "strong-snapshot-isolation"]
-        );
+        let remaining = standing_of(&(&weakest | &others), |_| true);
+        assert_eq!(remaining, ["strong-snapshot-isolation"]);
     }
 
     #[test]
@@ -277,9 +277,12 @@ mod tests {
     }
 
     #[test]
-    fn only_serializable_and_stronger_models_imply_view_serializable() {
-        let mut expected = stronger("serializable");
-        expected.insert("view-serializable");
-        assert_eq!(stronger("view-serializable"), expected);
+    fn a_model_is_proved_only_by_a_stronger_one_that_is_checked() {
+        for model in MODELS {
+            if let Some(proof) = proof_of(model.name) {
+                assert!(stronger(model.name).contains(proof), "{}", model.name);
+                assert_eq!(proof_of(proof), None);
+            }
+        }
     }
 }

@@ -1,5 +1,6 @@
 //! Definitions of anomalies, faults and verdicts for newcomers.
 
+use checker_analysis::Kind;
 use checker_analysis::anomalies::ALL;
 use checker_analysis::definition::Anomaly;
 
@@ -61,16 +62,8 @@ const fn position(all: &[Anomaly], at: usize) -> usize {
 
 /// The entry for an anomaly type. Variants (`G1c-realtime`) share the entry of their base type.
 pub fn anomaly(name: &str) -> Option<&'static Term> {
-    let exact = ANOMALIES.iter().find(|term| term.name == name);
-    exact.or_else(|| {
-        if name.ends_with("-cycle-exists") {
-            return anomaly("cycle-exists");
-        }
-        let stem = name
-            .trim_end_matches("-realtime")
-            .trim_end_matches("-process");
-        ANOMALIES.iter().find(|term| term.name == stem)
-    })
+    let base = Kind::named(name).map_or(name, |kind| kind.anomaly().name);
+    ANOMALIES.iter().find(|term| term.name == base)
 }
 
 /// Position in the order of severity; unknown types come last.

@@ -27,11 +27,13 @@ pub fn conclude(history: &History, demand: &Demand, findings: &Findings) -> Verd
     let phantom = found(Kind::UnwrittenRead);
     let broken = findings.forbidden().next().is_some() || phantom;
     let open = OPEN.into_iter().find(|&kind| found(kind));
+    let undecided = demand.undecided(findings);
     let verdict = match (broken, open) {
         (_, Some(Kind::NonUniqueWrite)) => Conclusion::Unknown,
         (true, _) => Conclusion::Invalid,
         (false, _) if no_lists(history) => Conclusion::Unknown,
         (false, Some(_)) => Conclusion::Unknown,
+        (false, None) if undecided.is_some() => Conclusion::Unknown,
         (false, None) => Conclusion::Valid,
     };
     let all = findings.forbidden().chain(findings.allowed());
@@ -73,7 +75,13 @@ pub fn conclude(history: &History, demand: &Demand, findings: &Findings) -> Verd
     Verdict {
         schema: 1,
         verdict,
-        sentence: sentence(history, demand, verdict, open, phantom, &not),
+        sentence: match undecided.filter(|_| !broken && open.is_none()) {
+            Some((model, proof)) => format!(
+                "Unknown: nothing found contradicts {model}, but no check covers all that it \
+                 forbids, and the stronger {proof} does not hold."
+            ),
+            None => sentence(history, demand, verdict, open, phantom, &not),
+        },
         clauses,
         anomalies,
         allowed,

@@ -64,6 +64,12 @@ impl Component {
         }
     }
 
+    /// The numbers of its operations in the whole graph, ascending.
+    pub(crate) fn operations(&self) -> impl Iterator<Item = u32> {
+        let nodes = (0..).zip(&self.originals);
+        nodes.filter_map(|(node, original)| self.graph.is_op(node).then_some(*original))
+    }
+
     /// The number that a node has in the whole graph.
     pub(super) fn original(&self, node: u32) -> u32 {
         self.originals[node as usize]

@@ -12,6 +12,7 @@ pub mod graph;
 #[cfg(test)]
 pub(crate) mod testing;
 pub mod violations;
+pub(crate) mod visibility;
 
 use std::collections::BTreeSet;
 
@@ -31,6 +32,8 @@ use graph::Clock;
 #[derive(Clone, Debug)]
 pub struct Demand {
     prohibited: BTreeSet<&'static str>,
+    /// Those, and the anomalies whose absence would prove a model that no check decides.
+    sought: BTreeSet<&'static str>,
     /// The models, by canonical name. Empty if only anomalies were specified.
     pub models: Vec<&'static str>,
     /// The anomalies that were specified.
@@ -59,7 +62,12 @@ impl Demand {
         }
         let mut prohibited = models::prohibited(&held);
         prohibited.extend(models::implying(&anomalies.iter().copied().collect()));
+        let proofs: Vec<_> = held
+            .iter()
+            .filter_map(|model| models::proof_of(model))
+            .collect();
         Ok(Demand {
+            sought: &prohibited | &models::prohibited(&proofs),
             prohibited,
             models: held,
             anomalies,
@@ -87,9 +95,39 @@ impl Demand {
             Clock::Realtime if names().any(|name| name.ends_with("-realtime")) => &["-process"],
             Clock::Realtime => &[],
         };
-        let tested = |anomaly: &str| !untested.iter().any(|order| anomaly.ends_with(order));
         let (weakest, stronger) = models::ruled_out(names());
-        models::standing_of(&(&weakest | &stronger), tested)
+        let ruled_out = &weakest | &stronger;
+        let has_order = |anomaly: &str| !untested.iter().any(|order| anomaly.ends_with(order));
+        let missed_writes = self.missed_writes();
+        let tested = |anomaly: &str| match visibility::kinds()
+            .find(|(kind, _)| kind.name() == anomaly)
+        {
+            None => has_order(anomaly),
+            Some((kind, _)) if missed_writes.contains(&kind) => true,
+            // A more severe class may hide the cycle that it would form.
+            Some((_, Kind::GSingleItem)) => !ruled_out.contains("consistent-view"),
+            Some((_, cycle)) => {
+                has_order(cycle.name()) && !ruled_out.contains("strong-session-snapshot-isolation")
+            }
+        };
+        models::standing_of(&ruled_out, tested)
+    }
+
+    /// The first required model that the findings neither contradict nor prove, with the stronger
+    /// model that would have proved it.
+    pub fn undecided(&self, found: &Findings) -> Option<(&'static str, &'static str)> {
+        let all = found.forbidden().chain(found.allowed());
+        let (weakest, stronger) = models::ruled_out(all.map(|(kind, _)| kind.name()));
+        let mut proofs =
+            (self.models.iter()).filter_map(|model| Some((*model, models::proof_of(model)?)));
+        proofs.find(|(_, proof)| weakest.contains(proof) || stronger.contains(proof))
+    }
+
+    /// The types of missed writes to search for. Where their cycle is forbidden, that is enough.
+    fn missed_writes(&self) -> Vec<Kind> {
+        let needed = visibility::kinds()
+            .filter(|(kind, cycle)| self.sought.contains(kind.name()) && self.allows(*cycle));
+        needed.map(|(kind, _)| kind).collect()
     }
 
     pub fn allows(&self, kind: Kind) -> bool {
@@ -100,12 +138,15 @@ impl Demand {
         let any = |suffix: &str| {
             classes::ALL.iter().any(|class| {
                 let name = class.kind.name();
-                name.ends_with(suffix) && self.prohibited.contains(name)
+                name.ends_with(suffix) && self.sought.contains(name)
             })
         };
+        let needs_sessions = visibility::kinds().any(|(kind, cycle)| {
+            cycle == Kind::GSingleItemProcess && self.sought.contains(kind.name())
+        });
         match () {
             () if any("-realtime") => Clock::Realtime,
-            () if any("-process") => Clock::Process,
+            () if any("-process") || needs_sessions => Clock::Process,
             () => Clock::None,
         }
     }
@@ -162,7 +203,11 @@ fn cycles(lists: &Lists, demand: &Demand, findings: &mut Findings) {
             Details::new(lists.history).finish()
         });
     }
+    let missed_writes = demand.missed_writes();
     for component in Component::all(&graph) {
+        if !missed_writes.is_empty() {
+            visibility::find(lists, &component, &missed_writes, findings);
+        }
         let found = violations::of(&component);
         for cycle in found.by_class.iter().chain(&found.by_model) {
             findings.add_whole(cycle.kind, 1, || graph::detail(lists, cycle));

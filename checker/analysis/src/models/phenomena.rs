@@ -65,6 +65,17 @@ const OTHERS: &[Implication] = &[
     implies("lost-update", "write-skew"),
     implies("lost-update", "G2-item"),
     implies("write-skew", "G2"),
+    // Each pattern of visibility is a special case of a longer one.
+    implies("missed-write-seen-earlier", "missed-write-seen"),
+    implies("missed-write-seen", "missed-write-cause"),
+    implies("missed-write-cause", "missed-write-session-cause"),
+    implies("missed-write-own", "missed-write-session-cause"),
+    implies("missed-write-read-before", "missed-write-session-cause"),
+    implies("missed-write-written-before", "missed-write-session-cause"),
+    implies("missed-write-read-by-writer", "missed-write-session-cause"),
+    // The missed write is one rw edge, and the chain leads back to the reader.
+    implies("missed-write-cause", "G-single-item"),
+    implies("missed-write-session-cause", "G-single-item-process"),
     // This checker's name for G-single on the polls of a Kafka history.
     implies("read-skew", "G-nonadjacent-item"),
 ];

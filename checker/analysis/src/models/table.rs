@@ -15,6 +15,18 @@ pub(super) struct Model {
     pub forbids: &'static [&'static str],
     /// The `*-cycle-exists` type that stands for any cycle which it forbids.
     pub cycle_type: Option<Kind>,
+    pub check: Check,
+}
+
+/// How a list-append history shows that a model holds.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Check {
+    /// It has none of the anomalies that the model forbids.
+    Complete,
+    /// This stronger model holds. Otherwise only a violation decides.
+    ImpliedBy(&'static str),
+    /// It is the one model that it includes, under the name of another paper.
+    SameAsIncluded,
 }
 
 const BASE: Model = Model {
@@ -23,10 +35,11 @@ const BASE: Model = Model {
     includes: &[],
     forbids: &[],
     cycle_type: None,
+    check: Check::Complete,
 };
 
-/// Every model, after those that it includes. Some forbid nothing that the checker has a name for.
-/// A verdict lists the models that still stand in this order.
+/// Every model, after those that it includes. A verdict lists the models that still stand in
+/// this order.
 pub(super) const MODELS: &[Model] = &[
     // Adya. It presumes one order of versions, in which each write occurs once.
     Model {
@@ -43,6 +56,7 @@ pub(super) const MODELS: &[Model] = &[
         includes: &["read-uncommitted"],
         forbids: &["G1"],
         cycle_type: Some(Kind::ExistsPl2),
+        ..BASE
     },
     // Adya; Berenson et al. for the lost update.
     Model {
@@ -52,20 +66,29 @@ pub(super) const MODELS: &[Model] = &[
         forbids: &["G-cursor", "lost-update"],
         ..BASE
     },
-    // Adya.
+    // Bailis et al.
+    Model {
+        name: "monotonic-atomic-view",
+        includes: &["read-committed"],
+        forbids: &["missed-write-seen-earlier"],
+        ..BASE
+    },
+    // Adya; Bailis et al. for its place above the monotonic atomic view.
     Model {
         name: "monotonic-view",
         aliases: &["PL-2L"],
-        includes: &["read-committed"],
+        includes: &["monotonic-atomic-view"],
         forbids: &["G-monotonic"],
+        check: Check::ImpliedBy("consistent-view"),
         ..BASE
     },
     // Adya.
     Model {
         name: "monotonic-snapshot-read",
         aliases: &["PL-MSR"],
-        includes: &["read-committed"],
+        includes: &["monotonic-view"],
         forbids: &["G-MSR"],
+        check: Check::ImpliedBy("snapshot-isolation"),
         ..BASE
     },
     // Adya.
@@ -82,6 +105,7 @@ pub(super) const MODELS: &[Model] = &[
         aliases: &["PL-FCV"],
         includes: &["consistent-view"],
         forbids: &["G-SIb"],
+        check: Check::ImpliedBy("snapshot-isolation"),
         ..BASE
     },
     // Adya.
@@ -90,25 +114,21 @@ pub(super) const MODELS: &[Model] = &[
         aliases: &["PL-3U"],
         includes: &["forward-consistent-view"],
         forbids: &["G-update"],
-        ..BASE
-    },
-    // Bailis et al.
-    Model {
-        name: "monotonic-atomic-view",
-        includes: &["read-committed"],
+        check: Check::ImpliedBy("serializable"),
         ..BASE
     },
     // Cerone, Bernardi and Gotsman: the axioms INT and EXT.
     Model {
         name: "read-atomic",
         includes: &["monotonic-atomic-view"],
-        forbids: &["internal"],
+        forbids: &["internal", "missed-write-seen"],
         ..BASE
     },
     // Cerone, Bernardi and Gotsman: read atomic with the axiom TRANSVIS.
     Model {
         name: "causal-cerone",
         includes: &["read-atomic"],
+        forbids: &["missed-write-cause"],
         ..BASE
     },
     // Cerone, Bernardi and Gotsman: read atomic with the axiom NOCONFLICT.
@@ -116,18 +136,21 @@ pub(super) const MODELS: &[Model] = &[
         name: "update-atomic",
         includes: &["read-atomic"],
         forbids: &["lost-update"],
+        check: Check::ImpliedBy("parallel-snapshot-isolation"),
         ..BASE
     },
-    // Cerone, Bernardi and Gotsman: TRANSVIS and NOCONFLICT.
+    // Cerone, Bernardi and Gotsman: TRANSVIS and NOCONFLICT. Cerone and Gotsman show that it
+    // forbids exactly the cycles with at most one rw edge.
     Model {
         name: "parallel-snapshot-isolation",
-        includes: &["causal-cerone", "update-atomic"],
+        includes: &["causal-cerone", "update-atomic", "consistent-view"],
         ..BASE
     },
     // Cerone, Bernardi and Gotsman: the axiom PREFIX.
     Model {
         name: "prefix",
         includes: &["causal-cerone"],
+        check: Check::ImpliedBy("snapshot-isolation"),
         ..BASE
     },
     // Adya; Bailis et al. for its place above the monotonic atomic view.
@@ -137,6 +160,7 @@ pub(super) const MODELS: &[Model] = &[
         includes: &["cursor-stability", "monotonic-atomic-view"],
         forbids: &["G2-item"],
         cycle_type: Some(Kind::ExistsPl299),
+        ..BASE
     },
     // Adya for G-SI; Cerone, Bernardi and Gotsman for PREFIX and NOCONFLICT; Cerone and Gotsman for
     // the cycles.
@@ -151,10 +175,6 @@ pub(super) const MODELS: &[Model] = &[
         ],
         forbids: &["G-SI", "G-nonadjacent"],
         cycle_type: Some(Kind::ExistsPlSi),
-    },
-    // Bernstein et al.
-    Model {
-        name: "view-serializable",
         ..BASE
     },
     // Adya; Cerone, Bernardi and Gotsman for its place above snapshot isolation.
@@ -165,64 +185,23 @@ pub(super) const MODELS: &[Model] = &[
             "repeatable-read",
             "snapshot-isolation",
             "update-serializable",
-            "view-serializable",
         ],
         forbids: &["G2", "predicate-read-miss"],
         cycle_type: Some(Kind::ExistsPl3),
+        ..BASE
+    },
+    // Bernstein et al. It differs from conflict serializability only by blind writes, and an append
+    // is none.
+    Model {
+        name: "view-serializable",
+        includes: &["serializable"],
+        check: Check::SameAsIncluded,
+        ..BASE
     },
     // Terry et al.
     Model {
         name: "monotonic-reads",
-        ..BASE
-    },
-    // Terry et al.
-    Model {
-        name: "monotonic-writes",
-        ..BASE
-    },
-    // Terry et al.
-    Model {
-        name: "read-your-writes",
-        ..BASE
-    },
-    // Terry et al.
-    Model {
-        name: "writes-follow-reads",
-        ..BASE
-    },
-    // Viotti and Vukolić.
-    Model {
-        name: "PRAM",
-        includes: &["monotonic-reads", "monotonic-writes", "read-your-writes"],
-        ..BASE
-    },
-    // Viotti and Vukolić.
-    Model {
-        name: "causal",
-        includes: &["PRAM", "writes-follow-reads"],
-        ..BASE
-    },
-    // Viotti and Vukolić.
-    Model {
-        name: "sequential",
-        includes: &["causal"],
-        ..BASE
-    },
-    // Herlihy and Wing.
-    Model {
-        name: "linearizable",
-        includes: &["sequential"],
-        ..BASE
-    },
-    // Bernstein et al.: one-copy serializability.
-    Model {
-        name: "1SR",
-        ..BASE
-    },
-    // Daudjee and Salem (2004): 1SR with guarantees for each session.
-    Model {
-        name: "session-serializable",
-        includes: &["1SR"],
+        forbids: &["missed-write-read-before"],
         ..BASE
     },
     // Adya's PL-1, with the process order of Kingsbury and Alvaro.
@@ -232,6 +211,33 @@ pub(super) const MODELS: &[Model] = &[
         includes: &["read-uncommitted"],
         forbids: &["G0-process"],
         cycle_type: Some(Kind::ExistsSessionPl1),
+        ..BASE
+    },
+    // Terry et al. The order of the lists also follows each session's.
+    Model {
+        name: "monotonic-writes",
+        includes: &["strong-session-read-uncommitted"],
+        forbids: &["missed-write-written-before"],
+        ..BASE
+    },
+    // Terry et al.
+    Model {
+        name: "read-your-writes",
+        forbids: &["missed-write-own"],
+        ..BASE
+    },
+    // Terry et al. No check covers what it says about the order of the lists.
+    Model {
+        name: "writes-follow-reads",
+        forbids: &["missed-write-read-by-writer"],
+        check: Check::ImpliedBy("causal"),
+        ..BASE
+    },
+    // Viotti and Vukolić.
+    Model {
+        name: "PRAM",
+        includes: &["monotonic-reads", "monotonic-writes", "read-your-writes"],
+        ..BASE
     },
     // Adya's PL-2, with process order.
     Model {
@@ -240,11 +246,24 @@ pub(super) const MODELS: &[Model] = &[
         includes: &["read-committed", "strong-session-read-uncommitted"],
         forbids: &["G1c-process"],
         cycle_type: Some(Kind::ExistsSessionPl2),
+        ..BASE
+    },
+    // Viotti and Vukolić.
+    Model {
+        name: "causal",
+        includes: &[
+            "PRAM",
+            "writes-follow-reads",
+            "causal-cerone",
+            "strong-session-read-committed",
+        ],
+        forbids: &["missed-write-session-cause"],
+        ..BASE
     },
     // Daudjee and Salem (2006).
     Model {
         name: "strong-session-snapshot-isolation",
-        includes: &["snapshot-isolation", "strong-session-read-committed"],
+        includes: &["snapshot-isolation", "causal"],
         forbids: &["G1-process", "G-nonadjacent-process"],
         cycle_type: Some(Kind::ExistsSessionSi),
         ..BASE
@@ -257,6 +276,13 @@ pub(super) const MODELS: &[Model] = &[
         cycle_type: Some(Kind::ExistsSessionSerializable),
         ..BASE
     },
+    // Viotti and Vukolić, with each transaction as one operation.
+    Model {
+        name: "sequential",
+        includes: &["strong-session-serializable"],
+        check: Check::SameAsIncluded,
+        ..BASE
+    },
     // Adya's PL-1, with the real-time order of Kingsbury and Alvaro.
     Model {
         name: "strong-read-uncommitted",
@@ -264,6 +290,7 @@ pub(super) const MODELS: &[Model] = &[
         includes: &["strong-session-read-uncommitted"],
         forbids: &["G0-realtime"],
         cycle_type: Some(Kind::ExistsStrongPl1),
+        ..BASE
     },
     // Adya's PL-2, with real-time order.
     Model {
@@ -272,6 +299,7 @@ pub(super) const MODELS: &[Model] = &[
         includes: &["strong-read-uncommitted", "strong-session-read-committed"],
         forbids: &["G1c-realtime"],
         cycle_type: Some(Kind::ExistsStrongPl2),
+        ..BASE
     },
     // Daudjee and Salem (2006).
     Model {
@@ -281,17 +309,34 @@ pub(super) const MODELS: &[Model] = &[
         cycle_type: Some(Kind::ExistsStrongSi),
         ..BASE
     },
-    // Adya; Herlihy and Wing for linearizability as its special case.
+    // Adya.
     Model {
         name: "strong-serializable",
         aliases: &["PL-SS", "strict-serializable"],
-        includes: &[
-            "linearizable",
-            "session-serializable",
-            "strong-session-serializable",
-            "strong-snapshot-isolation",
-        ],
+        includes: &["strong-session-serializable", "strong-snapshot-isolation"],
         forbids: &["G2-realtime"],
         cycle_type: Some(Kind::ExistsPlSs),
+        ..BASE
+    },
+    // Herlihy and Wing, with each transaction as one operation.
+    Model {
+        name: "linearizable",
+        includes: &["strong-serializable"],
+        check: Check::SameAsIncluded,
+        ..BASE
+    },
+    // Bernstein et al.: one-copy serializability, which is view equivalence to a serial history.
+    Model {
+        name: "1SR",
+        includes: &["serializable"],
+        check: Check::SameAsIncluded,
+        ..BASE
+    },
+    // Daudjee and Salem (2004): 1SR with guarantees for each session.
+    Model {
+        name: "session-serializable",
+        includes: &["strong-session-serializable"],
+        check: Check::SameAsIncluded,
+        ..BASE
     },
 ];

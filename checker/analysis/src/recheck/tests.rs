@@ -7,10 +7,10 @@ use serde_json::{Value as Json, json};
 
 use crate::Strict;
 use crate::facts::{Dialect, Facts};
-use crate::findings::{Claim, Details, Finding, Findings};
+use crate::findings::{Details, Finding, Findings};
 use crate::kind::Kind;
 use crate::list_append::Demand;
-use crate::{Judge, recheck};
+use crate::recheck;
 
 const TEXT: &str = "
     0 ok send x=1@0 x=2@1 x=3@2
@@ -127,6 +127,7 @@ fn every_type_is_rechecked_and_a_tampered_witness_is_rejected() {
                 name if name.ends_with("-process") || name.starts_with("strong-session") => {
                     vec!["strong-session-serializable".to_owned()]
                 }
+                name if name.starts_with("missed-write") => vec!["causal".to_owned()],
                 _ => Vec::new(),
             });
         let demand = Demand::new(&options).expect("good options");

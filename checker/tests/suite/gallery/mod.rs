@@ -10,7 +10,7 @@ pub mod table;
 use std::io::Cursor;
 use std::path::Path;
 
-use checker::api::{History, Model, Options, Verdict, check};
+use checker::api::{Conclusion, History, Model, Options, Verdict, check};
 use checker_analysis::Kind;
 use checker_analysis::models;
 use checker_analysis::profile::Profile;
@@ -68,6 +68,56 @@ fn the_bad_history_shows_it_and_the_good_one_does_not() {
         }
     }
     assert!(faults.is_empty(), "{}", faults.join("\n"));
+}
+
+#[test]
+fn every_consistency_model_has_a_history_that_violates_it() {
+    let of_lists = cases()
+        .into_iter()
+        .filter(|case| case.model == Model::ListAppend);
+    // An element that nobody appended is invalid whatever the model forbids.
+    let of_models = of_lists.filter(|case| case.kind != Kind::UnwrittenRead);
+    let histories: Vec<History> = of_models.map(|case| history(&case, "bad")).collect();
+    for model in models::names() {
+        let options = Options::default().with_model(Model::ListAppend);
+        let options = options.with_consistency_models(vec![model.to_owned()]);
+        let is_invalid = |history| {
+            let verdict = check(history, &options).expect("a verdict");
+            verdict.verdict == Conclusion::Invalid
+        };
+        assert!(histories.iter().any(is_invalid), "{model}");
+    }
+}
+
+#[test]
+fn a_model_that_no_check_decides_holds_only_under_a_stronger_one() {
+    let is_write_skew = |case: &Case| case.name() == "list-append/G2-item";
+    let case = cases()
+        .into_iter()
+        .find(is_write_skew)
+        .expect("it is there");
+    let options = case
+        .options()
+        .with_consistency_models(vec!["update-serializable".to_owned()]);
+    let verdict = |which| check(&history(&case, which), &options).expect("a verdict");
+    assert_eq!(verdict("bad").verdict, Conclusion::Unknown);
+    assert_eq!(verdict("good").verdict, Conclusion::Valid);
+}
+
+#[test]
+fn whatever_a_history_cannot_show_is_listed_as_not_checked() {
+    let settings = r#"{"process":"sampler","type":"ok","f":"config","value":{}}"#;
+    let history = read_from(Cursor::new(settings), "settings").expect("a history");
+    let verdict = check(&history, &Options::default()).expect("a verdict");
+    let names = Kind::of_logs().map(|kind| kind.anomaly().name);
+    let checked: Vec<_> = names
+        .filter(|name| !verdict.not_checked.contains_key(*name))
+        .collect();
+    // These need nothing that a history can leave out.
+    assert_eq!(
+        checked,
+        ["empty-transaction-graph", "non-unique-write", "fatal-error"]
+    );
 }
 
 #[test]

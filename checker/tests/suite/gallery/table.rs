@@ -45,6 +45,14 @@ impl Case {
     fn demanded(&self) -> Option<&'static str> {
         let name = self.kind.name();
         match name {
+            "missed-write-seen-earlier" => Some("monotonic-atomic-view"),
+            "missed-write-seen" => Some("read-atomic"),
+            "missed-write-cause" => Some("causal-cerone"),
+            "missed-write-own" => Some("read-your-writes"),
+            "missed-write-read-before" => Some("monotonic-reads"),
+            "missed-write-written-before" => Some("monotonic-writes"),
+            "missed-write-read-by-writer" => Some("writes-follow-reads"),
+            "missed-write-session-cause" => Some("causal"),
             _ if name.ends_with("-process") || name.starts_with("strong-session") => {
                 Some("strong-session-serializable")
             }
