@@ -9,6 +9,7 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
+use checker_history::fatal_errors::{Api, Judgement, kafka_names};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::json;
@@ -54,6 +55,31 @@ fn python() -> String {
 fn java() -> String {
     let libs = std::env::var("KAFKA_LIBS").expect("KAFKA_LIBS names Kafka's jars");
     format!("java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp {libs}/*")
+}
+
+/// The mock cluster can return no error for Metadata and OffsetForLeaderEpoch.
+#[needs(confluent_kafka, java)]
+#[test]
+fn no_code_that_the_checker_ignores_reaches_an_application() {
+    let apis = Api::ALL.iter().copied();
+    let mut pairs = String::new();
+    for api in apis.filter(|api| !matches!(api, Api::Metadata | Api::OffsetForLeaderEpoch)) {
+        for code in kafka_names().filter(|code| api.judgement(code) == Judgement::NotFatal) {
+            pairs += &format!("{} {code}\n", api.name());
+        }
+    }
+    let dir = tempdir().expect("a folder");
+    let input = dir.path().join("pairs");
+    std::fs::write(&input, pairs).expect("written");
+    let mut compare = Command::new(python());
+    compare.arg(concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../ci/fatal-errors/compare.py"
+    ));
+    compare.stdin(std::fs::File::open(input).expect("it is there"));
+    let output = compare.output().expect("Python runs");
+    assert_exit(&output, 0, "");
+    assert_eq!(String::from_utf8_lossy(&output.stdout), "");
 }
 
 /// The second kill comes while the service works off the backlog of the first.
