@@ -60,7 +60,7 @@ fn a_wrong_log_start_in_a_final_read_is_not_taken_for_unseen_records() {
 #[test]
 fn a_hunt_lets_a_leader_miss_the_confirmation_of_an_isr_expansion() {
     let dir = tempfile::tempdir().expect("a folder");
-    let hunt = "hunt --runtime sim --seed 12 --runs 1 --no-shrink --no-conform \
+    let hunt = "hunt --runtime sim --seed 15 --runs 1 --no-shrink --no-conform \
                 --nemesis pause,kill,one-way,port-partition --optional nemesis";
     ok(dir.path(), hunt, 0);
     for bug in ["expand-after-commit", "rollback-on-unknown"] {

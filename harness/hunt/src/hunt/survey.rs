@@ -105,6 +105,8 @@ fn reference_timers(is_simulated: bool) -> Vec<Timer> {
         ],
     });
     timers.push(Timer::new("producer-id-expiration-ms", 100..=2_000));
+    timers.push(Timer::new("transactional-id-expiration-ms", 500..=10_000));
+    timers.push(Timer::new("offsets-retention-minutes", 1..=1));
     timers
 }
 

@@ -10,7 +10,8 @@ use crate::history::{History, Message, Read, Record};
 pub struct Draft<'h> {
     original: &'h History,
     changed: BTreeMap<usize, Json>,
-    appended: Vec<Json>,
+    /// By the line that they follow.
+    inserted: BTreeMap<usize, Vec<Json>>,
 }
 
 impl<'h> Draft<'h> {
@@ -18,7 +19,7 @@ impl<'h> Draft<'h> {
         Self {
             original,
             changed: BTreeMap::new(),
-            appended: Vec::new(),
+            inserted: BTreeMap::new(),
         }
     }
 
@@ -66,10 +67,13 @@ impl<'h> Draft<'h> {
 
     /// Adds an observation at the end.
     pub fn observe(&mut self, value: &Json) {
-        let last = &self.original.events[self.original.events.len() - 1];
-        self.appended.push(json!({
-            "index": self.original.events.len() + self.appended.len(),
-            "time": last["time"],
+        self.observe_after(self.original.events.len() - 1, value);
+    }
+
+    /// The checker numbers the events again, because this one has no index.
+    pub fn observe_after(&mut self, line: usize, value: &Json) {
+        self.inserted.entry(line).or_default().push(json!({
+            "time": self.original.events[line]["time"],
             "process": "sampler",
             "type": "ok",
             "f": "observation",
@@ -85,10 +89,10 @@ impl<'h> Draft<'h> {
                 None => text.push_str(original),
             }
             text.push('\n');
-        }
-        for event in &self.appended {
-            text.push_str(&event.to_string());
-            text.push('\n');
+            for event in self.inserted.get(&line).into_iter().flatten() {
+                text.push_str(&event.to_string());
+                text.push('\n');
+            }
         }
         text
     }

@@ -192,6 +192,12 @@ impl History {
         Ok(history)
     }
 
+    /// In ns, the value of a broker setting whose unit has that many ms, if the run has set it.
+    pub fn lifetime(&self, setting: &str, unit_ms: i64) -> Option<Time> {
+        let text = self.events[0]["value"]["broker-config"][setting].as_str()?;
+        Some(text.parse::<i64>().ok()? * unit_ms * 1_000_000)
+    }
+
     fn add(&mut self, op: &Op, outcome: Outcome, events: &[Json], final_read: Option<usize>) {
         let value = &events[op.completion]["value"];
         match events[op.completion]["f"].as_str().unwrap_or_default() {

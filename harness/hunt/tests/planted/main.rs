@@ -31,7 +31,7 @@ const PLACES: u32 = 40;
 
 /// Between them, these plans have what every kind of error needs: transactions, groups, retention
 /// and compaction.
-const QUICK_SEEDS: [u64; 8] = [1, 2, 5, 6, 12, 14, 17, 20];
+const QUICK_SEEDS: [u64; 9] = [1, 2, 5, 6, 12, 14, 17, 20, 21];
 
 #[test]
 fn the_checker_reports_errors_of_every_kind() {

@@ -10,6 +10,8 @@ use super::BROKER_CONFIG;
 const SHORT_PERCENT: u32 = 85;
 /// The share of plans in which any other timer is not at its default.
 const DRAWN_PERCENT: u32 = 70;
+/// The same for the expiry of idle state, which excuses some duplicates and lost offsets.
+const EXPIRY_PERCENT: u32 = 30;
 
 /// The timers are independent, so that every order in which they can expire occurs.
 pub(super) fn draw(draw: &mut Draw<'_>, rng: &mut Rng) {
@@ -25,6 +27,11 @@ pub(super) fn draw(draw: &mut Draw<'_>, rng: &mut Rng) {
         if timer.is_session_timeout && draw.theme == Theme::StaleLeader {
             // The leader must outlast all other timers. Its chains never wait until it is fenced.
             set(draw, timer, *timer.range.end());
+        } else if is_expiry(timer) {
+            if rng.percent(EXPIRY_PERCENT) {
+                let value = rng.log_uniform(least, *timer.range.end());
+                set(draw, timer, value);
+            }
         } else if let Some(most) = timer.most_if_short.filter(|_| are_short) {
             let value = rng.log_uniform(least, most);
             longest_ms = longest_ms.max(set(draw, timer, value));
@@ -43,6 +50,12 @@ pub(super) fn draw(draw: &mut Draw<'_>, rng: &mut Rng) {
             isr_shrink_ms: longest_ms,
         };
     }
+}
+
+/// No failover waits for such a timer.
+fn is_expiry(timer: &Timer) -> bool {
+    let name = timer.name.replace('-', ".");
+    name.ends_with(".id.expiration.ms") || name == "offsets.retention.minutes"
 }
 
 /// Returns the longest time that the timer can then take.

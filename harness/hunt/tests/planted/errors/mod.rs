@@ -2,10 +2,12 @@
 //! or if Kafka's rules and the truth allow the changed observation.
 
 mod aggregates;
+mod codes;
 mod losses;
 mod offsets;
 mod order;
 mod outcomes;
+mod state;
 
 use harness_base::rng::Rng;
 use rand::Rng as _;
@@ -75,6 +77,15 @@ pub const ALL: &[ErrorKind] = &[
     kind("stale-watermark", offsets::lower_watermark),
     kind("premature-watermark", offsets::raise_watermark),
     kind("wrong-aggregate", aggregates::miscount),
+    kind("error-that-kafka-never-sends", codes::send_foreign_code),
+    kind("error-without-its-cause", codes::send_code_without_cause),
+    kind("reused-producer-id", state::reuse_producer_id),
+    kind("offset-expires-early", offsets::expire_commit),
+    kind(
+        "transactional-id-expires-early",
+        state::expire_transactional_id,
+    ),
+    kind("unreadable-replica", state::break_replica),
 ];
 
 fn pick<'a, T>(rng: &mut Rng, values: &'a [T]) -> Option<&'a T> {

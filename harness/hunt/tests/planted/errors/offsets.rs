@@ -63,6 +63,11 @@ pub fn return_stale_commit<'r>(run: &'r Run, rng: &mut Rng) -> Option<Planted<'r
     change_fetched_offset(run, fetched, stale)
 }
 
+pub fn expire_commit<'r>(run: &'r Run, rng: &mut Rng) -> Option<Planted<'r>> {
+    let fetched = pick(rng, &run.history.fetched_offsets)?;
+    change_fetched_offset(run, fetched, None)
+}
+
 pub fn invent_commit<'r>(run: &'r Run, rng: &mut Rng) -> Option<Planted<'r>> {
     let fetched = pick(rng, &run.history.fetched_offsets)?;
     let invented = fetched.offset.unwrap_or(0) + up_to(rng, FARTHEST) as i64;
@@ -78,7 +83,17 @@ fn change_fetched_offset<'r>(
     let span = &fetched.op.span;
     let at_first = commits.before(*span.start()).next().copied().flatten();
     let was_true = offset == at_first || commits.within(span).any(|held| *held == offset);
-    if was_true || offset == fetched.offset {
+    let retention = run.history.lifetime("offsets-retention-minutes", 60_000);
+    let is_recent = |commit: &GroupOffset| {
+        (&commit.group, &commit.key, commit.outcome) == (&fetched.group, &fetched.key, Outcome::Ok)
+            && commit.op.precedes(&fetched.op)
+            && Some(span.end() - commit.op.span.start()) < retention
+            && !run
+                .history
+                .has_fault_during("clock", &commit.op.until(&fetched.op))
+    };
+    let may_expire = retention.is_some() && !run.history.commits.iter().any(is_recent);
+    if was_true || offset == fetched.offset || offset.is_none() && may_expire {
         return None;
     }
     let mut draft = Draft::of(&run.history);
