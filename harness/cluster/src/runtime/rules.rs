@@ -47,7 +47,7 @@ impl Rules {
         }
         let reply = execution.await?;
         if reply.ok {
-            lock(&self.0).retain(|place, _| !is_healed(place));
+            lock(&self.0).retain(|place, rule| !(rule.is_healing && is_healed(place)));
         }
         Ok(reply)
     }
