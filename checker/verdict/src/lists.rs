@@ -76,10 +76,7 @@ pub fn conclude(history: &History, demand: &Demand, findings: &Findings) -> Verd
         schema: 1,
         verdict,
         sentence: match undecided.filter(|_| !broken && open.is_none()) {
-            Some((model, proof)) => format!(
-                "Unknown: nothing found contradicts {model}, but no check covers all that it \
-                 forbids, and the stronger {proof} does not hold."
-            ),
+            Some(why) => format!("Unknown: {why}."),
             None => sentence(history, demand, verdict, open, phantom, &not),
         },
         clauses,

@@ -207,7 +207,7 @@ pub fn exports(source: &Source) -> Vec<String> {
 const READERS_OF_FOREIGN_TEXT: &[&str] = &[
     "checker/history/src/upgrade.rs",
     // The errors of librdkafka, as histories store them.
-    "checker/analysis/src/anomalies/fatal_error/received.rs",
+    "checker/analysis/src/evidence/received_errors.rs",
     // Key files, and the logs of brokers.
     "checker/verdict/src/incident/fingerprint/exception.rs",
     "harness/kafka/src/security/",

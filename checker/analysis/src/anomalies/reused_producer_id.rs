@@ -67,7 +67,11 @@ fn holder<'h>(history: &'h History, id: OpId, op: &Op) -> Option<(i64, Producer<
             .get("value")
             .filter(|it| it["kind"] == PRODUCER_ID)?;
         let (producer_id, _) = <(i64, i64)>::deserialize(&observed["producer"]).ok()?;
-        return Some((producer_id, Producer::Initialised(id)));
+        let name = detail.transactional_id.as_deref();
+        return Some((
+            producer_id,
+            name.map_or(Producer::Initialised(id), Producer::Transactional),
+        ));
     };
     let producer = match detail.transactional_id.as_deref() {
         Some(name) => Producer::Transactional(name),
@@ -99,15 +103,20 @@ fn find(context: &Context, findings: &mut Findings) {
         let Some((producer_id, producer)) = new else {
             continue;
         };
-        let collides = |earlier: Producer| match (earlier, producer) {
+        let collides = |&&(earlier, first): &&(Producer, OpId)| match (earlier, producer) {
             (Producer::Sending(process), Producer::Sending(_)) => {
                 !handed_on.contains(&producer_id) && !renumbered.contains(&process)
             }
-            (Producer::Sending(_), _) | (_, Producer::Sending(_)) => false,
+            // Its own InitProducerId may have been observed.
+            (Producer::Sending(_), Producer::Initialised(_))
+            | (Producer::Initialised(_), Producer::Sending(_)) => false,
+            (Producer::Sending(_), _) | (_, Producer::Sending(_)) => {
+                history.op(first).process != op.process
+            }
             _ => true,
         };
         let of_id = holders.entry(producer_id).or_default();
-        let rival = of_id.iter().find(|(earlier, _)| collides(*earlier));
+        let rival = of_id.iter().find(collides);
         if let Some(&(_, first)) = rival.filter(|_| reported.insert(producer_id)) {
             findings.add_whole(Kind::ReusedProducerId, 1, || {
                 let details = Details::new(history).json("producer-id", producer_id);

@@ -8,7 +8,7 @@ use std::cell::{OnceCell, RefCell};
 
 use checker_history::fatal_errors::{Api, Cause};
 use checker_history::fault_effects::FaultEffect;
-use checker_history::{History, KeyId, Op, OpId, Outcome, RunKind};
+use checker_history::{Function, History, KeyId, Op, OpId, Outcome, RunKind};
 use serde_json::Value as Json;
 
 use super::expiry::Lifetime;
@@ -355,7 +355,7 @@ impl<'h> Causes<'h> {
             [Api::Produce] if is_of_transactions => 12,
             [Api::Produce] => 13,
             [Api::Fetch] => 7,
-            [Api::OffsetCommit] => 10,
+            [Api::OffsetCommit | Api::OffsetFetch] => 10,
             [Api::TxnOffsetCommit] => 6,
             _ => 0,
         };
@@ -364,16 +364,39 @@ impl<'h> Causes<'h> {
             && (may_be_transactional || !is_of_transactions)
     }
 
-    /// An observation names no process, so only the error of its operation can be refuted.
     fn has_succeeded_before(&self, error: &ReceivedError) -> bool {
+        if error.is_observation {
+            return self.has_succeeded_for_any_client(error);
+        }
         let op = self.history.op(error.op);
         let has_succeeded = |key: Option<KeyId>| {
             let successes = &self.operations().first_success;
             let first = successes.get(&(op.process, op.function, key));
             first.is_some_and(|completed| *completed < op.invoked.seq)
         };
-        let mut keys = sent_keys(self.history, op).map(Some).chain([None]);
-        !error.is_observation && keys.all(has_succeeded)
+        sent_keys(self.history, op)
+            .map(Some)
+            .chain([None])
+            .all(has_succeeded)
+    }
+
+    /// An observation names no process. Clients may differ in their rights, but not in what the
+    /// settings allow them. Brokers have the recovery limit to learn of a new topic.
+    fn has_succeeded_for_any_client(&self, error: &ReceivedError) -> bool {
+        let limit = self.excuses.recovery_limit();
+        let (function, delay) = match error.apis[..] {
+            _ if error.code.ends_with("AUTHORIZATION_FAILED") => return false,
+            [Api::Produce] => (Function::Send, 0),
+            [Api::ListOffsets] => (Function::ListOffsets, limit),
+            [Api::OffsetFetch] => (Function::FetchOffsets, limit),
+            [Api::OffsetCommit] => (Function::CommitOffsets, 0),
+            _ => return false,
+        };
+        let seen = self.history.op(error.op).completed;
+        let first = self.operations().first_of_any_process.get(&function);
+        first.is_some_and(|first| {
+            first.seq < seen.seq && first.time.saturating_add(delay) <= seen.time
+        })
     }
 }
 

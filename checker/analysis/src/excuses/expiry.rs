@@ -1,7 +1,7 @@
 //! Whether a broker may have forgotten an offset, a transactional id or a producer, because it had
 //! been idle for as long as the settings allow.
 
-use checker_history::{History, KeyId, Moment, Op, OpId};
+use checker_history::{History, KeyId, Moment, Op, OpId, Outcome};
 
 use super::{Excuse, Excuses, Lack, Ruling};
 use crate::evidence::group_offsets::Source;
@@ -63,7 +63,9 @@ impl Excuses<'_> {
             return lifetime.configured(history).is_none().then_some(0);
         }
         let clocks = self.facts.timeline.disturbances.of_clocks(from.seq, to.seq);
-        let error = ClockError::sum(clocks.filter(|fault| fault.clock_error.is_some()));
+        // A jump of unknown size is not taken to be a day or more.
+        let is_short = lifetime.configured(history).is_some();
+        let error = ClockError::sum(clocks.filter(|it| is_short || it.clock_error.is_some()));
         let longest = to.time.saturating_sub(from.time).saturating_add(error);
         Some(longest / lifetime.least(history).max(1))
     }
@@ -91,6 +93,10 @@ impl Excuses<'_> {
         shown_by: OpId,
     ) -> Option<Ruling> {
         let history = self.facts.history;
+        let shown = history.op(shown_by).completed;
+        if self.lifetimes(Lifetime::OF_OFFSET, Moment { seq: 0, time: 0 }, shown) == Some(0) {
+            return None;
+        }
         let entries = self.group_offsets().of(group, key).iter();
         let mut commits = entries.filter(|entry| entry.source == Source::Attempt);
         let settled = commits
@@ -100,14 +106,23 @@ impl Excuses<'_> {
             .max_by_key(|commit| commit.invoked)
             .or(commits.next())?;
         let of_offset = (Excuse::OffsetExpiry, Lifetime::OF_OFFSET);
-        self.expiry(of_offset, last.op, history.op(shown_by).completed)
+        self.expiry(of_offset, last.op, shown)
     }
 
-    /// How often the producer of a send may have expired between two of its attempts.
-    pub(super) fn expiries_during(&self, send: &Op, is_acknowledged: bool) -> Option<i64> {
+    /// How often the producer of a send may have expired before its copy at an offset was stored.
+    pub(super) fn expiries_during(&self, send: &Op, (key, offset): (KeyId, i64)) -> Option<i64> {
         let history = self.facts.history;
-        let last = history.ops().last().filter(|_| !is_acknowledged);
-        let until = last.unwrap_or(send).completed;
-        self.lifetimes(Lifetime::OF_PRODUCER, send.invoked, until)
+        let reaches_it = |&&(poll, run): &&(OpId, u32)| {
+            let records = history.records(&history.runs(history.op(poll))[run as usize]);
+            records.last().is_some_and(|record| record.offset >= offset)
+        };
+        let stored_by = match send.outcome {
+            Outcome::Ok => send,
+            _ => match self.polls_of(key).iter().find(reaches_it) {
+                Some(&(poll, _)) => history.op(poll),
+                None => history.ops().last()?,
+            },
+        };
+        self.lifetimes(Lifetime::OF_PRODUCER, send.invoked, stored_by.completed)
     }
 }

@@ -30,6 +30,10 @@ pub enum Lack {
     Read,
     /// The same below a log start offset that nothing explains, which is `wrong-log-start`.
     ReadBelowLogStart,
+    /// One order of each list, which the search for missed writes needs.
+    VersionOrder,
+    /// An end of that search within its limit.
+    SmallerComponents,
 }
 
 /// The texts of one [`Lack`].
@@ -55,6 +59,8 @@ impl Lack {
         Lack::PollResults,
         Lack::Read,
         Lack::ReadBelowLogStart,
+        Lack::VersionOrder,
+        Lack::SmallerComponents,
     ];
 
     fn texts(self) -> Texts {
@@ -131,6 +137,16 @@ impl Lack {
                 because: "the log start offset passed them for no reason, and no consumer asked \
                           for them afterwards",
                 remedy: "begin each `drain` at offset 0",
+            },
+            Lack::VersionOrder => Texts {
+                name: "version-order",
+                because: "reads disagree on the order of a list",
+                remedy: "require `read-committed` too, which forbids that",
+            },
+            Lack::SmallerComponents => Texts {
+                name: "smaller-components",
+                because: "too many transactions depend on each other to search them all",
+                remedy: "check a shorter history",
             },
         }
     }

@@ -40,7 +40,7 @@ impl Excuses<'_> {
         if history.op(send).transactional || was_stored_late() {
             return claim;
         }
-        match self.expiries_during(history.op(send), message.acknowledged()) {
+        match self.expiries_during(history.op(send), (key, last)) {
             None => claim.dismissed(Some(Ruling::NotJudged(Lack::Times))),
             Some(expiries) if expiries < offsets.len() as i64 - 1 => claim,
             Some(_) => claim.because(Excuse::ProducerExpiry.because([Some(send.into())])),

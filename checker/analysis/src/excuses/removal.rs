@@ -269,7 +269,7 @@ impl<'h> Excuses<'h> {
         &self.deletions().requests.get_or_init(derive)[key.at()]
     }
 
-    fn polls_of(&self, key: KeyId) -> &[(OpId, u32)] {
+    pub(super) fn polls_of(&self, key: KeyId) -> &[(OpId, u32)] {
         &self.deletions().polls.get_or_init(|| polls_by_key(self))[key.at()]
     }
 

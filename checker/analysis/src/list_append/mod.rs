@@ -21,7 +21,7 @@ use checker_history::History;
 
 use crate::cycles::component::Component;
 use crate::definition::{ListContext, ListSearch};
-use crate::excuses::{Claim, Judge, Ruling};
+use crate::excuses::{Claim, Judge, Lack, Ruling};
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::list_facts::Lists;
@@ -103,7 +103,7 @@ impl Demand {
             .find(|(kind, _)| kind.name() == anomaly)
         {
             None => has_order(anomaly),
-            Some((kind, _)) if missed_writes.contains(&kind) => true,
+            Some((kind, _)) if missed_writes.contains(&kind) => found.not_judged().next().is_none(),
             // A more severe class may hide the cycle that it would form.
             Some((_, Kind::GSingleItem)) => !ruled_out.contains("consistent-view"),
             Some((_, cycle)) => {
@@ -113,14 +113,23 @@ impl Demand {
         models::standing_of(&ruled_out, tested)
     }
 
-    /// The first required model that the findings neither contradict nor prove, with the stronger
-    /// model that would have proved it.
-    pub fn undecided(&self, found: &Findings) -> Option<(&'static str, &'static str)> {
+    /// Why the findings neither contradict nor prove what is required, as a clause.
+    pub fn undecided(&self, found: &Findings) -> Option<String> {
+        if let Some((lack, kind, _)) = found.not_judged().next() {
+            let (name, why) = (kind.name(), lack.says());
+            return Some(format!("`{name}` could not be ruled out, because {why}"));
+        }
         let all = found.forbidden().chain(found.allowed());
         let (weakest, stronger) = models::ruled_out(all.map(|(kind, _)| kind.name()));
-        let mut proofs =
-            (self.models.iter()).filter_map(|model| Some((*model, models::proof_of(model)?)));
-        proofs.find(|(_, proof)| weakest.contains(proof) || stronger.contains(proof))
+        self.models.iter().find_map(|model| {
+            let proof = models::proof_of(model)?;
+            (weakest.contains(proof) || stronger.contains(proof)).then(|| {
+                format!(
+                    "nothing found contradicts {model}, but no check covers all that it forbids, \
+                     and the stronger {proof} does not hold"
+                )
+            })
+        })
     }
 
     /// The types of missed writes to search for. Where their cycle is forbidden, that is enough.
@@ -191,6 +200,13 @@ pub fn find<'d>(lists: &Lists, demand: &'d Demand, options: &Options) -> Finding
         },
     );
     findings.absorb(cycles);
+    // A read in another order forms no cycle with the write that it misses.
+    if findings.total(Kind::IncompatibleOrder) > 0 {
+        for kind in demand.missed_writes() {
+            let ruling = Ruling::NotJudged(Lack::VersionOrder);
+            findings.count_ruling(kind, 1, Claim::of_run(), ruling);
+        }
+    }
     findings
 }
 

@@ -11,9 +11,14 @@ use checker_history::{OpId, Outcome, Process, Run, RunKind};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::cycles::component::Component;
+use crate::excuses::{Claim, Lack, Ruling};
 use crate::findings::{Details, Findings, Role};
 use crate::kind::Kind;
 use crate::list_facts::Lists;
+
+/// The search for one type in one component takes quadratic time, and gives up after reaching this
+/// many transactions.
+const REACHED_MAX: usize = 20_000_000;
 
 /// One part of a pattern.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -86,9 +91,16 @@ pub(super) fn find(lists: &Lists, component: &Component, kinds: &[Kind], finding
         let mut readers = txns
             .iter()
             .filter(|id| history.op(**id).outcome == Outcome::Ok);
-        if let Some((append, chain)) =
-            readers.find_map(|reader| knowledge.missed_by(*reader, steps))
-        {
+        let mut effort = 0;
+        let missed = readers.find_map(|reader| {
+            let is_over = effort > REACHED_MAX;
+            (!is_over).then(|| knowledge.missed_by(*reader, steps, &mut effort))?
+        });
+        if missed.is_none() && effort > REACHED_MAX {
+            let ruling = Ruling::NotJudged(Lack::SmallerComponents);
+            findings.count_ruling(kind, 1, Claim::of_run(), ruling);
+        }
+        if let Some((append, chain)) = missed {
             findings.add(kind, append.key, || {
                 Details::new(history)
                     .key(append.key)
@@ -143,7 +155,12 @@ impl<'l> Knowledge<'l> {
 
     /// An append that a reader had to see and did not, with the chain from its writer to the
     /// reader.
-    fn missed_by(&self, reader: OpId, steps: &[Step]) -> Option<(Run, Vec<OpId>)> {
+    fn missed_by(
+        &self,
+        reader: OpId,
+        steps: &[Step],
+        effort: &mut usize,
+    ) -> Option<(Run, Vec<OpId>)> {
         let mut reached = vec![Reached {
             txn: reader,
             from: None,
@@ -155,6 +172,7 @@ impl<'l> Knowledge<'l> {
             self.extend(&mut reached, first, step);
             first = end;
         }
+        *effort += reached.len();
         let mut visible = (first..reached.len()).filter(|&at| reached[at].txn != reader);
         visible.find_map(|at| {
             let append = self.missed_append(reader, reached[at])?;

@@ -329,9 +329,9 @@ pub const TABLE: &[Row] = &[
         judgement: NotFatal,
     },
     Row {
-        apis: &[TxnOffsetCommit, OffsetCommit],
+        apis: &[TxnOffsetCommit, OffsetCommit, OffsetFetch],
         codes: Named(&["UNKNOWN_TOPIC_ID"]),
-        clients: "librdkafka fails the commit, and so does Java's classic consumer.",
+        clients: "librdkafka passes it to the application, and so does Java's classic consumer.",
         judgement: Needs(&[NewerRequest]),
     },
     // Groups.

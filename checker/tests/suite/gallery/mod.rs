@@ -105,6 +105,17 @@ fn a_model_that_no_check_decides_holds_only_under_a_stronger_one() {
 }
 
 #[test]
+fn reads_in_different_orders_leave_a_session_guarantee_undecided() {
+    let is_it = |case: &Case| case.kind == Kind::IncompatibleOrder;
+    let case = cases().into_iter().find(is_it).expect("it is there");
+    let options = case
+        .options()
+        .with_consistency_models(vec!["read-your-writes".to_owned()]);
+    let verdict = check(&history(&case, "bad"), &options).expect("a verdict");
+    assert_eq!(verdict.verdict, Conclusion::Unknown, "{}", verdict.sentence);
+}
+
+#[test]
 fn whatever_a_history_cannot_show_is_listed_as_not_checked() {
     let settings = r#"{"process":"sampler","type":"ok","f":"config","value":{}}"#;
     let history = read_from(Cursor::new(settings), "settings").expect("a history");

@@ -29,8 +29,8 @@ struct Log {
     at: i64,
     /// The records as JSON, each followed by a comma.
     records: String,
-    /// A consumer of committed records ends here.
-    last_stable: i64,
+    /// A consumer of committed records ends here, if the broker has said where.
+    last_stable: Option<i64>,
     error: Option<ReadError>,
 }
 
@@ -182,7 +182,7 @@ async fn consume(
             // An open transaction holds every replica back, and is a finding of its own.
             let stuck = logs
                 .values_mut()
-                .filter(|log| log.is_open() && log.at < log.last_stable);
+                .filter(|log| log.is_open() && Some(log.at) < log.last_stable);
             stuck.for_each(|log| log.error = Some(ReadError::Unreadable(expired.to_string())));
             break;
         }
@@ -221,7 +221,7 @@ impl Log {
             broker,
             start,
             high_watermark,
-            last_stable: last_stable.unwrap_or(high_watermark),
+            last_stable,
             at: start,
             records: String::new(),
             error: None,

@@ -268,7 +268,8 @@ const NO_EARLIER_SUCCESS: Definition = Definition {
     only_if: "The cluster may refuse the request by an ACL or a setting that the history does \
               not show, or may not know a new topic yet.",
     refuted_if: "The process had already completed such an operation, and a send to each of its \
-                 partitions.",
+                 partitions. An observation names no process, so any client's success refutes it, \
+                 unless it is about rights. For a new topic, that takes the recovery limit.",
     source: "Kafka documentation, security 7.5 (authorisation and ACLs)",
     because: "the cluster may never have accepted such a request",
     events: &[],

@@ -37,8 +37,8 @@ pub(super) const PRODUCER: Definition = Definition {
     is_harmful: true,
     what: "An idempotent producer's message is duplicated.",
     only_if: "The send lasted for at least `producer.id.expiration.ms`, so the leader may have \
-              forgotten the producer before a retry. A send whose outcome is unknown may be \
-              stored at any later time.",
+              forgotten the producer before a retry. A send that did not succeed counts until its \
+              last copy was polled.",
     refuted_if: "The message was sent in a transaction, during which a producer does not expire. \
                  Each such period explains only one further copy.",
     source: "Broker config `producer.id.expiration.ms`",

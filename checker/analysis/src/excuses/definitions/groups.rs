@@ -16,8 +16,8 @@ pub(super) const REBALANCE: Definition = Definition {
                  commits, the consumer must have resumed at an offset that may have been \
                  committed, and may have passed only records that may have been compacted. It \
                  may resume anywhere if the record at the committed offset may have been deleted. \
-                 So it may without such an offset, unless it declares `earliest`. A member that records its resets has resumed \
-                 before its own first commit.",
+                 So it may without such an offset, unless it declares `earliest`. A member \
+                 that records its resets has resumed before its own first commit.",
     source: "Kafka documentation, design 4.5; consumer config `auto.offset.reset`",
     because: "a rebalance may have moved the consumer",
     events: &["{} shows the rebalance or the subscription"],

@@ -1,6 +1,6 @@
 //! What the causes of fatal errors need to know about a history's operations.
 
-use checker_history::{Function, History, KeyId, Op, OpId, Outcome, ProcessId, RunKind};
+use checker_history::{Function, History, KeyId, Moment, Op, OpId, Outcome, ProcessId, RunKind};
 use rustc_hash::FxHashMap;
 
 /// The events from a process's first invocation to its last completion.
@@ -24,6 +24,8 @@ pub(super) struct Operations<'h> {
     pub first_epoch_bump: FxHashMap<ProcessId, OpId>,
     /// By process and function, and for sends also by key.
     pub first_success: FxHashMap<(ProcessId, Function, Option<KeyId>), u32>,
+    /// By function, the first success.
+    pub first_of_any_process: FxHashMap<Function, Moment>,
     /// The `change-topic` operations that did not fail.
     pub topic_changes: Vec<OpId>,
 }
@@ -51,6 +53,9 @@ impl<'h> Operations<'h> {
         let activity = activity.or_insert(Activity { first, last });
         activity.last = activity.last.max(last);
         if op.outcome == Outcome::Ok {
+            self.first_of_any_process
+                .entry(op.function)
+                .or_insert(op.completed);
             for key in sent_keys(history, op).map(Some).chain([None]) {
                 let success = (op.process, op.function, key);
                 self.first_success.entry(success).or_insert(last);
