@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use checker_history::client_library::LIBRARY_NAME;
 use checker_history::conformance;
 use checker_history::fault_effects::FaultEffect;
-use checker_history::observation::{PRODUCER_ID, RECOVERED};
+use checker_history::observation::{PRODUCER_ID, RECOVERED, UNREADABLE_REPLICA};
 use checker_history::record_keys::TOMBSTONES;
 use checker_history::transactions::{BY_TIME, UNANSWERED};
 use checker_history::{Acks, Detail, FaultStage, Function, History, Op, Outcome, RunKind};
@@ -43,6 +43,10 @@ impl Need {
             Need::ReplicaLogs => {
                 let mut audits = history.audits.iter();
                 audits.any(|audit| audit.broker != history.audits[0].broker)
+            }
+            Need::ReplicaReads => {
+                Need::ReplicaLogs.is_met(facts)
+                    || history.observed(UNREADABLE_REPLICA).next().is_some()
             }
             Need::ListOffsets => !history.samples.is_empty(),
             Need::Leaders => !history.is_leaderless(),

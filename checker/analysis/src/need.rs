@@ -10,6 +10,8 @@ pub(crate) enum Need {
     FullRead,
     SeveralReplicas,
     ReplicaLogs,
+    /// The harness has at least tried to read the replicas' logs.
+    ReplicaReads,
     ListOffsets,
     Leaders,
     KnownLeader,
@@ -60,7 +62,7 @@ impl Need {
             Need::FailedSends => "no send definitely failed as a whole",
             Need::FullRead => "there was no final read",
             Need::SeveralReplicas => "each partition has one replica",
-            Need::ReplicaLogs => "the replicas' logs were not read",
+            Need::ReplicaLogs | Need::ReplicaReads => "the replicas' logs were not read",
             Need::ListOffsets => "no ListOffsets response was recorded",
             Need::Leaders => "the cluster is declared to be leaderless",
             Need::KnownLeader => "no ListOffsets response can be attributed to the current leader",

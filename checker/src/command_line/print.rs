@@ -8,13 +8,15 @@ use checker_analysis::consume_counts::ConsumeCounts;
 use checker_analysis::profile::Profile;
 use checker_base::text::{plural, visible};
 use checker_report::explain::{Explanation, Operation, Trace};
-use checker_verdict::{Evidence, Incident, Missing, Verdict};
+use checker_verdict::{Evidence, ExcusedErrors, Incident, Missing, Verdict};
 use serde_json::{Value as Json, json};
 
 /// The number of stories printed; `--json` has more.
 const STORIES_SHOWN: usize = 3;
 /// The same for groups of missing messages.
 const MISSING_SHOWN: usize = 3;
+/// The same for groups of fatal errors that have a reason.
+const EXCUSED_SHOWN: usize = 3;
 
 /// Escapes text from a history and puts it on one line.
 fn plain(text: &str) -> String {
@@ -112,6 +114,10 @@ pub fn verdict(verdict: &Verdict, explain: impl Fn(&str) -> Option<String>) -> S
         text += "\nMessages that were not read back:\n";
         text += &missing(&with_reason, MISSING_SHOWN);
     }
+    if !verdict.excused_errors.is_empty() {
+        text += "\nFatal errors that have a reason:\n";
+        text += &excused_errors(&verdict.excused_errors);
+    }
     for story in verdict.stories.iter().take(STORIES_SHOWN) {
         write_line(&mut text, &format!("\n{}", plain(&story.sentence)));
         evidence(&mut text, &story.evidence);
@@ -138,6 +144,25 @@ pub fn verdict(verdict: &Verdict, explain: impl Fn(&str) -> Option<String>) -> S
     };
     for note in verdict.notes.iter().filter(|note| !in_sentence(note)) {
         write_line(&mut text, &plain(note));
+    }
+    text
+}
+
+/// Formats the first groups of fatal errors, each with its reason.
+fn excused_errors(groups: &[ExcusedErrors]) -> String {
+    let mut text = String::new();
+    for group in groups.iter().take(EXCUSED_SHOWN) {
+        let times = plural(group.operations.len() as u64, "time", "times");
+        let line = format!("{}, {times}. {}", group.error, group.reason.says);
+        write_line(&mut text, &format!("  {}", plain(&line)));
+    }
+    if groups.len() > EXCUSED_SHOWN {
+        let more = plural(
+            (groups.len() - EXCUSED_SHOWN) as u64,
+            "more group",
+            "more groups",
+        );
+        write_line(&mut text, &format!("  `--json` lists {more}."));
     }
     text
 }

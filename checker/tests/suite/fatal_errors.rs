@@ -93,7 +93,10 @@ fn the_verdict_lists_an_excused_error_with_its_fault() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/hard-cases");
     let path = folder.join("fatal-corrupt-batch-long-after-a-flipped-bit.jsonl");
     let verdict = check(&read_path(&path).expect("a history"), &Options::default());
-    let [errors] = &verdict.expect("a verdict").excused_errors[..] else {
+    let verdict = verdict.expect("a verdict");
+    let printed = checker::command_line::print::verdict(&verdict, |_| None);
+    assert!(printed.contains("CORRUPT_MESSAGE, 1 time."), "{printed}");
+    let [errors] = &verdict.excused_errors[..] else {
         panic!("it has one error");
     };
     assert_eq!(

@@ -138,11 +138,15 @@ pub fn clause(kind: Kind, demand: &Demand) -> String {
     if let Some(why) = under_every_model(kind) {
         return why.to_owned();
     }
-    let violates_a_model = models::prohibited(&demand.models).contains(kind.name());
-    if demand.models.is_empty() || !violates_a_model && !demand.allows(kind) {
+    let mut violated = demand.models.clone();
+    violated.retain(|&model| models::prohibited(&[model]).contains(kind.name()));
+    if demand.models.is_empty() || violated.is_empty() && !demand.allows(kind) {
         return "--anomalies forbids it".to_owned();
     }
-    let models = demand.named(", ");
+    let models = match violated.as_slice() {
+        [] => demand.named(", "),
+        violated => violated.join(", "),
+    };
     let (weakest, _) = models::ruled_out([kind.name()]);
     let weakest: Vec<_> = weakest.into_iter().collect();
     let weakest = weakest.join(", ");
@@ -190,17 +194,16 @@ fn sentence(
                 format!("; {they_are} not even {}", even.join(", nor "))
             };
             let weakest = not.iter().filter_map(|name| models::model(name));
-            let mut ruled_out = weakest.flat_map(models::stronger);
-            if !ruled_out.any(|model| demand.models.contains(&model)) {
+            let ruled_out = Vec::from_iter(weakest.flat_map(models::stronger));
+            let mut violated = demand.models.clone();
+            violated.retain(|model| ruled_out.contains(model));
+            if violated.is_empty() {
                 let even = if demand.models.is_empty() { &even } else { "" };
                 return format!("Invalid: {these} show what --anomalies forbids{even}.");
             }
-            let hold = if demand.models.len() == 1 {
-                "does"
-            } else {
-                "do"
-            };
-            format!("Invalid: {models} {hold} not hold over {these}{even}.")
+            let hold = if violated.len() == 1 { "does" } else { "do" };
+            let violated = violated.join(" and ");
+            format!("Invalid: {violated} {hold} not hold over {these}{even}.")
         }
         (_, Some(Kind::NonUniqueWrite)) => {
             "Unknown: the workload appended the same element twice, so its appends cannot be told \
@@ -247,6 +250,20 @@ mod tests {
                 assert_eq!(text.contains(model), is_blamed, "{text}");
                 assert_eq!(text.contains("--anomalies"), !is_blamed, "{text}");
             }
+        }
+    }
+
+    #[test]
+    fn a_model_that_holds_is_not_blamed_beside_one_that_does_not() {
+        let text = r#"{"process":0,"type":"ok","f":"txn","value":[["append",7,1],["append",8,1]]}
+            {"process":1,"type":"ok","f":"txn","value":[["r",7,[1]],["r",8,[]]]}"#;
+        let history = read_from(std::io::Cursor::new(text), "test").expect("a history");
+        let mut options = Options::default().with_model(Model::ListAppend);
+        options.consistency_models = vec!["read-committed".to_owned(), "serializable".to_owned()];
+        let verdict = check(&history, &options).expect("a verdict");
+        for text in [&verdict.sentence, &verdict.clauses["G-single-item"]] {
+            assert!(text.contains("serializable"), "{text}");
+            assert!(!text.contains("read-committed"), "{text}");
         }
     }
 

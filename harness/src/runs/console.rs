@@ -9,7 +9,7 @@ use std::thread::JoinHandle;
 use checker::command_line::print;
 use checker_base::text::{capitalised, plural, visible};
 use checker_history::conformance::Status;
-use checker_verdict::Verdict;
+use checker_verdict::{Conclusion, Verdict};
 use harness_base::folder::Folder;
 use harness_base::invocation::program_name;
 use harness_base::program::quoted;
@@ -307,9 +307,11 @@ pub fn print_next_steps(verdict: &Verdict, folder: &Folder) {
     }
 }
 
-/// Prints the checks that could not have failed, with the reasons.
+/// Prints the checks that could not have failed, with the reasons. They take nothing from a proof
+/// of a violation, and would push that off the screen.
 pub fn print_not_checked(verdict: &Verdict) {
-    if verdict.counts.acknowledged > 0 && !verdict.not_checked.is_empty() {
+    let is_qualified = verdict.verdict != Conclusion::Invalid && verdict.counts.acknowledged > 0;
+    if is_qualified && !verdict.not_checked.is_empty() {
         let count = plural(verdict.not_checked.len() as u64, "anomaly", "anomalies");
         let reasons = BTreeSet::from_iter(verdict.not_checked.values().map(String::as_str));
         to_stdout!(

@@ -156,15 +156,19 @@ fn describe(witness: &Json) -> String {
         Some([Json::String(api)]) => format!(" from {api}"),
         _ => String::new(),
     };
+    let broker = match witness["broker"].as_i64() {
+        Some(broker) => format!("broker {broker}, "),
+        None => String::new(),
+    };
     let causes = witness["lacks"].as_array().into_iter().flatten();
     let causes = Vec::from_iter(causes.filter_map(Json::as_str));
     let reason = match causes.as_slice() {
         [] => "Kafka never returns it to a correct client".to_owned(),
-        [cause] => format!("Only {cause} would justify it"),
+        [cause] => format!("Only {cause} would justify it, and none fits its place and time"),
         causes => format!("It needs one of these: {}", causes.join("; ")),
     };
     format!(
-        "{client} got the fatal error {}{api} (operation {}). {reason}.",
+        "{client} got the fatal error {}{api} ({broker}operation {}). {reason}.",
         field(witness, "error"),
         field(witness, "op"),
     )

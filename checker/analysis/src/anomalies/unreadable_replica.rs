@@ -35,7 +35,7 @@ const IN_LOGS: InLogs = InLogs {
         "Kafka documentation, design 4.7 (replication)",
     ),
     tags: &[Tag::Keyless],
-    needs: &[Need::SeveralReplicas, Need::ReplicaLogs],
+    needs: &[Need::SeveralReplicas, Need::ReplicaReads],
     picture: Picture::Recovery,
     counted: Counted::Each(
         "in-sync replica could not be read",
