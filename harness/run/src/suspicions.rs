@@ -11,6 +11,7 @@ use crate::results::stored::Suspicion;
 use checker_base::text::{clip, visible};
 use checker_verdict::ExceptionReader;
 use harness_cluster::runtime::driver::Driven;
+use harness_cluster::target::Setting;
 use memchr::memmem::Finder;
 use nemesis_core::agent::pattern::{matches, without_numbers};
 use nemesis_core::executor::ExecutedFault;
@@ -18,6 +19,7 @@ use nemesis_core::{Fault, FaultKind};
 use serde_json::Value as Json;
 
 use crate::config::{CONFORM, Config};
+use crate::flags;
 
 /// What the runtimes of Java, Rust, Go and C++ print about a bug. Plain ERROR lines and I/O
 /// exceptions are left out, because faults cause thousands of them.
@@ -34,13 +36,14 @@ const PATTERNS: [&str; 10] = [
     "Assertion * failed",
 ];
 
+/// What a producer gets once its transactional id has expired.
+const OF_EXPIRED_ID: &str = "INVALID_PRODUCER_ID_MAPPING";
+
 /// The errors after which a client cannot go on, each with the faults that can cause it in a
 /// correct cluster.
 const FATAL_ERRORS: [(&str, Explains); 3] = [
     // A clock that jumps makes a transactional id expire.
-    ("INVALID_PRODUCER_ID_MAPPING", |kind| {
-        kind == FaultKind::Clock
-    }),
+    (OF_EXPIRED_ID, |kind| kind == FaultKind::Clock),
     ("UNKNOWN_SERVER_ERROR", breaks_disks),
     ("CORRUPT_MESSAGE", breaks_disks),
 ];
@@ -101,15 +104,26 @@ pub(crate) fn of_clients(config: &Config, folder: &Path, faults: &[Fault]) -> Ve
     if provokes_errors(config) {
         return Vec::new();
     }
-    let mut unexplained = Vec::new();
+    let codes = unexplained(faults, &config.get(&flags::BROKER_CONFIG));
+    let mut found = Found::default();
+    found.search(folder, "history.jsonl", 0, &codes, signature_of_event);
+    found.into_list()
+}
+
+/// The codes that neither the faults nor the brokers' settings can cause. If the settings let a
+/// transactional id expire, the checker rules on whether it did so too early.
+fn unexplained(faults: &[Fault], settings: &[Setting]) -> Vec<String> {
+    let mut names = settings.iter().map(|(name, _)| name.replace('-', "."));
+    let lets_ids_expire = names.any(|name| name == "transactional.id.expiration.ms");
+    let mut codes = Vec::new();
     for (code, explains) in FATAL_ERRORS {
-        if !faults.iter().any(|fault| explains(fault.action.kind())) {
-            unexplained.push(code.to_owned());
+        let has_fault = faults.iter().any(|fault| explains(fault.action.kind()));
+        let has_setting = code == OF_EXPIRED_ID && lets_ids_expire;
+        if !has_fault && !has_setting {
+            codes.push(code.to_owned());
         }
     }
-    let mut found = Found::default();
-    found.search(folder, "history.jsonl", 0, &unexplained, signature_of_event);
-    found.into_list()
+    codes
 }
 
 /// A broker that exits after a fault within a chain is started once more, since another fault may
@@ -288,6 +302,15 @@ mod tests {
         assert!(!breaks_disks(FaultKind::ParkAtPoint));
         assert!(!breaks_disks(FaultKind::KillAtPoint));
         assert!(breaks_disks(FaultKind::IoErrorAtPoint));
+    }
+
+    #[test]
+    fn an_id_that_may_expire_as_configured_is_no_suspicion() {
+        let codes = |name: &str| unexplained(&[], &[(name.to_owned(), "2000".to_owned())]);
+        let others = ["UNKNOWN_SERVER_ERROR", "CORRUPT_MESSAGE"];
+        assert_eq!(codes("transactional.id.expiration.ms"), others);
+        assert_eq!(codes("transactional-id-expiration-ms"), others);
+        assert_eq!(codes("producer.id.expiration.ms")[0], OF_EXPIRED_ID);
     }
 
     #[test]
