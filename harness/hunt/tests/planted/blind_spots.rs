@@ -157,12 +157,7 @@ pub fn may_outlast_tombstone(history: &History, send: &Op, poll: &Read) -> bool 
 fn has_outlived_tombstone(history: &History, time: Time) -> bool {
     let retention = history.setting("topic-config")["delete.retention.ms"].as_str();
     let retention_ms = retention.and_then(|text| text.parse::<i64>().ok());
-    let rates = history
-        .setting("clock-rates")
-        .as_array()
-        .into_iter()
-        .flatten();
-    let fastest = rates.filter_map(|rate| rate.as_f64()).fold(1.0, f64::max);
+    let fastest = history.fastest_clock();
     retention_ms.is_some_and(|limit| time as f64 * fastest >= limit as f64 * 1e6 * 0.75)
 }
 

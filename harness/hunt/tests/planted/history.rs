@@ -192,10 +192,18 @@ impl History {
         Ok(history)
     }
 
-    /// In ns, the value of a broker setting whose unit has that many ms, if the run has set it.
+    /// In ns, how soon a broker's clock shows the value of a setting whose unit has that many ms,
+    /// if the run has set it.
     pub fn lifetime(&self, setting: &str, unit_ms: i64) -> Option<Time> {
         let text = self.events[0]["value"]["broker-config"][setting].as_str()?;
-        Some(text.parse::<i64>().ok()? * unit_ms * 1_000_000)
+        let configured = text.parse::<i64>().ok()? * unit_ms * 1_000_000;
+        Some((configured as f64 / self.fastest_clock()) as Time)
+    }
+
+    /// The rate of the fastest broker's clock, beside the history's.
+    pub fn fastest_clock(&self) -> f64 {
+        let rates = items(self.setting("clock-rates"));
+        rates.filter_map(Json::as_f64).fold(1.0, f64::max)
     }
 
     fn add(&mut self, op: &Op, outcome: Outcome, events: &[Json], final_read: Option<usize>) {
