@@ -168,7 +168,7 @@ class Java:
         return outcomes.get(timeout=8 * LIMIT)
 
 
-def mend(response: bytes, api: int) -> bytes:
+def correct_response(response: bytes, api: int) -> bytes:
     """After a correlation id, a throttle time and an error, the mock cluster sends null for fields
     that must be empty. Java refuses that."""
     has_error = response[8:10] != bytes(2)
@@ -199,11 +199,11 @@ def relay(client: socket.socket, port: int) -> None:
         return request
 
     threading.Thread(target=forward, args=(client, broker, note), daemon=True).start()
-    forward(broker, client, lambda response: mend(response, apis[response[:4]]))
+    forward(broker, client, lambda response: correct_response(response, apis[response[:4]]))
 
 
 @contextmanager
-def mending_relay(mock: ctypes.c_void_p, address: str) -> Iterator[str]:
+def correcting_relay(mock: ctypes.c_void_p, address: str) -> Iterator[str]:
     """Stands before a mock cluster, which then advertises it."""
 
     def accept() -> None:
@@ -228,7 +228,7 @@ def trial(client: Callable[[str, str], str], scenario: str, api: int, code: int)
             produce({"bootstrap.servers": address, "log_level": 0}, is_transactional=False)
         LIBRARY.rd_kafka_mock_broker_push_request_error_rtts(mock, 1, api, 1, code, 0)
         needs_relay = client is not librdkafka and api in EMPTY_FIELDS
-        with mending_relay(mock, address) if needs_relay else nullcontext(address) as entry:
+        with correcting_relay(mock, address) if needs_relay else nullcontext(address) as entry:
             outcome = client(scenario, entry)
         unsent = ctypes.c_size_t()
         LIBRARY.rd_kafka_mock_broker_error_stack_cnt(mock, 1, api, ctypes.byref(unsent))
