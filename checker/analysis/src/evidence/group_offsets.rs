@@ -20,6 +20,7 @@ use checker_history::{
 use rustc_hash::FxHashMap;
 
 use super::consumer_starts::Reset;
+use super::settings::has_classic_groups;
 use crate::facts::Facts;
 use crate::facts::late_end_txn::has_successor;
 use crate::facts::late_requests::{InTransit, LateRequests};
@@ -540,7 +541,7 @@ fn end_fenced_attempts(history: &History, key: KeyId, entries: &mut [Entry]) {
         let &(since, shown) = all[..all.partition_point(|it| it.0 <= commit)].last()?;
         (shown? < commit).then(|| history.op(since))
     };
-    let is_classic = (history.config.get("group-protocol")).is_none_or(|it| it == "classic");
+    let is_classic = has_classic_groups(history);
     let sender = |entry: &Entry| {
         let op = Some(history.op(entry.op)).filter(|it| it.function == Function::CommitOffsets)?;
         let detail = history.detail(op)?;

@@ -20,6 +20,12 @@ pub(crate) fn topic_of(history: &History, key: KeyId) -> &str {
     name.rsplit_once('-').map_or(name, |(topic, _)| topic)
 }
 
+/// Whether members use the classic protocol, which is the default, and not that of KIP-848.
+pub(crate) fn has_classic_groups(history: &History) -> bool {
+    let protocol = history.config.get("group-protocol");
+    protocol.is_none_or(|protocol| protocol == "classic")
+}
+
 /// The `change-topic` operations that may have taken effect, on any topic.
 fn all_changes(history: &History) -> impl Iterator<Item = (&Op, &TopicState)> {
     let ops = history.ops().iter();

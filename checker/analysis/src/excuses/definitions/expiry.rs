@@ -8,10 +8,14 @@ pub(super) const OFFSET: Definition = Definition {
     what: "A group's committed offset is gone, and its members reset their positions.",
     only_if: "The group's last successful commit for the partition began at least \
               `offsets.retention.minutes` before the offset was found missing. The error of a \
-              wrong clock counts towards that time. A history does not show whether the group \
-              had members meanwhile.",
-    refuted_if: "The offset is younger, or the group has a lower offset instead of none.",
-    source: "Broker config `offsets.retention.minutes`; KIP-211",
+              wrong clock counts towards that time.",
+    refuted_if: "The offset is younger, or the group has a lower offset instead of none. A \
+                 classic group must also have been empty for that long, so commits with a \
+                 `generation` refute the excuse if they leave no such gap and every `subscribe` \
+                 of the group names the topic. A group of the consumer protocol may lose an old \
+                 offset as soon as it is empty, which a history cannot rule out.",
+    source: "Broker config `offsets.retention.minutes`; KIP-211, KIP-496; \
+             `offsetExpirationCondition` of `ClassicGroup` and `ConsumerGroup`",
     because: "the group's offset may have expired",
     events: &["{} was its last commit"],
     inside: "hard-cases/offset-expires-as-configured",
