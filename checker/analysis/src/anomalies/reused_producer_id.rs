@@ -5,9 +5,9 @@
 //! controller stores each block of ids before a broker hands any of them out.
 //!
 //! A producer is a transactional id, or one `producer-id` observation, or a process whose
-//! acknowledged plain sends name their `producer`. An id that such sends show in several epochs was
-//! handed on to a successor (KIP-360), and a process gets another number after an unknown outcome.
-//! Neither is a second producer.
+//! acknowledged plain sends name their `producer`. A process that uses the id in another epoch may
+//! be its successor (KIP-360), and a process gets another number after an unknown outcome. Neither
+//! is a second producer.
 
 use checker_history::observation::PRODUCER_ID;
 use checker_history::{History, Op, OpId, Outcome, ProcessId};
@@ -55,17 +55,17 @@ const IN_LOGS: InLogs = InLogs {
 enum Producer<'h> {
     Transactional(&'h str),
     Initialised(OpId),
-    Sending(ProcessId),
+    Sending { process: ProcessId, epoch: i64 },
 }
 
 /// The producer id that an operation names, and who has it.
 fn holder<'h>(history: &'h History, id: OpId, op: &Op) -> Option<(i64, Producer<'h>)> {
     let detail = history.detail(op)?;
-    let Some((producer_id, _)) = detail.producer else {
+    let Some((producer_id, epoch)) = detail.producer else {
         let observed = detail
             .other
             .get("value")
-            .filter(|it| it["kind"] == PRODUCER_ID)?;
+            .filter(|value| value["kind"] == PRODUCER_ID)?;
         let (producer_id, _) = <(i64, i64)>::deserialize(&observed["producer"]).ok()?;
         let name = detail.transactional_id.as_deref();
         return Some((
@@ -76,21 +76,16 @@ fn holder<'h>(history: &'h History, id: OpId, op: &Op) -> Option<(i64, Producer<
     let producer = match detail.transactional_id.as_deref() {
         Some(name) => Producer::Transactional(name),
         None if op.transactional || op.outcome != Outcome::Ok => return None,
-        None => Producer::Sending(op.process),
+        None => Producer::Sending {
+            process: op.process,
+            epoch,
+        },
     };
     Some((producer_id, producer))
 }
 
-fn ids_of_several_epochs(history: &History) -> FxHashSet<i64> {
-    let mut first_epochs = FxHashMap::default();
-    let producers = history.details.iter().filter_map(|detail| detail.producer);
-    let later = producers.filter(|(id, epoch)| first_epochs.entry(*id).or_insert(*epoch) != epoch);
-    later.map(|(id, _)| id).collect()
-}
-
 fn find(context: &Context, findings: &mut Findings) {
     let history = context.facts.history;
-    let handed_on = ids_of_several_epochs(history);
     let mut holders: FxHashMap<i64, Vec<(Producer, OpId)>> = FxHashMap::default();
     let mut known = FxHashSet::default();
     let mut renumbered = FxHashSet::default();
@@ -104,13 +99,13 @@ fn find(context: &Context, findings: &mut Findings) {
             continue;
         };
         let collides = |&&(earlier, first): &&(Producer, OpId)| match (earlier, producer) {
-            (Producer::Sending(process), Producer::Sending(_)) => {
-                !handed_on.contains(&producer_id) && !renumbered.contains(&process)
+            (Producer::Sending { process, epoch }, Producer::Sending { epoch: own, .. }) => {
+                epoch == own && !renumbered.contains(&process)
             }
             // Its own InitProducerId may have been observed.
-            (Producer::Sending(_), Producer::Initialised(_))
-            | (Producer::Initialised(_), Producer::Sending(_)) => false,
-            (Producer::Sending(_), _) | (_, Producer::Sending(_)) => {
+            (Producer::Sending { .. }, Producer::Initialised(_))
+            | (Producer::Initialised(_), Producer::Sending { .. }) => false,
+            (Producer::Sending { .. }, _) | (_, Producer::Sending { .. }) => {
                 history.op(first).process != op.process
             }
             _ => true,
