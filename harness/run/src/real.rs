@@ -212,7 +212,6 @@ pub async fn run_on(
     }
     written.context("the history is incomplete")?;
     capture::catch_up();
-    summary.suspicions = suspicions::of_clients(config, folder.path(), &schedule.faults);
     let executed = summary.executed.as_deref().unwrap_or_default();
     summary.suspicions.extend(suspicions::of_restarts(executed));
     summary

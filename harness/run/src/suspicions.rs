@@ -1,5 +1,6 @@
 //! Suspicions: signs of a bug that change no verdict. A broker has logged an exception, a panic or
-//! a failed assertion, or a client has got a fatal error that no fault explains.
+//! a failed assertion, or it needed a second start after a crash. The errors that clients get are
+//! the checker's to judge.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -11,15 +12,11 @@ use crate::results::stored::Suspicion;
 use checker_base::text::{clip, visible};
 use checker_verdict::ExceptionReader;
 use harness_cluster::runtime::driver::Driven;
-use harness_cluster::target::Setting;
 use memchr::memmem::Finder;
 use nemesis_core::agent::pattern::{matches, without_numbers};
 use nemesis_core::executor::ExecutedFault;
-use nemesis_core::{Fault, FaultKind};
-use serde_json::Value as Json;
 
 use crate::config::{CONFORM, Config};
-use crate::flags;
 
 /// What the runtimes of Java, Rust, Go and C++ print about a bug. Plain ERROR lines and I/O
 /// exceptions are left out, because faults cause thousands of them.
@@ -36,35 +33,11 @@ const PATTERNS: [&str; 10] = [
     "Assertion * failed",
 ];
 
-/// What a producer gets once its transactional id has expired.
-const OF_EXPIRED_ID: &str = "INVALID_PRODUCER_ID_MAPPING";
-
-/// The errors after which a client cannot go on, each with the faults that can cause it in a
-/// correct cluster.
-const FATAL_ERRORS: [(&str, Explains); 3] = [
-    // A clock that jumps makes a transactional id expire.
-    (OF_EXPIRED_ID, |kind| kind == FaultKind::Clock),
-    ("UNKNOWN_SERVER_ERROR", breaks_disks),
-    ("CORRUPT_MESSAGE", breaks_disks),
-];
-
-/// A parked thread and an aimed kill need the harness's disk, but leave it intact.
-fn breaks_disks(kind: FaultKind) -> bool {
-    kind.is_of_disks() && !matches!(kind, FaultKind::ParkAtPoint | FaultKind::KillAtPoint)
-}
-
-type Explains = fn(FaultKind) -> bool;
-
 /// The most characters of a signature, and of a quoted line.
 const SIGNATURE_LENGTH: usize = 160;
 const LINE_LENGTH: usize = 400;
 /// The most suspicions of one run. A message may have a part that is never the same.
 const SUSPICIONS_MAX: usize = 20;
-
-/// The conformance cases send wrong requests on purpose.
-fn provokes_errors(config: &Config) -> bool {
-    config.text(&CONFORM).is_some()
-}
 
 /// By file name, how many lines a log already had before the run.
 #[derive(Default)]
@@ -80,7 +53,8 @@ impl EarlierLines {
 
 /// The first occurrence of each suspicion in the logs of a run's folder.
 pub(crate) fn in_logs(config: &Config, folder: &Path, earlier: &EarlierLines) -> Vec<Suspicion> {
-    if provokes_errors(config) {
+    // The conformance cases send wrong requests on purpose.
+    if config.text(&CONFORM).is_some() {
         return Vec::new();
     }
     let mut patterns = Vec::from(PATTERNS.map(str::to_owned));
@@ -94,36 +68,9 @@ pub(crate) fn in_logs(config: &Config, folder: &Path, earlier: &EarlierLines) ->
     for log in logs {
         let name = format!("brokers/{}", log.to_string_lossy());
         let skipped_lines = earlier.0.get(&log).copied().unwrap_or(0);
-        found.search(folder, &name, skipped_lines, &patterns, signature_of_line);
+        found.search(folder, &name, skipped_lines, &patterns);
     }
     found.into_list()
-}
-
-/// The first occurrence of each fatal error in a run's history that none of its faults explains.
-pub(crate) fn of_clients(config: &Config, folder: &Path, faults: &[Fault]) -> Vec<Suspicion> {
-    if provokes_errors(config) {
-        return Vec::new();
-    }
-    let codes = unexplained(faults, &config.get(&flags::BROKER_CONFIG));
-    let mut found = Found::default();
-    found.search(folder, "history.jsonl", 0, &codes, signature_of_event);
-    found.into_list()
-}
-
-/// The codes that neither the faults nor the brokers' settings can cause. If the settings let a
-/// transactional id expire, the checker rules on whether it did so too early.
-fn unexplained(faults: &[Fault], settings: &[Setting]) -> Vec<String> {
-    let mut names = settings.iter().map(|(name, _)| name.replace('-', "."));
-    let lets_ids_expire = names.any(|name| name == "transactional.id.expiration.ms");
-    let mut codes = Vec::new();
-    for (code, explains) in FATAL_ERRORS {
-        let has_fault = faults.iter().any(|fault| explains(fault.action.kind()));
-        let has_setting = code == OF_EXPIRED_ID && lets_ids_expire;
-        if !has_fault && !has_setting {
-            codes.push(code.to_owned());
-        }
-    }
-    codes
 }
 
 /// A broker that exits after a fault within a chain is started once more, since another fault may
@@ -142,21 +89,11 @@ pub(crate) fn of_restarts(faults: &[ExecutedFault]) -> Option<Suspicion> {
     })
 }
 
-/// What a line that has the beginning of a pattern comes to: its signature, and the text to quote.
-type Reader = fn(line: &str, pattern: &str) -> Option<(String, String)>;
-
 #[derive(Default)]
 struct Found(BTreeMap<String, Suspicion>);
 
 impl Found {
-    fn search(
-        &mut self,
-        folder: &Path,
-        name: &str,
-        skipped_lines: usize,
-        patterns: &[String],
-        read: Reader,
-    ) {
+    fn search(&mut self, folder: &Path, name: &str, skipped_lines: usize, patterns: &[String]) {
         let Ok(file) = File::open(folder.join(name)) else {
             return;
         };
@@ -171,11 +108,12 @@ impl Found {
             let mut candidates = patterns.iter().zip(&finders);
             let matched = candidates.find_map(|(pattern, finder)| {
                 finder.find(&line)?;
-                read(&String::from_utf8_lossy(&line), pattern)
+                signature_of_line(&String::from_utf8_lossy(&line), pattern)
             });
-            if let Some((signature, text)) = matched
+            if let Some(signature) = matched
                 && self.0.len() < SUSPICIONS_MAX
             {
+                let text = String::from_utf8_lossy(&line);
                 let mut thrown = ExceptionReader::default();
                 thrown.read(&text);
                 let mut has_stack_trace = false;
@@ -208,7 +146,7 @@ fn beginning(pattern: &str) -> &str {
 }
 
 /// The line from the pattern on, without its numbers.
-fn signature_of_line(line: &str, pattern: &str) -> Option<(String, String)> {
+fn signature_of_line(line: &str, pattern: &str) -> Option<String> {
     // A frame of a stack trace only names a class.
     if line.trim_start().starts_with("at ") {
         return None;
@@ -225,19 +163,7 @@ fn signature_of_line(line: &str, pattern: &str) -> Option<(String, String)> {
     let mut words = Vec::from_iter(rest.split_whitespace().map(in_signature));
     // Lists of numbers differ in their lengths.
     words.dedup();
-    let signature = clip(&visible(&words.join(" ")), SIGNATURE_LENGTH);
-    Some((signature, line.to_owned()))
-}
-
-fn signature_of_event(line: &str, code: &str) -> Option<(String, String)> {
-    let event: Json = serde_json::from_str(line).ok()?;
-    let errors = [&event["error"], &event["error"]["cause"]];
-    let error = errors.into_iter().find(|error| error["code"] == code)?;
-    let signature = format!("a client's `{}` got {code}", event["f"].as_str()?);
-    Some((
-        signature,
-        error["message"].as_str().unwrap_or(code).to_owned(),
-    ))
+    Some(clip(&visible(&words.join(" ")), SIGNATURE_LENGTH))
 }
 
 #[cfg(test)]
@@ -246,7 +172,7 @@ mod tests {
 
     fn signature(line: &str) -> Option<String> {
         let mut patterns = PATTERNS.iter();
-        patterns.find_map(|pattern| Some(signature_of_line(line, pattern)?.0))
+        patterns.find_map(|pattern| signature_of_line(line, pattern))
     }
 
     #[test]
@@ -295,34 +221,5 @@ mod tests {
         ] {
             assert_eq!(signature(line), None, "{line}");
         }
-    }
-
-    #[test]
-    fn a_race_that_a_parked_thread_provokes_is_not_put_down_to_the_disk() {
-        assert!(!breaks_disks(FaultKind::ParkAtPoint));
-        assert!(!breaks_disks(FaultKind::KillAtPoint));
-        assert!(breaks_disks(FaultKind::IoErrorAtPoint));
-    }
-
-    #[test]
-    fn an_id_that_may_expire_as_configured_is_no_suspicion() {
-        let codes = |name: &str| unexplained(&[], &[(name.to_owned(), "2000".to_owned())]);
-        let others = ["UNKNOWN_SERVER_ERROR", "CORRUPT_MESSAGE"];
-        assert_eq!(codes("transactional.id.expiration.ms"), others);
-        assert_eq!(codes("transactional-id-expiration-ms"), others);
-        assert_eq!(codes("producer.id.expiration.ms")[0], OF_EXPIRED_ID);
-    }
-
-    #[test]
-    fn only_the_error_of_an_operation_counts() {
-        let code = FATAL_ERRORS[0].0;
-        let event =
-            |field: &str| format!(r#"{{"f":"txn","{field}":{{"cause":{{"code":"{code}"}}}}}}"#);
-        let (signature, _) = signature_of_event(&event("error"), code).unwrap();
-        assert_eq!(
-            signature,
-            "a client's `txn` got INVALID_PRODUCER_ID_MAPPING"
-        );
-        assert_eq!(signature_of_event(&event("value"), code), None);
     }
 }
