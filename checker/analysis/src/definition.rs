@@ -38,8 +38,7 @@ pub struct Anomaly {
     /// The severity: every output leads with the lowest rank. Ranks from 600 on are for
     /// [`Tag::Liveness`].
     pub rank: u16,
-    /// Describes one finding in a sentence. `None` for cycles, which are explained edge by edge.
-    pub describe: Option<fn(&Json) -> String>,
+    pub(crate) describe: Describe,
     /// Suggests a cause other than the broker, and how to fix such a history.
     pub hint: Option<Hint>,
     /// The definition for Kafka-like logs, if they can show the anomaly.
@@ -57,7 +56,7 @@ impl Anomaly {
         cause: "",
         sketch: "",
         rank: 0,
-        describe: None,
+        describe: Describe::Cycle,
         hint: None,
         logs: None,
         lists: None,
@@ -76,6 +75,17 @@ impl Anomaly {
     pub(crate) const fn variant(self, name: &'static str) -> Anomaly {
         Anomaly { name, ..self }
     }
+}
+
+/// How one finding is put into words.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Describe {
+    /// By a sentence with [placeholders](crate::wording::fill).
+    As(&'static str),
+    /// By a function, where the sentence depends on the finding.
+    By(fn(&Json) -> String),
+    /// By its operations. The report explains a cycle edge by edge.
+    Cycle,
 }
 
 /// Derives a hint from the details of the findings.

@@ -2,6 +2,7 @@
 //! are JSON from a verdict, possibly of another version, so any field may be missing.
 
 use checker_base::text::{clip, duration, in_words, message_value, moment};
+use checker_history::random_reads::FETCH_AT;
 use serde_json::{Map, Value as Json};
 
 use crate::findings::Role;
@@ -32,6 +33,50 @@ pub fn points_at(witness: &Json) -> Vec<i64> {
     all
 }
 
+/// Replaces the placeholders of one of our own sentences. The witness's text is never searched for
+/// further placeholders.
+///
+/// | placeholder | replaced by |
+/// |---|---|
+/// | `{group}` | that field, or `?` |
+/// | `{skipped\|messages}` | the first items of that field, or else the text after the bar |
+/// | `{waited:duration}` | that many ns, as a duration |
+/// | `{txns:few}` | the first items of that list |
+/// | `{values:and}` | the two items of that field, with the word between them |
+/// | `{message}`, `{operations}` and the like | the phrase of that name, from several fields |
+pub(crate) fn fill(witness: &Json, sentence: &str) -> String {
+    let mut parts = sentence.split('{');
+    let mut text = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let (placeholder, rest) = part.split_once('}').expect("each placeholder is closed");
+        text += &replacement(witness, placeholder);
+        text += rest;
+    }
+    text
+}
+
+fn replacement(witness: &Json, placeholder: &str) -> String {
+    if let Some((name, fallback)) = placeholder.split_once('|') {
+        return some(witness, name, fallback);
+    }
+    match placeholder.split_once(':') {
+        Some((name, "duration")) => witness[name].as_i64().map_or("?".to_owned(), duration),
+        Some((name, "few")) => few(&witness[name]),
+        Some((name, between)) => pair(witness, name, between),
+        None => match placeholder {
+            "value" => value(witness),
+            "message" => message(witness),
+            "operations" => operations_of(witness),
+            "micro-op" => micro_op(witness),
+            "request" => request(witness),
+            "who-read" => who_read(witness).to_owned(),
+            "low-watermark" => low_watermark_response(witness),
+            "despite-compaction" => despite_compaction(witness),
+            name => field(witness, name),
+        },
+    }
+}
+
 /// A field as text, or `?`.
 pub(crate) fn field(witness: &Json, name: &str) -> String {
     let text = witness.get(name).map(in_words);
@@ -43,7 +88,7 @@ pub(crate) fn has(witness: &Json, name: &str) -> bool {
 }
 
 /// The value of the witness's message.
-pub(crate) fn value(witness: &Json) -> String {
+fn value(witness: &Json) -> String {
     let text = witness.get("value").map(message_value);
     text.map_or_else(|| "?".to_owned(), |text| clip(&text, 200))
 }
@@ -81,7 +126,7 @@ pub(crate) fn despite_compaction(witness: &Json) -> String {
 }
 
 /// Describes a response whose high watermark is too low.
-pub(crate) fn low_watermark_response(witness: &Json) -> String {
+fn low_watermark_response(witness: &Json) -> String {
     let [asked, op, key] = ["asked", "op", "key"].map(|name| field(witness, name));
     let end = match has(witness, "lso") {
         true => format!("last stable offset {}", field(witness, "lso")),
@@ -90,8 +135,33 @@ pub(crate) fn low_watermark_response(witness: &Json) -> String {
     format!("ListOffsets on broker {asked} returned {end} for {key} (operation {op})")
 }
 
+/// Who got a record, without an article.
+fn who_read(witness: &Json) -> &'static str {
+    match witness["request"].as_str() {
+        Some(FETCH_AT) => "fetch returned",
+        Some(_) => "search by time returned",
+        None => "consumer polled",
+    }
+}
+
+/// What follows the name of an API: ` v12 to broker 2, read_committed, byte limit 100, operation 7`
+fn request(witness: &Json) -> String {
+    let part = |before: &str, name: &str, after: &str| match has(witness, name) {
+        true => format!("{before}{}{after}", field(witness, name)),
+        false => String::new(),
+    };
+    [
+        part(" v", "version", ""),
+        part(" to broker ", "asked", ""),
+        part(", ", "isolation", ""),
+        part(", byte limit ", "max-bytes", ""),
+        part(", operation ", "op", ""),
+    ]
+    .concat()
+}
+
 /// Describes a read or append: `it read 1, 2 of x`.
-pub(crate) fn micro_op(witness: &Json) -> String {
+fn micro_op(witness: &Json) -> String {
     let part = |at: usize| witness.get("mop").and_then(|mop| mop.get(at));
     let key = part(1).map_or_else(|| "?".to_owned(), |key| clip(&in_words(key), 60));
     let what = part(2).map_or_else(String::new, few);
@@ -106,7 +176,7 @@ pub(crate) fn micro_op(witness: &Json) -> String {
 }
 
 /// `operation 3`, or `operations 3, 5`.
-pub(crate) fn operations_of(witness: &Json) -> String {
+fn operations_of(witness: &Json) -> String {
     let all = points_at(witness);
     let few: Vec<String> = all.iter().take(12).map(i64::to_string).collect();
     let noun = match few.len() {
@@ -116,7 +186,7 @@ pub(crate) fn operations_of(witness: &Json) -> String {
     format!("{noun} {}", few.join(", "))
 }
 
-pub(crate) fn some(witness: &Json, name: &str, fallback: &str) -> String {
+fn some(witness: &Json, name: &str, fallback: &str) -> String {
     match witness.get(name) {
         Some(value) if !value.is_null() => few(value),
         _ => fallback.to_owned(),
@@ -134,7 +204,7 @@ pub(crate) fn few(list: &Json) -> String {
     }
 }
 
-pub(crate) fn pair(witness: &Json, name: &str, between: &str) -> String {
+fn pair(witness: &Json, name: &str, between: &str) -> String {
     match witness
         .get(name)
         .and_then(Json::as_array)

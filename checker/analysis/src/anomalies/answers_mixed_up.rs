@@ -4,7 +4,7 @@
 //! a violation as an observation; librdkafka does not report one.
 
 use super::shared::observed;
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Picture, Search, Tag};
 use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::need::Need;
@@ -17,7 +17,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "The broker handles the requests of one connection in parallel.",
     sketch: "request 7  ·  response 8",
     rank: 212,
-    describe: Some(observed::describe),
+    describe: Describe::By(observed::describe),
     ..Anomaly::in_logs(IN_LOGS)
 };
 

@@ -3,7 +3,7 @@
 //! Only the test bed sees the process, so it records this as an observation.
 
 use super::shared::observed;
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Picture, Search, Tag};
 use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::need::Need;
@@ -16,7 +16,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "The application's own log says why; the harness keeps it as `application.log`.",
     sketch: "fault  ·  exit 1",
     rank: 550,
-    describe: Some(observed::describe),
+    describe: Describe::By(observed::describe),
     ..Anomaly::in_logs(IN_LOGS)
 };
 

@@ -9,7 +9,7 @@ use serde_json::Value as Json;
 use super::shared::observed;
 use super::shared::pipeline::{self, Pipeline};
 use super::{stale_value, wrong_aggregate};
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Picture, Search, Tag};
 use crate::evidence::full_reads::FullReads;
 use crate::findings::Findings;
 use crate::findings::losses::ProvenLosses;
@@ -27,7 +27,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "The application hangs, or is slower than its input, or reads or writes another topic.",
     sketch: "in 1 2 3  ·  out 1  ·  nothing more",
     rank: 660,
-    describe: Some(describe),
+    describe: Describe::By(describe),
     ..Anomaly::in_logs(IN_LOGS)
 };
 

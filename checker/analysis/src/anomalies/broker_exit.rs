@@ -3,7 +3,7 @@
 //! Only the test bed can see this, and records it as an observation.
 
 use super::shared::observed;
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Picture, Search, Tag};
 use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::need::Need;
@@ -16,7 +16,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "A failed assertion, an uncaught exception, or lack of memory.",
     sketch: "running  ·  exit code 1",
     rank: 635,
-    describe: Some(observed::describe),
+    describe: Describe::By(observed::describe),
     ..Anomaly::in_logs(IN_LOGS)
 };
 

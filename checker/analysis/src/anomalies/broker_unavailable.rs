@@ -4,7 +4,7 @@
 //! within the limit. A command that fails is not this, but a failure of the test bed.
 
 use super::shared::observed;
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Picture, Search, Tag};
 use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::need::Need;
@@ -17,7 +17,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "The broker cannot recover its log, or cannot register with the controller.",
     sketch: "started  ·  no response",
     rank: 625,
-    describe: Some(observed::describe),
+    describe: Describe::By(observed::describe),
     ..Anomaly::in_logs(IN_LOGS)
 };
 

@@ -28,7 +28,7 @@ use checker_history::{Function, KeyId, Moment, OpId, Outcome, ProcessId};
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Search, Tag};
 use crate::evidence::full_reads::read_is_proof;
 use crate::evidence::group_offsets::{Delivery, Entry, GroupOffsets, Source, Unknowns};
 use crate::excuses::Excuses;
@@ -42,7 +42,7 @@ use crate::lookup::groups::{began_at, offsets_of};
 use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
-use crate::wording::{field, has};
+use crate::wording::{fill, has};
 use above_commits::{KnownCommits, above_all_commits, above_own_fetch};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
@@ -52,7 +52,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "Offsets were stored for the wrong group or partition.",
     sketch: "polled up to 6  ·  committed 9",
     rank: 240,
-    describe: Some(describe),
+    describe: Describe::By(describe),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -513,47 +513,21 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
 }
 
 fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
-    let key = is("key");
-    if has(witness, "writer") {
-        return format!(
-            "the committed offset of group {} for {key} is {} (operation {}), although that commit \
-             had failed (operation {}).",
-            is("group"),
-            is("offset"),
-            is("op"),
-            is("writer")
-        );
-    }
-    if has(witness, "committed") {
-        return format!(
-            "group {} is at offset {} of {key} (operation {}), although the nearest offset that it \
-             can have committed is {}, so it skips the message at offset {}.",
-            is("group"),
-            is("offset"),
-            is("op"),
-            is("committed"),
-            is("passed-by")
-        );
-    }
-    if has(witness, "passed-by") {
-        return format!(
-            "group {} is at offset {} of {key} (operation {}), although it never polled the \
-             message at offset {}.",
-            is("group"),
-            is("offset"),
-            is("op"),
-            is("passed-by")
-        );
-    }
-    format!(
-        "group {} committed offset {} of {key} (operation {}), although it had polled nothing \
-         above offset {}.",
-        is("group"),
-        is("offset"),
-        is("op"),
-        is("delivered")
-    )
+    let sentence = if has(witness, "writer") {
+        "the committed offset of group {group} for {key} is {offset} (operation {op}), although \
+         that commit had failed (operation {writer})."
+    } else if has(witness, "committed") {
+        "group {group} is at offset {offset} of {key} (operation {op}), although the nearest \
+         offset that it can have committed is {committed}, so it skips the message at offset \
+         {passed-by}."
+    } else if has(witness, "passed-by") {
+        "group {group} is at offset {offset} of {key} (operation {op}), although it never polled \
+         the message at offset {passed-by}."
+    } else {
+        "group {group} committed offset {offset} of {key} (operation {op}), although it had \
+         polled nothing above offset {delivered}."
+    };
+    fill(witness, sentence)
 }
 
 #[cfg(test)]

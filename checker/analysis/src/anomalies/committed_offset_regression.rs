@@ -9,9 +9,8 @@
 //! between ended at that offset or was indeterminate.
 
 use checker_history::{Function, KeyId, Outcome};
-use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Search};
 use crate::evidence::group_offsets::{Entry, GroupOffsets, Source};
 use crate::excuses::late_commits::LateCommits;
 use crate::excuses::late_end_txn::blaming;
@@ -21,7 +20,6 @@ use crate::lookup::groups::{began_at, offsets_of};
 use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
-use crate::wording::{field, has, operations_of};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "committed-offset-regression",
@@ -30,7 +28,10 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "The commit was lost when the group coordinator moved.",
     sketch: "committed 9  ·  later 4",
     rank: 230,
-    describe: Some(describe),
+    describe: Describe::As(
+        "the committed offset of group {group} for {key} decreased from {from} to {to|none} \
+         ({operations}).",
+    ),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -152,22 +153,6 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
         "that offset was returned, or a consumer resumed there",
     )?;
     require(to < from, "it is lower")
-}
-
-fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
-    let key = is("key");
-    format!(
-        "the committed offset of group {} for {key} decreased from {} to {} ({}).",
-        is("group"),
-        is("from"),
-        if has(witness, "to") {
-            is("to")
-        } else {
-            "none".to_owned()
-        },
-        operations_of(witness)
-    )
 }
 
 #[cfg(test)]

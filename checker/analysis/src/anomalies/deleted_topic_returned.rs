@@ -3,10 +3,8 @@
 //! [`crate::evidence::topics`] defines when a change is final, and how long a broker must
 //! contradict it.
 
-use serde_json::Value as Json;
-
 use super::shared::topics::contradiction_details;
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Picture, Search, Tag};
 use crate::evidence::topics;
 use crate::findings::Findings;
 use crate::kind::Kind;
@@ -14,7 +12,6 @@ use crate::lookup::logs::contradiction_holds;
 use crate::lookup::{Confirmed, Listed, Lookup};
 use crate::need::Need;
 use crate::promise::{Allowed, rule};
-use crate::wording::{field, operations_of};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "deleted-topic-returned",
@@ -23,7 +20,9 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "The deletion did not survive a restart, or never reached that broker.",
     sketch: "deleted  ·  restart  ·  listed",
     rank: 200,
-    describe: Some(describe),
+    describe: Describe::As(
+        "topic {topic} was deleted, but broker {asked} keeps listing it ({operations}).",
+    ),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -60,14 +59,4 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     contradiction_holds(raw, finding, |wanted, reported| {
         (wanted.exists, reported.exists) == (Some(false), Some(true))
     })
-}
-
-fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
-    format!(
-        "topic {} was deleted, but broker {} keeps listing it ({}).",
-        is("topic"),
-        is("asked"),
-        operations_of(witness)
-    )
 }

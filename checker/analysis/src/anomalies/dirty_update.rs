@@ -7,16 +7,14 @@
 use crate::findings::Role;
 use checker_history::{OpId, Outcome};
 use rustc_hash::FxHashSet;
-use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, InLists, ListContext, ListSearch};
+use crate::definition::{Anomaly, Describe, InLists, ListContext, ListSearch};
 use crate::facts::NONE;
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::list_append::detail::elements;
 use crate::list_facts::{KeyLists, Lists};
 use crate::lookup::{Confirmed, Listed, Lookup, require};
-use crate::wording::{field, operations_of};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "dirty-update",
@@ -25,7 +23,10 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "An abort does not undo all writes.",
     sketch: "T1 aborts 1  ·  T2 commits 1 2",
     rank: 440,
-    describe: Some(describe),
+    describe: Describe::As(
+        "in list {key}, a committed transaction built on an append of an aborted one: {values} \
+         ({operations}).",
+    ),
     lists: Some(InLists {
         under_every_model: None,
         search: ListSearch::Alone(find),
@@ -99,16 +100,6 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
         ),
         _ => Err("it names two transactions"),
     }
-}
-
-fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
-    let key = is("key");
-    format!(
-        "in list {key}, a committed transaction built on an append of an aborted one: {} ({}).",
-        is("values"),
-        operations_of(witness)
-    )
 }
 
 #[cfg(test)]

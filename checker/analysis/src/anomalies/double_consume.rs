@@ -8,9 +8,8 @@
 
 use checker_history::{Function, KeyId, Op, OpId, Outcome, RunKind};
 use rustc_hash::FxHashMap;
-use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Picture, Search};
 use crate::evidence::group_offsets::GroupOffsets;
 use crate::excuses::late_end_txn::blaming;
 use crate::facts::NONE;
@@ -19,7 +18,6 @@ use crate::kind::Kind;
 use crate::lookup::{Confirmed, Listed, Lookup, integers, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
-use crate::wording::{field, message, operations_of};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "double-consume",
@@ -28,7 +26,10 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "The offsets of an aborted or fenced transaction were applied.",
     sketch: "txn 1 consumes A  ·  txn 2 consumes A",
     rank: 220,
-    describe: Some(describe),
+    describe: Describe::As(
+        "{message} was consumed by several committed transactions of group {group} \
+         ({operations}).",
+    ),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -154,16 +155,6 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
             .any(|&(id, _)| raw.history.op(id).index == op.index)
     };
     require(ops.iter().all(polled_it), "each polled it")
-}
-
-fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
-    format!(
-        "{} was consumed by several committed transactions of group {} ({}).",
-        message(witness),
-        is("group"),
-        operations_of(witness)
-    )
 }
 
 #[cfg(test)]

@@ -11,14 +11,13 @@ use checker_history::{Function, KeyId, Op, OpId, Outcome, ProcessId, RunKind};
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Search};
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::groups::offsets_of;
 use crate::lookup::{Confirmed, Listed, Lookup, integer, require, text};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule, source};
-use crate::wording::{field, operations_of};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "double-ownership",
@@ -27,7 +26,10 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "The coordinator assigned a partition twice.",
     sketch: "generation 3: member 1 and member 2",
     rank: 180,
-    describe: Some(describe),
+    describe: Describe::As(
+        "in generation {generation} of group {group}, {key} was assigned to members {members} \
+         ({operations}).",
+    ),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -172,18 +174,6 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     require(
         owns,
         "each acted for the key as a member of that generation",
-    )
-}
-
-fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
-    let key = is("key");
-    format!(
-        "in generation {} of group {}, {key} was assigned to members {} ({}).",
-        is("generation"),
-        is("group"),
-        is("members"),
-        operations_of(witness)
     )
 }
 

@@ -9,14 +9,13 @@ use std::collections::BTreeMap;
 use checker_history::OpId;
 use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Picture, Search};
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::samples;
 use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule, source};
-use crate::wording::{field, operations_of};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "dual-leader",
@@ -25,7 +24,9 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "A leader epoch was granted twice, or a broker became leader without the controller.",
     sketch: "epoch 4: broker 1  ·  epoch 4: broker 2",
     rank: 60,
-    describe: Some(describe),
+    describe: Describe::As(
+        "brokers {leaders} each claimed to lead {key} in leader epoch {epoch} ({operations}).",
+    ),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -100,17 +101,6 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
         })
     });
     require(reported, "the response says so")
-}
-
-fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
-    let key = is("key");
-    format!(
-        "brokers {} each claimed to lead {key} in leader epoch {} ({}).",
-        is("leaders"),
-        is("epoch"),
-        operations_of(witness)
-    )
 }
 
 #[cfg(test)]

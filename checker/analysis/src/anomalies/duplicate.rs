@@ -7,7 +7,7 @@
 
 use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Picture, Search, Tag};
 use crate::facts::Dialect;
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
@@ -15,7 +15,6 @@ use crate::lookup::logs::seen_at;
 use crate::lookup::{Confirmed, Listed, Lookup, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
-use crate::wording::{field, value};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "duplicate",
@@ -26,7 +25,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
             uncommitted copy that was later truncated.",
     sketch: "offset 5: A  ·  offset 9: A",
     rank: 80,
-    describe: Some(describe),
+    describe: Describe::As("Message {value} of {key} was seen at {count} offsets: {offsets}."),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -120,17 +119,6 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     require(
         offsets.iter().all(|&offset| seen_at(seen, offset)),
         "it was seen at each of them",
-    )
-}
-
-fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
-    let key = is("key");
-    format!(
-        "Message {} of {key} was seen at {} offsets: {}.",
-        value(witness),
-        is("count"),
-        is("offsets")
     )
 }
 

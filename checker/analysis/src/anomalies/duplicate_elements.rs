@@ -4,16 +4,14 @@
 
 use checker_history::RunKind;
 use rustc_hash::FxHashSet;
-use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, InLists, ListContext, ListSearch};
+use crate::definition::{Anomaly, Describe, InLists, ListContext, ListSearch};
 use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::list_append::detail::{detail, element};
 use crate::list_facts::KeyLists;
 use crate::lookup::lists::named_read;
 use crate::lookup::{Confirmed, Listed, Lookup, require};
-use crate::wording::{field, micro_op, some};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "duplicate-elements",
@@ -22,7 +20,9 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "A write was applied twice.",
     sketch: "[1 2 1]",
     rank: 470,
-    describe: Some(describe),
+    describe: Describe::As(
+        "operation {op} read {duplicates|an element} more than once: {micro-op}.",
+    ),
     lists: Some(InLists {
         under_every_model: None,
         search: ListSearch::Alone(find),
@@ -77,14 +77,4 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
         .iter()
         .any(|one| list.iter().filter(|other| *other == one).count() > 1);
     require(twice, "it contains an element twice")
-}
-
-fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
-    format!(
-        "operation {} read {} more than once: {}.",
-        is("op"),
-        some(witness, "duplicates", "an element"),
-        micro_op(witness)
-    )
 }

@@ -5,7 +5,7 @@
 use serde_json::Value as Json;
 
 use super::shared::pipeline::{self, Input, Pipeline};
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Picture, Search};
 use crate::evidence::full_reads::FullReads;
 use crate::findings::Findings;
 use crate::findings::losses::ProvenLosses;
@@ -22,7 +22,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
             producer is not idempotent.",
     sketch: "in 1 2 3  ·  out 1 2 2 3",
     rank: 530,
-    describe: Some(describe),
+    describe: Describe::By(describe),
     ..Anomaly::in_logs(IN_LOGS)
 };
 

@@ -4,9 +4,8 @@
 
 use checker_history::{KeyId, OpId, Outcome, RunKind, Value};
 use rustc_hash::FxHashMap;
-use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Counted, InLists, InLogs, ListSearch, Search, Tag};
+use crate::definition::{Anomaly, Counted, Describe, InLists, InLogs, ListSearch, Search, Tag};
 use crate::lookup::{Confirmed, Listed, Lookup, require};
 use crate::promise::{Allowed, ProfileId, rule, source};
 
@@ -17,7 +16,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "Nothing was read, or nothing was written.",
     sketch: "T1  ·  T2",
     rank: 490,
-    describe: Some(describe),
+    describe: Describe::As("no operation depends on another, so their order cannot be checked."),
     lists: Some(InLists {
         under_every_model: Some("no consistency model can be checked without dependencies"),
         search: ListSearch::Cycles,
@@ -77,8 +76,4 @@ fn no_flow(raw: &Lookup, write: RunKind, read: RunKind) -> Confirmed {
         })
     });
     require(!flows, "no client read another client's write")
-}
-
-fn describe(_: &Json) -> String {
-    "no operation depends on another, so their order cannot be checked.".to_owned()
 }

@@ -4,9 +4,8 @@
 //! the same epoch are one finding.
 
 use rustc_hash::FxHashMap;
-use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Picture, Search};
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::regression_holds;
@@ -14,7 +13,6 @@ use crate::lookup::{Confirmed, Listed, Lookup};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule, source};
 use crate::timeline::watermarks::ListOffsetsResponse;
-use crate::wording::{field, operations_of};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "epoch-regression",
@@ -23,7 +21,10 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "Metadata was applied out of order, or lost in a restart.",
     sketch: "epoch 5  ·  later epoch 4",
     rank: 140,
-    describe: Some(describe),
+    describe: Describe::As(
+        "broker {asked} reported leader epoch {from} for {key}, and later epoch {to} \
+         ({operations}).",
+    ),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -87,18 +88,6 @@ fn find(context: &Context, findings: &mut Findings) {
 
 fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     regression_holds(raw, finding, [|sample| sample.epoch; 2])
-}
-
-fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
-    let key = is("key");
-    format!(
-        "broker {} reported leader epoch {} for {key}, and later epoch {} ({}).",
-        is("asked"),
-        is("from"),
-        is("to"),
-        operations_of(witness)
-    )
 }
 
 #[cfg(test)]

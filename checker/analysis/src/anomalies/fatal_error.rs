@@ -12,7 +12,7 @@ use checker_history::{History, conformance};
 use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Picture, Search, Tag};
 use crate::evidence::received_errors::{self, ReceivedError};
 use crate::excuses::Ruling;
 use crate::excuses::errors::Causes;
@@ -31,7 +31,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
             instead of a retriable one.",
     sketch: "records stored  ·  commit: INVALID_TXN_STATE",
     rank: 560,
-    describe: Some(describe),
+    describe: Describe::By(describe),
     ..Anomaly::in_logs(IN_LOGS)
 };
 

@@ -9,10 +9,9 @@ use std::cell::LazyCell;
 use std::collections::BTreeMap;
 
 use checker_history::{Acks, KeyId};
-use serde_json::Value as Json;
 
-use super::shared::read_witnesses::{EXCEPTIONS, request};
-use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
+use super::shared::read_witnesses::EXCEPTIONS;
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Search, Tag};
 use crate::evidence::compaction::acknowledged_offsets;
 use crate::facts::Facts;
 use crate::findings::Findings;
@@ -21,7 +20,6 @@ use crate::lookup::reads::{raw_read, was_stored};
 use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::need::Need;
 use crate::promise::{Allowed, rule};
-use crate::wording::{field, message};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "fetch-skip",
@@ -32,7 +30,10 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
             that exceeds its byte limit.",
     sketch: "fetch from 5  ·  got 8 9",
     rank: 292,
-    describe: Some(describe),
+    describe: Describe::As(
+        "a fetch from offset {requested} went on to offset {returned} without {message} \
+         (Fetch{request}).",
+    ),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -113,15 +114,4 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
         "it returned nothing there",
     )?;
     was_stored(raw, finding)
-}
-
-fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
-    format!(
-        "a fetch from offset {} went on to offset {} without {} ({}).",
-        is("requested"),
-        is("returned"),
-        message(witness),
-        request("Fetch", witness)
-    )
 }

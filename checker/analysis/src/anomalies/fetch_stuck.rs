@@ -7,12 +7,10 @@
 
 use std::collections::BTreeMap;
 
-use checker_base::text::duration;
 use checker_history::{FaultStage, History};
-use serde_json::Value as Json;
 
-use super::shared::read_witnesses::{EXCEPTIONS, request};
-use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
+use super::shared::read_witnesses::EXCEPTIONS;
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Search, Tag};
 use crate::evidence::timeouts::{self, Timer};
 use crate::facts::random_reads::Read;
 use crate::findings::Findings;
@@ -21,7 +19,6 @@ use crate::lookup::reads::{raw_read, was_stored};
 use crate::lookup::{Confirmed, Listed, Lookup, require};
 use crate::need::Need;
 use crate::promise::{Allowed, rule};
-use crate::wording::{field, message};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "fetch-stuck",
@@ -32,7 +29,10 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
             a gap or at the log start is not found.",
     sketch: "fetch from 5: nothing  ·  polled 5 6",
     rank: 634,
-    describe: Some(describe),
+    describe: Describe::As(
+        "for {waited:duration}, fetches from offset {requested} got {response}, although \
+         {message} had been polled (Fetch{request}).",
+    ),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -136,16 +136,4 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
         "neither fetch made progress",
     )?;
     was_stored(raw, finding)
-}
-
-fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
-    format!(
-        "for {}, fetches from offset {} got {}, although {} had been polled ({}).",
-        duration(witness["waited"].as_i64().unwrap_or(0)),
-        is("requested"),
-        is("response"),
-        message(witness),
-        request("Fetch", witness)
-    )
 }

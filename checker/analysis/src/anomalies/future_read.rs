@@ -3,16 +3,14 @@
 //! Checked for ok transactions. The first such read of each is reported.
 
 use checker_history::{Op, Run, RunKind};
-use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, InLists, ListContext, ListSearch};
+use crate::definition::{Anomaly, Describe, InLists, ListContext, ListSearch};
 use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::list_append::detail::{detail, element};
 use crate::list_facts::Lists;
 use crate::lookup::lists::named_read;
 use crate::lookup::{Confirmed, Listed, Lookup, require};
-use crate::wording::{field, micro_op};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "future-read",
@@ -21,7 +19,9 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "Operations of a transaction are reordered.",
     sketch: "T1 reads [1]  ·  T1 appends 1",
     rank: 430,
-    describe: Some(describe),
+    describe: Describe::As(
+        "operation {op} read {element}, which it appended only later: {micro-op}.",
+    ),
     lists: Some(InLists {
         under_every_model: None,
         search: ListSearch::Alone(find),
@@ -64,16 +64,6 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     require(
         read.shows_element() && read.element_is_of(raw, read.op),
         "it read what it appends",
-    )
-}
-
-fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
-    format!(
-        "operation {} read {}, which it appended only later: {}.",
-        is("op"),
-        is("element"),
-        micro_op(witness)
     )
 }
 

@@ -12,7 +12,8 @@ use rustc_hash::FxHashSet;
 use serde_json::{Map, Value as Json};
 
 use crate::definition::{
-    Anomaly, Context, Counted, InLists, InLogs, ListContext, ListSearch, Picture, Search, Tag,
+    Anomaly, Context, Counted, Describe, InLists, InLogs, ListContext, ListSearch, Picture, Search,
+    Tag,
 };
 use crate::excuses::late_end_txn::blaming;
 use crate::facts::{Dialect, Message, NONE};
@@ -25,7 +26,7 @@ use crate::lookup::logs::among;
 use crate::lookup::{Confirmed, Listed, Lookup, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
-use crate::wording::{field, has, message, micro_op};
+use crate::wording::{fill, has};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "G1a",
@@ -34,7 +35,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "An aborted or rejected write stayed visible.",
     sketch: "send A fails  ·  read A",
     rank: 90,
-    describe: Some(describe),
+    describe: Describe::By(describe),
     hint: Some(hint),
     lists: Some(InLists {
         under_every_model: None,
@@ -183,29 +184,16 @@ fn recheck_in_lists(raw: &Lookup, finding: &Listed) -> Confirmed {
 }
 
 fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
-    if has(witness, "element") {
-        return format!(
-            "Operation {} read {}, which operation {} appended before it aborted: {}.",
-            is("op"),
-            is("element"),
-            is("writer"),
-            micro_op(witness)
-        );
-    }
-    if has(witness, "aborted") {
-        let (reader, writer) = (is("reader"), is("writer"));
-        return format!(
-            "Operation {reader} read {}, of the aborted transaction {writer}.",
-            message(witness)
-        );
-    }
-    format!(
-        "Operation {} read {}, although its write (operation {}) had definitely failed.",
-        is("reader"),
-        message(witness),
-        is("writer")
-    )
+    let sentence = if has(witness, "element") {
+        "Operation {op} read {element}, which operation {writer} appended before it aborted: \
+         {micro-op}."
+    } else if has(witness, "aborted") {
+        "Operation {reader} read {message}, of the aborted transaction {writer}."
+    } else {
+        "Operation {reader} read {message}, although its write (operation {writer}) had \
+         definitely failed."
+    };
+    fill(witness, sentence)
 }
 
 /// Substrings (letters only) of indefinite errors, after which a message may or may not be stored:

@@ -4,15 +4,13 @@
 //! appended more to the same list. That state existed only in the middle of the other transaction.
 
 use checker_history::RunKind;
-use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, InLists, ListContext, ListSearch};
+use crate::definition::{Anomaly, Describe, InLists, ListContext, ListSearch};
 use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::list_append::detail::{detail, element};
 use crate::lookup::lists::{appends, named_read};
 use crate::lookup::{Confirmed, Listed, Lookup, require};
-use crate::wording::{field, micro_op};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "G1b",
@@ -21,7 +19,10 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "Open transactions are visible.",
     sketch: "T1 writes 1 2  ·  T2 reads 1",
     rank: 370,
-    describe: Some(describe),
+    describe: Describe::As(
+        "operation {op} read {element} as the last element, but its writer, operation {writer}, \
+         went on to append more: {micro-op}.",
+    ),
     lists: Some(InLists {
         under_every_model: None,
         search: ListSearch::Alone(find),
@@ -64,18 +65,6 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
         "its writer appended more than that",
     )?;
     require(read.shows_element(), "it was read")
-}
-
-fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
-    format!(
-        "operation {} read {} as the last element, but its writer, operation {}, went on to append \
-         more: {}.",
-        is("op"),
-        is("element"),
-        is("writer"),
-        micro_op(witness)
-    )
 }
 
 #[cfg(test)]

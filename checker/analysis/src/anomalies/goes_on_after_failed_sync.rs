@@ -4,7 +4,7 @@
 //! without them. A simulation records this as an observation.
 
 use super::shared::observed;
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Picture, Search, Tag};
 use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::need::Need;
@@ -17,7 +17,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "The error is logged or retried instead of being fatal.",
     sketch: "fsync: EIO  ·  still running",
     rank: 218,
-    describe: Some(observed::describe),
+    describe: Describe::By(observed::describe),
     ..Anomaly::in_logs(IN_LOGS)
 };
 

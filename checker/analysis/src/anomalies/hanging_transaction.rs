@@ -6,11 +6,9 @@
 //! the last fault counts, and a restart of all brokers starts it again. In a topic that others
 //! write to as well, timeouts are unknown. There is one finding per key.
 
-use checker_base::text::duration;
 use checker_history::{FaultStage, History, Op, Outcome, RunKind};
-use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Search, Tag};
 use crate::evidence::timeouts::{self, Timer};
 use crate::findings::{Claim, Details, Findings};
 use crate::kind::Kind;
@@ -19,7 +17,6 @@ use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::timeline::watermarks::{KeyResponses, ListOffsetsResponse};
-use crate::wording::{field, operations_of};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "hanging-transaction",
@@ -30,7 +27,11 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
             or a transaction marker was never written.",
     sketch: "high watermark 9  ·  timeout  ·  last stable offset 7",
     rank: 626,
-    describe: Some(describe),
+    describe: Describe::As(
+        "the last stable offset of {key} was still {lso}, {waited:duration} after the high \
+         watermark had been {high-watermark}, although transactions time out after \
+         {timeout:duration} ({operations}).",
+    ),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -182,21 +183,6 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     require(
         Some(last.invoked.time - first.completed.time) >= integer(finding, "timeout"),
         "the timeout lies between them",
-    )
-}
-
-fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
-    let time = |name: &str| duration(witness[name].as_i64().unwrap_or(0));
-    format!(
-        "the last stable offset of {} was still {}, {} after the high watermark had been {}, \
-         although transactions time out after {} ({}).",
-        is("key"),
-        is("lso"),
-        time("waited"),
-        is("high-watermark"),
-        time("timeout"),
-        operations_of(witness)
     )
 }
 

@@ -6,14 +6,13 @@
 use checker_history::Op;
 use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, InLists, ListContext, ListSearch};
+use crate::definition::{Anomaly, Describe, InLists, ListContext, ListSearch};
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::list_append::detail::elements;
 use crate::list_facts::{KeyLists, Lists, Read};
 use crate::lookup::lists::reads;
 use crate::lookup::{Confirmed, Listed, Lookup, require, text};
-use crate::wording::field;
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "incompatible-order",
@@ -22,7 +21,9 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "Replicas applied writes in different orders, or lost a write.",
     sketch: "[1 2]  ·  [2 1]",
     rank: 460,
-    describe: Some(describe),
+    describe: Describe::As(
+        "reads of {key} contradict each other: neither of {values} is a prefix of the other.",
+    ),
     lists: Some(InLists {
         under_every_model: None,
         search: ListSearch::Alone(find),
@@ -80,15 +81,6 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     require(
         !b.starts_with(a) && !a.starts_with(b),
         "neither is a prefix of the other",
-    )
-}
-
-fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
-    let key = is("key");
-    format!(
-        "reads of {key} contradict each other: neither of {} is a prefix of the other.",
-        is("values")
     )
 }
 

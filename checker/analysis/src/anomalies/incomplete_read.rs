@@ -4,10 +4,8 @@
 //! but a recovered cluster must serve them. Messages that were never read are `unseen`. There is
 //! one finding per key, for the first such message.
 
-use serde_json::Value as Json;
-
 use super::vanished::removal_for;
-use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Search, Tag};
 use crate::evidence::full_reads::{FullRead, FullReads};
 use crate::evidence::presence::proven_at;
 use crate::findings::losses::ProvenLosses;
@@ -16,7 +14,6 @@ use crate::kind::Kind;
 use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
-use crate::wording::{field, message};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "incomplete-read",
@@ -25,7 +22,10 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "Fetch requests fail, or return nothing, or return batches with a wrong CRC.",
     sketch: "read 5 6 7  ·  later only 5",
     rank: 632,
-    describe: Some(describe),
+    describe: Describe::As(
+        "{message} was polled (operation {reader}), but a final read gave up at offset {reached} \
+         (operation {op}).",
+    ),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -122,15 +122,5 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     require(
         polls.any(|&(_, at)| at == offset),
         "it was read at that offset",
-    )
-}
-
-fn describe(witness: &Json) -> String {
-    format!(
-        "{} was polled (operation {}), but a final read gave up at offset {} (operation {}).",
-        message(witness),
-        field(witness, "reader"),
-        field(witness, "reached"),
-        field(witness, "op")
     )
 }

@@ -6,7 +6,7 @@
 use checker_history::{History, KeyId};
 use serde_json::{Map, Value as Json};
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Search, Tag};
 use crate::evidence::presence::known_since;
 use crate::evidence::survivors::Acknowledgement;
 use crate::excuses::Lost;
@@ -17,7 +17,6 @@ use crate::lookup::logs::seen_at;
 use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
-use crate::wording::field;
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "inconsistent-offsets",
@@ -26,7 +25,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "The log was truncated and written again, or a response had the wrong offset.",
     sketch: "offset 7: A  ·  offset 7: B",
     rank: 40,
-    describe: Some(describe),
+    describe: Describe::As("Offset {offset} of {key} held different messages: {values}."),
     hint: Some(hint),
     ..Anomaly::in_logs(IN_LOGS)
 };
@@ -178,16 +177,6 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     require(
         all.into_iter().all(|seen| seen_at(seen, offset)),
         "each was seen there",
-    )
-}
-
-fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
-    let key = is("key");
-    format!(
-        "Offset {} of {key} held different messages: {}.",
-        is("offset"),
-        is("values")
     )
 }
 

@@ -3,7 +3,7 @@
 //! Like `int-poll-skip`, but the later message is at or before the earlier one in the log. Reading
 //! a message twice is a step of zero.
 
-use super::nonmonotonic_poll::{describe, recheck};
+use super::nonmonotonic_poll::recheck;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::jumps::Jumps;
 use crate::excuses::Ruling;
@@ -19,7 +19,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "Record batches are returned out of order.",
     sketch: "poll 7 9 8",
     rank: 270,
-    describe: Some(describe),
+    describe: super::nonmonotonic_poll::ANOMALY.describe,
     ..Anomaly::in_logs(IN_LOGS)
 };
 

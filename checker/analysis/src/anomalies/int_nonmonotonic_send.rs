@@ -3,7 +3,7 @@
 //! Within one completion of any type, two consecutive sends to a key appear in reverse order (or at
 //! the same offset).
 
-use super::nonmonotonic_send::{describe, recheck};
+use super::nonmonotonic_send::recheck;
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::jumps::Jumps;
 use crate::findings::Findings;
@@ -18,7 +18,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "Messages were reordered in flight.",
     sketch: "sent at 5 7 6",
     rank: 310,
-    describe: Some(describe),
+    describe: super::nonmonotonic_send::ANOMALY.describe,
     ..Anomaly::in_logs(IN_LOGS)
 };
 

@@ -4,7 +4,7 @@
 //! more than one index apart. An assignment during the operation may explain one such jump
 //! ([`crate::excuses::rebalances`]).
 
-use super::poll_skip::{claim_of_skip, describe, recheck, skipped};
+use super::poll_skip::{claim_of_skip, recheck, skipped};
 use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
 use crate::evidence::jumps::Jumps;
 use crate::excuses::Ruling;
@@ -20,7 +20,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "A record batch was left out of the Fetch response.",
     sketch: "poll 5 6 9",
     rank: 290,
-    describe: Some(describe),
+    describe: super::poll_skip::ANOMALY.describe,
     ..Anomaly::in_logs(IN_LOGS)
 };
 

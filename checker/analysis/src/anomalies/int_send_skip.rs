@@ -5,9 +5,8 @@
 //! much the producers interleaved.
 
 use checker_history::RunKind;
-use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Search, Tag};
 use crate::evidence::jumps::Jumps;
 use crate::findings::Findings;
 use crate::kind::Kind;
@@ -15,7 +14,6 @@ use crate::lookup::logs::jump_holds;
 use crate::lookup::{Confirmed, Listed, Lookup};
 use crate::need::Need;
 use crate::promise::{Allowed, rule, source};
-use crate::wording::{field, operations_of, pair, some};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "int-send-skip",
@@ -25,7 +23,10 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "Several producers write to one partition.",
     sketch: "sent at 5 and 9",
     rank: 320,
-    describe: Some(describe),
+    describe: Describe::As(
+        "On {key}, messages {values:and} of one operation are separated by {skipped|another \
+         message} ({operations}).",
+    ),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -54,16 +55,6 @@ fn find(context: &Context, jumps: &Jumps, findings: &mut Findings) {
 
 fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     jump_holds(raw, finding, RunKind::Send, |delta| delta > 1)
-}
-
-fn describe(witness: &Json) -> String {
-    let key = field(witness, "key");
-    format!(
-        "On {key}, messages {} of one operation are separated by {} ({}).",
-        pair(witness, "values", "and"),
-        some(witness, "skipped", "another message"),
-        operations_of(witness)
-    )
 }
 
 #[cfg(test)]

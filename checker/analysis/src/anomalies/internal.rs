@@ -7,14 +7,14 @@
 use checker_history::{Op, Run, RunKind};
 use serde_json::{Value as Json, json};
 
-use crate::definition::{Anomaly, InLists, ListContext, ListSearch};
+use crate::definition::{Anomaly, Describe, InLists, ListContext, ListSearch};
 use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::list_append::detail::{detail, elements};
 use crate::list_facts::Lists;
 use crate::lookup::lists::named_read;
 use crate::lookup::{Confirmed, Listed, Lookup};
-use crate::wording::{few, field, micro_op};
+use crate::wording::{few, fill};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "internal",
@@ -23,7 +23,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "Reads do not come from the transaction's own state.",
     sketch: "T1 appends 1  ·  T1 reads [ ]",
     rank: 420,
-    describe: Some(describe),
+    describe: Describe::By(describe),
     lists: Some(InLists {
         under_every_model: None,
         search: ListSearch::Alone(find),
@@ -119,13 +119,9 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
 }
 
 fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
-    format!(
-        "operation {} contradicts its own earlier reads or writes: {}, but should have read {}.",
-        is("op"),
-        micro_op(witness),
-        expected(witness)
-    )
+    let start = "operation {op} contradicts its own earlier reads or writes: {micro-op}, but \
+                 should have read";
+    format!("{} {}.", fill(witness, start), expected(witness))
 }
 
 /// Describes the expected read: only the suffix, if the transaction could not know the prefix.

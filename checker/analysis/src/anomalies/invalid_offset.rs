@@ -8,16 +8,14 @@
 //! (The spurious zero offsets of Bufstream 0.1.0 are `duplicate` and `inconsistent-offsets`.)
 
 use checker_history::{Acks, KeyId, Op, Outcome, Run, RunKind};
-use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Picture, Search};
 use crate::facts::Offsets;
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule, source};
-use crate::wording::{field, value};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "invalid-offset",
@@ -26,7 +24,9 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "An error path returned a default value.",
     sketch: "ack at offset -1",
     rank: 250,
-    describe: Some(describe),
+    describe: Describe::As(
+        "message {value} of {key} has the invalid offset {offset} (operation {op}).",
+    ),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -143,17 +143,6 @@ fn offsets<'r>(raw: &'r Lookup, op: &'r Op, finding: &Listed) -> impl Iterator<I
     let runs = raw.history.runs(op).iter().filter(of_key);
     let records = runs.flat_map(|run| raw.history.records(run));
     records.filter_map(|record| record.offset())
-}
-
-fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
-    let key = is("key");
-    format!(
-        "message {} of {key} has the invalid offset {} (operation {}).",
-        value(witness),
-        is("offset"),
-        is("op")
-    )
 }
 
 #[cfg(test)]

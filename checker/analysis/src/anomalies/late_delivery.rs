@@ -4,7 +4,7 @@
 //! without faults.
 
 use super::shared::observed;
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Picture, Search, Tag};
 use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::need::Need;
@@ -18,7 +18,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "A waiting Fetch request is not completed when the high watermark advances.",
     sketch: "ack 7  ·  fetch keeps waiting",
     rank: 216,
-    describe: Some(observed::describe),
+    describe: Describe::By(observed::describe),
     ..Anomaly::in_logs(IN_LOGS)
 };
 

@@ -10,9 +10,8 @@
 use checker_history::deletion::Deletion;
 use checker_history::{KeyId, Outcome};
 use rustc_hash::FxHashMap;
-use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Search, Tag};
 use crate::evidence::visibility_delay::VisibilityDelay;
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
@@ -21,7 +20,6 @@ use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule};
 use crate::timeline::watermarks::{KeyResponses, ListOffsetsResponse};
-use crate::wording::{field, operations_of};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "log-start-regression",
@@ -31,7 +29,10 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "The log start offset is kept only in memory, or is derived from the first segment.",
     sketch: "delete below 9  ·  log start offset 4",
     rank: 105,
-    describe: Some(describe),
+    describe: Describe::As(
+        "the records of {key} below offset {from} were deleted, and afterwards broker {asked} \
+         returned log start offset {to} ({operations}).",
+    ),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -207,14 +208,5 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     require(
         to < from && samples(raw, response, finding).any(|it| it.log_start == to),
         "the second returned a lower log start offset",
-    )
-}
-
-fn describe(witness: &Json) -> String {
-    let [key, from, to, broker] = ["key", "from", "to", "asked"].map(|it| field(witness, it));
-    format!(
-        "the records of {key} below offset {from} were deleted, and afterwards broker {broker} \
-         returned log start offset {to} ({}).",
-        operations_of(witness)
     )
 }

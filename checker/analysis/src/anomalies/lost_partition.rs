@@ -6,10 +6,9 @@
 //! unless a consumer received it afterwards.
 
 use checker_history::{Function, OpId, Outcome};
-use serde_json::Value as Json;
 
 use super::shared::observed;
-use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Search, Tag};
 use crate::evidence::full_reads::{FullReads, read_is_proof};
 use crate::evidence::presence::known_since;
 use crate::facts::NONE;
@@ -19,7 +18,6 @@ use crate::kind::Kind;
 use crate::lookup::{Confirmed, Listed, Lookup, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
-use crate::wording::{field, message};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "lost-partition",
@@ -30,7 +28,10 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
             that is not mounted.",
     sketch: "ack 0 1 2  ·  UNKNOWN_TOPIC_OR_PARTITION",
     rank: 5,
-    describe: Some(describe),
+    describe: Describe::As(
+        "{message} was acknowledged or polled, but its partition no longer exists (operation \
+         {op}).",
+    ),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -114,13 +115,5 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     require(
         !polls.any(|op| op.outcome == Outcome::Ok && op.invoked.seq > gone_at),
         "no consumer got it afterwards",
-    )
-}
-
-fn describe(witness: &Json) -> String {
-    format!(
-        "{} was acknowledged or polled, but its partition no longer exists (operation {}).",
-        message(witness),
-        field(witness, "op")
     )
 }

@@ -19,11 +19,10 @@
 use std::cell::LazyCell;
 
 use checker_history::{Acks, KeyId, OpId, Outcome};
-use serde_json::Value as Json;
 
 use super::lost_write;
 use super::shared::observed;
-use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Search, Tag};
 use crate::evidence::full_reads::{FullRead, FullReads, UNPROVEN};
 use crate::evidence::survivors::Survivors;
 use crate::facts::{Message, NONE};
@@ -35,7 +34,6 @@ use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule, source};
 use crate::timeline::watermarks::{ListOffsetsResponse, Watermarks};
-use crate::wording::{field, message};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "lost-tail",
@@ -45,7 +43,9 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "The end of the log was dropped in a restart or a failover.",
     sketch: "ack … 7 8 9  ·  log ends at 7",
     rank: 30,
-    describe: Some(describe),
+    describe: Describe::As(
+        "{message} was acknowledged or polled, but the log ends at offset {end}.",
+    ),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -203,15 +203,6 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let later = |&(id, _): &(OpId, _)| op.precedes(raw.history.op(id));
     let mut delivered = seen.polls.iter().filter(|poll| read_ok(poll));
     require(!delivered.any(later), "no consumer polled it after that")
-}
-
-fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
-    format!(
-        "{} was acknowledged or polled, but the log ends at offset {}.",
-        message(witness),
-        is("end")
-    )
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use crate::findings::Role;
 use checker_history::{KeyId, Op, OpId, Outcome, Run, RunKind};
 use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, InLists, ListContext, ListSearch};
+use crate::definition::{Anomaly, Describe, InLists, ListContext, ListSearch};
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::list_append::detail::elements;
@@ -26,7 +26,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "Reads are not validated at commit.",
     sketch: "T1, T2 read [1]  ·  both append",
     rank: 450,
-    describe: Some(describe),
+    describe: Describe::By(describe),
     lists: Some(InLists {
         under_every_model: None,
         search: ListSearch::Alone(find),

@@ -17,10 +17,9 @@ use std::ops::RangeInclusive;
 
 use checker_history::{KeyId, OpId, Outcome, RunKind};
 use rustc_hash::FxHashMap;
-use serde_json::Value as Json;
 
 use super::shared::compaction::details_of_missing;
-use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Search, Tag};
 use crate::evidence::consumer_starts::Reset;
 use crate::evidence::full_reads::FullReads;
 use crate::evidence::jumps::Jump;
@@ -35,7 +34,6 @@ use crate::kind::Kind;
 use crate::lookup::{Confirmed, Listed, Lookup, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, Rule, rule, source};
-use crate::wording::{despite_compaction, field, message};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "lost-write",
@@ -46,7 +44,10 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
             served.",
     sketch: "ack 7  ·  read 5 6 _ 8 9",
     rank: 10,
-    describe: Some(describe),
+    describe: Describe::As(
+        "{message} was acknowledged (operation {writer}) and never polled, although a consumer \
+         read past its offset (operation {max-read}).{despite-compaction}",
+    ),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -282,18 +283,6 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     require(
         max_read.is_none_or(|op| raw.touches(op, RunKind::Poll, finding.key)),
         "a poll of the key read past its offset",
-    )
-}
-
-fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
-    format!(
-        "{} was acknowledged (operation {}) and never polled, although a consumer read past its \
-         offset (operation {}).{}",
-        message(witness),
-        is("writer"),
-        is("max-read"),
-        despite_compaction(witness)
     )
 }
 

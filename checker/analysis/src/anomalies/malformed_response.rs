@@ -3,7 +3,7 @@
 //! The broker had advertised that version. The harness's own client records this as an observation.
 
 use super::shared::observed;
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Picture, Search, Tag};
 use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::need::Need;
@@ -16,7 +16,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "A field is written in a version that lacks it, or left out of a version that has it.",
     sketch: "Fetch v7  ·  response of v11",
     rank: 213,
-    describe: Some(observed::describe),
+    describe: Describe::By(observed::describe),
     ..Anomaly::in_logs(IN_LOGS)
 };
 

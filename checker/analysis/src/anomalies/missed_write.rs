@@ -7,10 +7,9 @@
 use checker_history::{Outcome, RunKind};
 use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, InLists, ListSearch};
+use crate::definition::{Anomaly, Describe, InLists, ListSearch};
 use crate::lookup::lists::reads;
 use crate::lookup::{Confirmed, Listed, Lookup, require, text};
-use crate::wording::{few, field, value};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "missed-write",
@@ -20,7 +19,11 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "A read is served from a replica or a snapshot that lags behind what its client knows.",
     sketch: "T1 appends to x and y  ·  T2 sees only x",
     rank: 500,
-    describe: Some(describe),
+    describe: Describe::As(
+        "Operation {op} read list {key} without the element {value} of operation {writer}, \
+         although it had to see that append. Each of the operations {txns:few} read from the one \
+         before it, or followed it in one process.",
+    ),
     lists: Some(InLists {
         under_every_model: None,
         search: ListSearch::Cycles,
@@ -76,17 +79,4 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
         was_read || earlier.process == later.process && earlier.index < later.index
     };
     require(chain.windows(2).all(is_link), "each knew the one before it")
-}
-
-fn describe(witness: &Json) -> String {
-    format!(
-        "Operation {} read list {} without the element {} of operation {}, although it had to see \
-         that append. Each of the operations {} read from the one before it, or followed it in one \
-         process.",
-        field(witness, "op"),
-        field(witness, "key"),
-        value(witness),
-        field(witness, "writer"),
-        few(&witness["txns"]),
-    )
 }

@@ -9,7 +9,7 @@
 use serde_json::Value as Json;
 
 use super::shared::pipeline::{self, Pipeline};
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Picture, Search};
 use crate::evidence::full_reads::FullReads;
 use crate::findings::Findings;
 use crate::findings::losses::ProvenLosses;
@@ -28,7 +28,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
             write.",
     sketch: "in 1 2 3  ·  out 1 3",
     rank: 520,
-    describe: Some(describe),
+    describe: Describe::By(describe),
     ..Anomaly::in_logs(IN_LOGS)
 };
 

@@ -8,12 +8,12 @@ use std::cmp::Ordering;
 use checker_base::text::capitalised;
 use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, InLists, ListSearch, Tag};
+use crate::definition::{Anomaly, Describe, InLists, ListSearch, Tag};
 use crate::kind::Kind;
 use crate::list::every_anomaly;
 use crate::lookup::cycles;
 use crate::promise::source;
-use crate::wording::fields;
+use crate::wording::{fields, fill};
 
 macro_rules! definitions {
     (@ $file:ident) => { $file::ANOMALY };
@@ -117,12 +117,12 @@ impl PartialOrd for Kind {
     }
 }
 
-/// Describes a witness in one sentence, or field by field if its type is unknown or has no
-/// `describe`.
+/// Describes a witness in one sentence, or field by field if its type is unknown.
 pub fn sentence(name: &str, witness: &Json) -> String {
-    match Kind::named(name).and_then(|kind| kind.definition().describe) {
-        Some(describe) => capitalised(&describe(witness)),
-        None => match witness["cycle"].as_array().map(Vec::as_slice) {
+    match Kind::named(name).map(|kind| kind.definition().describe) {
+        Some(Describe::As(sentence)) => capitalised(&fill(witness, sentence)),
+        Some(Describe::By(describe)) => capitalised(&describe(witness)),
+        Some(Describe::Cycle) | None => match witness["cycle"].as_array().map(Vec::as_slice) {
             // Its first operation is also its last.
             Some([_, ring @ ..]) => format!(
                 "Operations {} depend on each other in a cycle.",

@@ -7,7 +7,7 @@ use checker_history::{KeyId, RunKind};
 use serde_json::Value as Json;
 
 use crate::definition::{
-    Anomaly, Context, Counted, InLists, InLogs, ListContext, ListSearch, Picture, Search,
+    Anomaly, Context, Counted, Describe, InLists, InLogs, ListContext, ListSearch, Picture, Search,
 };
 use crate::facts::{Facts, Message};
 use crate::findings::{Details, Findings};
@@ -17,7 +17,7 @@ use crate::lookup::lists::appends;
 use crate::lookup::logs::among;
 use crate::lookup::{Confirmed, Listed, Lookup, integer, require, text};
 use crate::promise::{Allowed, rule};
-use crate::wording::{field, has, value};
+use crate::wording::{fill, has};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "non-unique-write",
@@ -26,7 +26,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "A bug in the test, not in the broker.",
     sketch: "send A  ·  send A",
     rank: 350,
-    describe: Some(describe),
+    describe: Describe::By(describe),
     lists: Some(InLists {
         under_every_model: Some("elements must be unique, or they cannot be told apart"),
         search: ListSearch::Alone(find_in_lists),
@@ -113,17 +113,14 @@ fn recheck_in_lists(raw: &Lookup, finding: &Listed) -> Confirmed {
 }
 
 fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
-    let key = is("key");
-    format!(
-        "message {} of {key} was written {}, but the workload must write each value once.",
-        value(witness),
-        if has(witness, "count") {
-            format!("{} times", is("count"))
-        } else {
-            "more than once".to_owned()
-        }
-    )
+    let sentence = if has(witness, "count") {
+        "message {value} of {key} was written {count} times, but the workload must write each \
+         value once."
+    } else {
+        "message {value} of {key} was written more than once, but the workload must write each \
+         value once."
+    };
+    fill(witness, sentence)
 }
 
 #[cfg(test)]

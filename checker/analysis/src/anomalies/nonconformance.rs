@@ -6,7 +6,7 @@
 use checker_history::conformance::{CaseResult, Status};
 
 use super::shared::observed;
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Picture, Search, Tag};
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Confirmed, Listed, Lookup, require};
@@ -20,7 +20,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "The broker implements that request differently from Apache Kafka.",
     sketch: "search finds 12  ·  Kafka finds 6",
     rank: 211,
-    describe: Some(observed::describe),
+    describe: Describe::By(observed::describe),
     ..Anomaly::in_logs(IN_LOGS)
 };
 

@@ -5,9 +5,8 @@
 //! transaction rewinds.
 
 use checker_history::RunKind;
-use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Search, Tag};
 use crate::evidence::jumps::Jumps;
 use crate::findings::Findings;
 use crate::kind::Kind;
@@ -15,7 +14,6 @@ use crate::lookup::logs::jump_holds;
 use crate::lookup::{Confirmed, Listed, Lookup};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
-use crate::wording::{field, operations_of, pair};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "nonmonotonic-poll",
@@ -25,7 +23,9 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "The log was truncated below the consumer's position, or the position was reset.",
     sketch: "poll 7 8 9  ·  next poll 6 7",
     rank: 260,
-    describe: Some(describe),
+    describe: Describe::As(
+        "On {key}, a consumer moved back from message {values:to} ({operations}).",
+    ),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -71,15 +71,6 @@ fn find(context: &Context, _: &Jumps, findings: &mut Findings) {
 
 pub(super) fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     jump_holds(raw, finding, RunKind::Poll, |delta| delta < 1)
-}
-
-pub(super) fn describe(witness: &Json) -> String {
-    let key = field(witness, "key");
-    format!(
-        "On {key}, a consumer moved back from message {} ({}).",
-        pair(witness, "values", "to"),
-        operations_of(witness)
-    )
 }
 
 #[cfg(test)]

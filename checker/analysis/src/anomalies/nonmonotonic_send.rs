@@ -4,9 +4,8 @@
 //! message of its next one.
 
 use checker_history::{RunKind, Value};
-use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Search, Tag};
 use crate::evidence::jumps::Jumps;
 use crate::excuses::Claim;
 use crate::excuses::Ruling;
@@ -16,7 +15,6 @@ use crate::lookup::logs::jump_holds;
 use crate::lookup::{Confirmed, Listed, Lookup};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
-use crate::wording::{field, operations_of, pair};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "nonmonotonic-send",
@@ -25,7 +23,10 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "The log was truncated, or messages were reordered in flight.",
     sketch: "sent at 9  ·  next at 4",
     rank: 300,
-    describe: Some(describe),
+    describe: Describe::As(
+        "On {key}, a producer's messages {values:and} got offsets in the wrong order \
+         ({operations}).",
+    ),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -118,15 +119,6 @@ pub(super) fn allowing_for_a_loss(
 
 pub(super) fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     jump_holds(raw, finding, RunKind::Send, |delta| delta < 1)
-}
-
-pub(super) fn describe(witness: &Json) -> String {
-    let key = field(witness, "key");
-    format!(
-        "On {key}, a producer's messages {} got offsets in the wrong order ({}).",
-        pair(witness, "values", "and"),
-        operations_of(witness)
-    )
 }
 
 #[cfg(test)]

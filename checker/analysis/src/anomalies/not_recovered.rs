@@ -7,11 +7,10 @@
 //! success: a run that ended earlier, or an idle key, may have been about to recover. A deliberate
 //! abort is not an attempt.
 
-use checker_base::text::duration;
 use checker_history::{FaultStage, Function, History, KeyId, Op, Outcome, RunKind};
 use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Picture, Search, Tag};
 use crate::evidence::timeouts::{self, Timer};
 use crate::facts::{Facts, acknowledged};
 use crate::findings::{Details, Findings};
@@ -19,7 +18,7 @@ use crate::kind::Kind;
 use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule};
-use crate::wording::{field, has};
+use crate::wording::{fill, has};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "not-recovered",
@@ -28,7 +27,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "An election, a replica or a client is stuck.",
     sketch: "healed  ·  no ack",
     rank: 640,
-    describe: Some(describe),
+    describe: Describe::By(describe),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -210,23 +209,14 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
 }
 
 fn describe(witness: &Json) -> String {
-    let key = field(witness, "key");
-    let time = |name: &str| {
-        let ns = witness.get(name).and_then(Json::as_i64);
-        ns.map_or_else(|| "?".to_owned(), duration)
-    };
-    let end = if has(witness, "recovered") {
-        format!(
-            "the first message was acknowledged after {}",
-            time("waited")
-        )
+    let sentence = if has(witness, "recovered") {
+        "after the last fault was healed, {key} had {limit:duration} to recover, but the first \
+         message was acknowledged after {waited:duration}."
     } else {
-        format!("no message was acknowledged for {}", time("waited"))
+        "after the last fault was healed, {key} had {limit:duration} to recover, but no message \
+         was acknowledged for {waited:duration}."
     };
-    format!(
-        "after the last fault was healed, {key} had {} to recover, but {end}.",
-        time("limit")
-    )
+    fill(witness, sentence)
 }
 
 #[cfg(test)]

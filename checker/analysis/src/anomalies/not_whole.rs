@@ -7,7 +7,7 @@
 use checker_history::{Acks, KeyId};
 
 use super::shared::observed;
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Picture, Search, Tag};
 use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::need::Need;
@@ -21,7 +21,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "An election or a follower is stuck.",
     sketch: "healed  ·  ISR 1, 2 of 1, 2, 3",
     rank: 645,
-    describe: Some(observed::describe),
+    describe: Describe::By(observed::describe),
     ..Anomaly::in_logs(IN_LOGS)
 };
 

@@ -14,9 +14,8 @@
 mod fetched;
 
 use checker_history::{RunKind, Value};
-use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Search, Tag};
 use crate::evidence::jumps::{Jump, Jumps, SKIPPED_MAX};
 use crate::excuses::skips::Skip;
 use crate::facts::{Dialect, Message};
@@ -26,7 +25,6 @@ use crate::lookup::logs::jump_holds;
 use crate::lookup::{Confirmed, Listed, Lookup};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
-use crate::wording::{field, operations_of, some};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "poll-skip",
@@ -36,7 +34,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
             forward.",
     sketch: "poll 5 6  ·  next poll 9",
     rank: 280,
-    describe: Some(describe),
+    describe: Describe::As("On {key}, a consumer skipped {skipped|messages} ({operations})."),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -139,15 +137,6 @@ pub(super) fn skipped(context: &Context, skip: &Skip) -> Vec<Value> {
 
 pub(super) fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     jump_holds(raw, finding, RunKind::Poll, |delta| delta > 1)
-}
-
-pub(super) fn describe(witness: &Json) -> String {
-    let key = field(witness, "key");
-    format!(
-        "On {key}, a consumer skipped {} ({}).",
-        some(witness, "skipped", "messages"),
-        operations_of(witness)
-    )
 }
 
 #[cfg(test)]

@@ -5,9 +5,8 @@
 
 use checker_history::{KeyId, Op, RunKind, Value};
 use rustc_hash::FxHashMap;
-use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Picture, Search, Tag};
 use crate::excuses::late_end_txn::blaming_for;
 use crate::facts::late_end_txn::End;
 use crate::facts::{Facts, NONE};
@@ -17,7 +16,6 @@ use crate::lookup::logs::among;
 use crate::lookup::{Confirmed, Listed, Lookup, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
-use crate::wording::{field, message};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "precommitted-read",
@@ -26,7 +24,9 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "Open transactions are visible.",
     sketch: "txn sends A, reads A",
     rank: 170,
-    describe: Some(describe),
+    describe: Describe::As(
+        "operation {op} polled {message}, which it had sent but not yet committed.",
+    ),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -123,15 +123,6 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     require(
         among(raw, op, &seen.sends) && among(raw, op, &seen.polls),
         "one operation sent and polled it",
-    )
-}
-
-fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
-    format!(
-        "operation {} polled {}, which it had sent but not yet committed.",
-        is("op"),
-        message(witness)
     )
 }
 

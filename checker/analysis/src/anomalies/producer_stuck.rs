@@ -12,20 +12,17 @@
 
 use std::collections::BTreeMap;
 
-use checker_base::text::duration;
 use checker_history::observation::RECOVERED;
 use checker_history::{History, Op, OpId, Outcome, RunKind};
-use serde_json::Value as Json;
 
 use super::not_recovered::last_verified;
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Picture, Search, Tag};
 use crate::evidence::timeouts::{self, Timer};
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Confirmed, Listed, Lookup, integer, require, text};
 use crate::need::Need;
 use crate::promise::{Allowed, rule, source};
-use crate::wording::{field, operations_of};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "producer-stuck",
@@ -35,7 +32,11 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "The coordinator never completes the id's last transaction, or never loads its state.",
     sketch: "healed  ·  InitProducerId fails",
     rank: 648,
-    describe: Some(describe),
+    describe: Describe::As(
+        "after the last fault was healed, no new producer could initialise the transactional id \
+         {transactional-id} for {waited:duration} ({operations}). The recovery limit is \
+         {limit:duration}.",
+    ),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -172,18 +173,6 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     require(
         last.invoked.time >= since.saturating_add(limit),
         "the last began after the limit",
-    )
-}
-
-fn describe(witness: &Json) -> String {
-    let time = |name: &str| duration(witness[name].as_i64().unwrap_or(0));
-    format!(
-        "after the last fault was healed, no new producer could initialise the transactional id {} \
-         for {} ({}). The recovery limit is {}.",
-        field(witness, "transactional-id"),
-        time("waited"),
-        operations_of(witness),
-        time("limit")
     )
 }
 

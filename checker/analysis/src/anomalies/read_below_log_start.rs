@@ -15,8 +15,7 @@ use checker_history::random_reads::FETCH_AT;
 use checker_history::{KeyId, Op, OpId, Outcome, RunKind};
 use serde_json::Value as Json;
 
-use super::shared::read_witnesses::{request, who_read};
-use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Search, Tag};
 use crate::evidence::visibility_delay::VisibilityDelay;
 use crate::facts::random_reads::Read;
 use crate::findings::{Details, Findings};
@@ -27,7 +26,7 @@ use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::need::Need;
 use crate::promise::{Allowed, rule};
 use crate::timeline::watermarks::ListOffsetsResponse;
-use crate::wording::field;
+use crate::wording::fill;
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "read-below-log-start",
@@ -36,7 +35,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "The first segment still holds deleted records, and reads do not leave them out.",
     sketch: "log start offset 4  ·  search finds 0",
     rank: 107,
-    describe: Some(describe),
+    describe: Describe::By(describe),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -260,17 +259,15 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
 }
 
 fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
     let api = match witness["request"].as_str() {
         Some(FETCH_AT) | None => "Fetch",
         Some(_) => "ListOffsets",
     };
-    format!(
-        "a {} offset {} of {}, although the log start offset had been {} ({}).",
-        who_read(witness),
-        is("offset"),
-        is("key"),
-        is("log-start"),
-        request(api, witness)
-    )
+    let parts = [
+        "a {who-read} offset {offset} of {key}, although the log start offset had been \
+         {log-start} (",
+        api,
+        "{request}).",
+    ];
+    fill(witness, &parts.concat())
 }

@@ -6,11 +6,9 @@
 //! and the same responses are excused as there.
 
 use crate::findings::Role;
-use serde_json::Value as Json;
 
-use super::shared::read_witnesses::who_read;
 use super::shared::uncovered::{End, uncovered, uncovered_reads};
-use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Search};
 use crate::evidence::reach::Reached;
 use crate::evidence::visibility_delay::VisibilityDelay;
 use crate::findings::Findings;
@@ -20,7 +18,6 @@ use crate::lookup::reads::has_returned;
 use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
-use crate::wording::field;
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "read-past-lso",
@@ -30,7 +27,10 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "Fetch responses are bounded by the high watermark, whatever the isolation level.",
     sketch: "read 9  ·  last stable offset 7",
     rank: 135,
-    describe: Some(describe),
+    describe: Describe::As(
+        "a read_committed {who-read} offset {offset} of {key} (operation {reader}), and \
+         afterwards ListOffsets returned last stable offset {lso} (operation {op}).",
+    ),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -104,19 +104,5 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     require(
         stable <= offset && returned.any(|sample| sample.last_stable == stable),
         "the last stable offset does not cover it",
-    )
-}
-
-fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
-    format!(
-        "a read_committed {} offset {} of {} (operation {}), and afterwards ListOffsets returned \
-         last stable offset {} (operation {}).",
-        who_read(witness),
-        is("offset"),
-        is("key"),
-        is("reader"),
-        is("lso"),
-        is("op")
     )
 }

@@ -7,9 +7,8 @@
 //! There is one finding per key.
 
 use checker_history::observation::THROTTLED_CODE;
-use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Search, Tag};
 use crate::evidence::full_reads::{FullRead, FullReads};
 use crate::findings::losses::ProvenLosses;
 use crate::findings::{Details, Findings};
@@ -18,7 +17,6 @@ use crate::lookup::logs::samples;
 use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule, source};
-use crate::wording::field;
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "reader-stuck",
@@ -29,7 +27,11 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
             past its offsets (KAFKA-17076).",
     sketch: "read 5 6 _ _  ·  log ends at 9",
     rank: 633,
-    describe: Some(describe),
+    describe: Describe::As(
+        "A final read of {key} gave up at offset {offset} (operation {reader}), although the last \
+         stable offset was {lso} (operation {op}). Compaction may have removed every record in \
+         between.",
+    ),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -96,17 +98,4 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let op = raw.op(finding, "op").ok_or("ListOffsets was sent")?;
     let reported = samples(raw, op, finding).any(|it| it.last_stable == lso);
     require(reported && op.precedes(reader), "the end was known before")
-}
-
-fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
-    format!(
-        "A final read of {} gave up at offset {} (operation {}), although the last stable offset \
-         was {} (operation {}). Compaction may have removed every record in between.",
-        is("key"),
-        is("offset"),
-        is("reader"),
-        is("lso"),
-        is("op")
-    )
 }

@@ -8,7 +8,7 @@
 use serde_json::Value as Json;
 
 use super::shared::pipeline::{self, Order, Pipeline};
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Picture, Search};
 use crate::evidence::full_reads::FullReads;
 use crate::findings::Findings;
 use crate::findings::losses::ProvenLosses;
@@ -26,7 +26,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
             later ones.",
     sketch: "in 1 2 3  ·  out 1 3 2",
     rank: 540,
-    describe: Some(describe),
+    describe: Describe::By(describe),
     ..Anomaly::in_logs(IN_LOGS)
 };
 

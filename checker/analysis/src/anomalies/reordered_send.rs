@@ -14,7 +14,7 @@ use checker_history::{Acks, Op, OpId, Process, RunKind, Sample};
 use serde_json::Value as Json;
 
 use super::nonmonotonic_send::allowing_for_a_loss;
-use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Search, Tag};
 use crate::evidence::settings::elects_uncleanly;
 use crate::excuses::Claim;
 use crate::facts::{KeyFacts, idempotent};
@@ -25,7 +25,7 @@ use crate::lookup::{Confirmed, Listed, Lookup, integer, integers, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::timeline::watermarks::{KeyResponses, ListOffsetsResponse};
-use crate::wording::{field, has, operations_of, pair, value};
+use crate::wording::{fill, has};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "reordered-send",
@@ -36,7 +36,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
             high.",
     sketch: "acknowledged at 4  ·  later send at 3",
     rank: 315,
-    describe: Some(describe),
+    describe: Describe::By(describe),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -328,25 +328,14 @@ fn recheck_sends(raw: &Lookup, finding: &Listed, [earlier, later]: [&Op; 2]) -> 
 }
 
 fn describe(witness: &Json) -> String {
-    if has(witness, "offset") {
-        return format!(
-            "On {}, message {} got the offset {}, although it was sent after ListOffsets had \
-             returned the high watermark {} ({}).",
-            field(witness, "key"),
-            value(witness),
-            field(witness, "offset"),
-            field(witness, "high-watermark"),
-            operations_of(witness)
-        );
-    }
-    format!(
-        "On {}, messages {} got the offsets {}, although the second was sent after the first had \
-         been acknowledged ({}).",
-        field(witness, "key"),
-        pair(witness, "values", "and"),
-        pair(witness, "offsets", "and"),
-        operations_of(witness)
-    )
+    let sentence = if has(witness, "offset") {
+        "On {key}, message {value} got the offset {offset}, although it was sent after \
+         ListOffsets had returned the high watermark {high-watermark} ({operations})."
+    } else {
+        "On {key}, messages {values:and} got the offsets {offsets:and}, although the second was \
+         sent after the first had been acknowledged ({operations})."
+    };
+    fill(witness, sentence)
 }
 
 #[cfg(test)]

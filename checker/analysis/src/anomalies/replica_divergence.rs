@@ -14,14 +14,14 @@ use std::collections::BTreeMap;
 use checker_history::{Audit, AuditRecord, KeyId};
 use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Search};
 use crate::facts::{Facts, Message};
 use crate::findings::{Claim, Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
-use crate::wording::{field, operations_of};
+use crate::wording::fill;
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "replica-divergence",
@@ -30,7 +30,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "A follower did not truncate messages that the new leader never had.",
     sketch: "broker 1: 5 6 A  ·  broker 2: 5 6 B",
     rank: 50,
-    describe: Some(describe),
+    describe: Describe::By(describe),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -195,22 +195,14 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
 }
 
 fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
-    let key = is("key");
     let mut known = witness["epochs"].as_array().into_iter().flatten();
-    let epochs = if known.any(|epoch| epoch.as_i64() >= Some(0)) {
-        format!(", from leader epochs {}", is("epochs"))
-    } else {
-        String::new()
+    let end = match known.any(|epoch| epoch.as_i64() >= Some(0)) {
+        true => ", from leader epochs {epochs} ({operations}).",
+        false => " ({operations}).",
     };
-    format!(
-        "at offset {} of {key}, below their high watermarks, brokers {} hold different messages: \
-         {}{epochs} ({}).",
-        is("offset"),
-        is("brokers"),
-        is("values"),
-        operations_of(witness)
-    )
+    let start = "at offset {offset} of {key}, below their high watermarks, brokers {brokers} hold \
+                 different messages: {values}";
+    fill(witness, &[start, end].concat())
 }
 
 #[cfg(test)]

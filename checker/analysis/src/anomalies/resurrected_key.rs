@@ -15,7 +15,7 @@ use checker_history::{Audit, Function, History, KeyId, Moment, OpId, Outcome, Pr
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Picture, Search, Tag};
 use crate::evidence::full_reads::read_is_proof;
 use crate::facts::compaction::CompactedLog;
 use crate::facts::{Facts, KeyFacts, Message, NONE};
@@ -24,7 +24,7 @@ use crate::kind::Kind;
 use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
-use crate::wording::{field, has};
+use crate::wording::{fill, has};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "resurrected-key",
@@ -35,7 +35,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
             value. Or the cleaner removed the tombstone too early.",
     sketch: "k=A, k=∅  ·  read k=A _",
     rank: 55,
-    describe: Some(describe),
+    describe: Describe::By(describe),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -471,20 +471,13 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
 }
 
 fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
+    let start = "Record key {record-key} of {key} was deleted at offset {tombstone-offset} \
+                 (operation {ops}), but";
     let who = match (has(witness, "broker"), has(witness, "served-by")) {
-        (true, _) => format!("broker {} still holds", is("broker")),
-        (false, true) => format!("broker {} later served", is("served-by")),
-        (false, false) => "a consumer later polled".to_owned(),
+        (true, _) => "broker {broker} still holds",
+        (false, true) => "broker {served-by} later served",
+        (false, false) => "a consumer later polled",
     };
-    format!(
-        "Record key {} of {} was deleted at offset {} (operation {}), but {who} its old value at \
-         offset {} without the tombstone (operation {}).",
-        is("record-key"),
-        is("key"),
-        is("tombstone-offset"),
-        witness["ops"][0],
-        is("offset"),
-        is("op")
-    )
+    let end = "its old value at offset {offset} without the tombstone (operation {op}).";
+    fill(witness, &[start, who, end].join(" "))
 }

@@ -13,9 +13,8 @@ use checker_history::observation::PRODUCER_ID;
 use checker_history::{History, Op, OpId, Outcome, ProcessId};
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde::Deserialize as _;
-use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Picture, Search, Tag};
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Confirmed, Listed, Lookup, require};
@@ -31,7 +30,10 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
             after a restart.",
     sketch: "A gets id 7  ·  restart  ·  B gets id 7",
     rank: 295,
-    describe: Some(describe),
+    describe: Describe::As(
+        "Two producers that share no transactional id had the producer id {producer-id} \
+         (operations {ops} and {op}).",
+    ),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -142,12 +144,5 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     require(
         name.is_none() || *name != second.transactional_id,
         "they share no transactional id",
-    )
-}
-
-fn describe(witness: &Json) -> String {
-    format!(
-        "Two producers that share no transactional id had the producer id {} (operations {} and {}).",
-        witness["producer-id"], witness["ops"][0], witness["op"],
     )
 }

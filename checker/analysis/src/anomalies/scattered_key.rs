@@ -8,7 +8,7 @@ use rustc_hash::FxHashSet;
 use serde_json::Value as Json;
 
 use super::shared::pipeline::{self, Pipeline};
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Picture, Search, Tag};
 use crate::evidence::full_reads::FullReads;
 use crate::findings::Findings;
 use crate::findings::losses::ProvenLosses;
@@ -26,7 +26,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "The application's partitioner ignores the key, or its outputs have no key.",
     sketch: "out-0 a b  ·  out-1 a",
     rank: 545,
-    describe: Some(describe),
+    describe: Describe::By(describe),
     ..Anomaly::in_logs(IN_LOGS)
 };
 

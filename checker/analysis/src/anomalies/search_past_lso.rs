@@ -6,16 +6,13 @@
 //! An offset that the high watermark does not cover either says nothing about transactions. There
 //! is one finding for each key and last stable offset.
 
-use serde_json::Value as Json;
-
-use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Search};
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::logs::samples;
 use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule, source};
-use crate::wording::field;
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "search-past-lso",
@@ -25,7 +22,10 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "ListOffsets searches up to the high watermark, whatever the isolation level.",
     sketch: "found 9  ·  last stable offset 7",
     rank: 136,
-    describe: Some(describe),
+    describe: Describe::As(
+        "a read_committed search by time returned offset {offset} of {key}, and the same broker \
+         then returned last stable offset {lso} (operation {op}).",
+    ),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -84,16 +84,4 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
         "it returned that offset and that last stable offset",
     )?;
     require(stable <= offset, "the last stable offset does not cover it")
-}
-
-fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
-    format!(
-        "a read_committed search by time returned offset {} of {}, and the same broker then \
-         returned last stable offset {} (operation {}).",
-        is("offset"),
-        is("key"),
-        is("lso"),
-        is("op")
-    )
 }

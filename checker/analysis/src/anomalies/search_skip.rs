@@ -7,15 +7,15 @@
 use checker_history::random_reads::MAX_TIMESTAMP;
 use serde_json::Value as Json;
 
-use super::shared::read_witnesses::{EXCEPTIONS, request};
-use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
+use super::shared::read_witnesses::EXCEPTIONS;
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Search, Tag};
 use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::lookup::reads::{raw_read, raw_record, was_stored};
 use crate::lookup::{Confirmed, Listed, Lookup, require};
 use crate::need::Need;
 use crate::promise::{Allowed, rule};
-use crate::wording::{field, has, message};
+use crate::wording::{fill, has};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "search-skip",
@@ -26,7 +26,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
             uses a stale index.",
     sketch: "time 20 at 5  ·  search 20: 8",
     rank: 294,
-    describe: Some(describe),
+    describe: Describe::By(describe),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -95,25 +95,13 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
 }
 
 fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
-    let result = if witness["requested"] == MAX_TIMESTAMP {
-        format!(
-            "the highest timestamp returned {}",
-            is("returned-timestamp")
-        )
+    let search = if witness["requested"] == MAX_TIMESTAMP {
+        "a search for the highest timestamp returned {returned-timestamp},"
     } else if has(witness, "returned") {
-        format!(
-            "timestamp {} returned offset {}",
-            is("requested"),
-            is("returned")
-        )
+        "a search for timestamp {requested} returned offset {returned},"
     } else {
-        format!("timestamp {} found nothing", is("requested"))
+        "a search for timestamp {requested} found nothing,"
     };
-    format!(
-        "a search for {result}, although {} has timestamp {} ({}).",
-        message(witness),
-        is("timestamp"),
-        request("ListOffsets", witness)
-    )
+    let end = "although {message} has timestamp {timestamp} (ListOffsets{request}).";
+    fill(witness, &[search, end].join(" "))
 }

@@ -7,15 +7,15 @@
 use checker_history::declarations::SEARCH_TOLERANCE;
 use serde_json::Value as Json;
 
-use super::shared::read_witnesses::{EXCEPTIONS, request};
-use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
+use super::shared::read_witnesses::EXCEPTIONS;
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Search};
 use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::lookup::reads::{raw_read, raw_record, was_stored};
 use crate::lookup::{Confirmed, Listed, Lookup, require};
 use crate::need::Need;
 use crate::promise::{Allowed, rule};
-use crate::wording::{field, message};
+use crate::wording::fill;
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "search-too-early",
@@ -26,7 +26,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
             right one.",
     sketch: "time 10 at 5  ·  search 20: 5",
     rank: 296,
-    describe: Some(describe),
+    describe: Describe::By(describe),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -88,17 +88,10 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
 }
 
 fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
-    let highest = if witness["requested"] == witness["least"] {
-        ""
-    } else {
-        "the highest "
+    let search = match witness["requested"] == witness["least"] {
+        true => "a search for timestamp {least}",
+        false => "a search for the highest timestamp {least}",
     };
-    format!(
-        "a search for {highest}timestamp {} returned {}, whose timestamp is {} ({}).",
-        is("least"),
-        message(witness),
-        is("timestamp"),
-        request("ListOffsets", witness)
-    )
+    let end = "returned {message}, whose timestamp is {timestamp} (ListOffsets{request}).";
+    fill(witness, &[search, end].join(" "))
 }

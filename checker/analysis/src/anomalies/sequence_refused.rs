@@ -4,7 +4,7 @@
 //! record this as an observation; librdkafka does not report sequence numbers.
 
 use super::shared::observed;
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Picture, Search, Tag};
 use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::need::Need;
@@ -19,7 +19,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
             failover.",
     sketch: "stored 4  ·  retry of 4 rejected",
     rank: 214,
-    describe: Some(observed::describe),
+    describe: Describe::By(observed::describe),
     ..Anomaly::in_logs(IN_LOGS)
 };
 

@@ -6,10 +6,9 @@
 use std::collections::BTreeSet;
 
 use checker_history::TopicState;
-use serde_json::Value as Json;
 
 use super::shared::topics::contradiction_details;
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Picture, Search, Tag};
 use crate::evidence::topics;
 use crate::findings::Findings;
 use crate::kind::Kind;
@@ -17,7 +16,6 @@ use crate::lookup::logs::contradiction_holds;
 use crate::lookup::{Confirmed, Listed, Lookup, text};
 use crate::need::Need;
 use crate::promise::{Allowed, rule};
-use crate::wording::{field, operations_of};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "setting-forgotten",
@@ -27,7 +25,10 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "The change did not survive a restart, or never reached that broker.",
     sketch: "set to 2  ·  restart  ·  reported as 1",
     rank: 210,
-    describe: Some(describe),
+    describe: Describe::As(
+        "setting {setting} of topic {topic} was set to {set}, but broker {asked} keeps reporting \
+         {told} ({operations}).",
+    ),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -81,17 +82,4 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
         let both = wanted.settings.get(name).zip(reported.settings.get(name));
         both.is_some_and(|(set, is)| set != is)
     })
-}
-
-fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
-    format!(
-        "setting {} of topic {} was set to {}, but broker {} keeps reporting {} ({}).",
-        is("setting"),
-        is("topic"),
-        is("set"),
-        is("asked"),
-        is("told"),
-        operations_of(witness)
-    )
 }

@@ -9,7 +9,7 @@
 use checker_history::{Function, History, Outcome};
 use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Search};
 use crate::evidence::group_offsets::{Entry, GroupOffsets, Source};
 use crate::excuses::late_commits::LateCommits;
 use crate::findings::{Details, Findings};
@@ -18,7 +18,7 @@ use crate::lookup::groups::offsets_of;
 use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::need::Need;
 use crate::promise::{Allowed, ProfileId, rule, source};
-use crate::wording::{field, has, operations_of};
+use crate::wording::{fill, has};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "stale-committed-offset",
@@ -30,7 +30,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
             deletion.",
     sketch: "committed 9, then 4  ·  fetched 9",
     rank: 235,
-    describe: Some(describe),
+    describe: Describe::By(describe),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -158,18 +158,12 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
 }
 
 fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
+    let start = "the committed offset of group {group} for {key} was";
     let change = match (has(witness, "from"), has(witness, "raced")) {
-        (true, true) => format!("{} after two commits had raced", is("from")),
-        (true, false) => format!("rewound to {}", is("from")),
-        (false, _) => "deleted".to_owned(),
+        (true, true) => "{from} after two commits had raced, and then was {to}",
+        (true, false) => "rewound to {from}, and then was {to} again",
+        (false, true) => "deleted, and then was {to}",
+        (false, false) => "deleted, and then was {to} again",
     };
-    let again = if has(witness, "raced") { "" } else { " again" };
-    format!(
-        "the committed offset of group {} for {} was {change}, and then was {}{again} ({}).",
-        is("group"),
-        is("key"),
-        is("to"),
-        operations_of(witness)
-    )
+    fill(witness, &[start, change, "({operations})."].join(" "))
 }

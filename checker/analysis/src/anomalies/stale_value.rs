@@ -12,7 +12,7 @@ use serde_json::Value as Json;
 
 use super::shared::aggregation::latest;
 use super::shared::pipeline;
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Picture, Search, Tag};
 use crate::evidence::full_reads::FullReads;
 use crate::findings::Findings;
 use crate::findings::losses::ProvenLosses;
@@ -30,7 +30,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
             its offsets before it has written.",
     sketch: "in a=1 a=2  ·  out a=1",
     rank: 527,
-    describe: Some(describe),
+    describe: Describe::By(describe),
     ..Anomaly::in_logs(IN_LOGS)
 };
 

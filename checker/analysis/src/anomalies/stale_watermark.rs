@@ -15,7 +15,7 @@ use checker_history::{Acks, History, RunKind};
 use serde_json::Value as Json;
 
 use super::shared::uncovered::{End, Uncovered, uncovered};
-use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Search, Tag};
 use crate::evidence::reach::Reached;
 use crate::evidence::visibility_delay::VisibilityDelay;
 use crate::findings::Findings;
@@ -24,7 +24,6 @@ use crate::lookup::logs::uncovered_holds;
 use crate::lookup::{Confirmed, Listed, Lookup};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
-use crate::wording::{field, low_watermark_response};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "stale-watermark",
@@ -35,7 +34,9 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
             advances the high watermark.",
     sketch: "ack up to 9  ·  high watermark 4",
     rank: 110,
-    describe: Some(describe),
+    describe: Describe::As(
+        "offset {offset} was acknowledged (operation {writer}), and afterwards {low-watermark}.",
+    ),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -128,16 +129,6 @@ fn find_in_last_stable_offsets(
 
 fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     uncovered_holds(raw, finding, "writer", RunKind::Send)
-}
-
-fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
-    format!(
-        "offset {} was acknowledged (operation {}), and afterwards {}.",
-        is("offset"),
-        is("writer"),
-        low_watermark_response(witness)
-    )
 }
 
 #[cfg(test)]

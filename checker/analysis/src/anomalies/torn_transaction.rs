@@ -13,7 +13,7 @@ use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
 use super::vanished::{covers_whole_log, removal_for};
-use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Search, Tag};
 use crate::evidence::full_reads::FullReads;
 use crate::excuses::late_end_txn::blaming;
 use crate::facts::{Facts, NONE};
@@ -32,7 +32,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "A transaction marker was not written to every partition.",
     sketch: "txn {A, B}  ·  read A _",
     rank: 150,
-    describe: Some(describe),
+    describe: Describe::By(describe),
     ..Anomaly::in_logs(IN_LOGS)
 };
 

@@ -6,7 +6,7 @@
 use serde_json::Value as Json;
 
 use super::shared::pipeline::Pipeline;
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Picture, Search, Tag};
 use crate::evidence::full_reads::FullReads;
 use crate::findings::Findings;
 use crate::findings::losses::ProvenLosses;
@@ -23,7 +23,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "The output has its input's id in another place, or the application has invented it.",
     sketch: "in 1 2 3  ·  out 1 2 7",
     rank: 515,
-    describe: Some(describe),
+    describe: Describe::By(describe),
     ..Anomaly::in_logs(IN_LOGS)
 };
 

@@ -10,9 +10,8 @@
 use std::collections::BTreeMap;
 
 use checker_history::{Function, KeyId, OpId, Outcome, RunKind, Value};
-use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Search, Tag};
 use crate::evidence::group_offsets::{Delivery, Entry, GroupOffsets, Source};
 use crate::excuses::Excuse;
 use crate::excuses::late_end_txn::blaming;
@@ -25,7 +24,6 @@ use crate::lookup::logs::among;
 use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
-use crate::wording::{field, message, operations_of};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "unprocessed-input",
@@ -35,7 +33,10 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "The offsets of a transaction were committed, and its output was not.",
     sketch: "txn consumes A, aborts  ·  committed past A",
     rank: 222,
-    describe: Some(describe),
+    describe: Describe::As(
+        "{message} was consumed only by aborted transactions ({operations}), but group {group} is \
+         at offset {committed} (operation {op}).",
+    ),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -238,19 +239,6 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
         "that offset was committed",
     )?;
     require(integer(finding, "offset") < committed, "it is past it")
-}
-
-fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
-    format!(
-        "{} was consumed only by aborted transactions ({}), but group {} is at offset {} \
-         (operation {}).",
-        message(witness),
-        operations_of(witness),
-        is("group"),
-        is("committed"),
-        is("op")
-    )
 }
 
 #[cfg(test)]

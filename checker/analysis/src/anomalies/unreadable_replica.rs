@@ -9,7 +9,7 @@ use checker_history::fatal_errors::Cause;
 use checker_history::observation::UNREADABLE_REPLICA;
 
 use super::shared::observed;
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Picture, Search, Tag};
 use crate::excuses::{Claim, Excuse, Ruling};
 use crate::findings::Findings;
 use crate::kind::Kind;
@@ -24,7 +24,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "Recovery kept a torn batch, or an index points to a wrong position.",
     sketch: "0 1 2 ✗  ·  high watermark 9",
     rank: 215,
-    describe: Some(observed::describe),
+    describe: Describe::By(observed::describe),
     ..Anomaly::in_logs(IN_LOGS)
 };
 

@@ -19,7 +19,7 @@ use checker_base::text::in_words;
 use checker_history::{KeyId, OpId, Outcome, RunKind, Value};
 use serde_json::{Map, Value as Json};
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Search, Tag};
 use crate::evidence::full_reads::FullReads;
 use crate::excuses::Grounds;
 use crate::excuses::{Lack, Ruling};
@@ -39,7 +39,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "A consumer or the high watermark is stuck.",
     sketch: "ack 7 8 9  ·  read up to 6",
     rank: 630,
-    describe: Some(describe),
+    describe: Describe::By(describe),
     ..Anomaly::in_logs(IN_LOGS)
 };
 

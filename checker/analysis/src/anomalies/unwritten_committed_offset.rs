@@ -6,9 +6,8 @@
 
 use checker_history::{Function, Outcome};
 use rustc_hash::FxHashMap;
-use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Search};
 use crate::evidence::group_offsets::{Entry, GroupOffsets, Source};
 use crate::findings::{Claim, Details, Findings};
 use crate::kind::Kind;
@@ -16,7 +15,6 @@ use crate::lookup::groups::offsets_of;
 use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::need::Need;
 use crate::promise::{Allowed, rule, source};
-use crate::wording::{field, operations_of};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "unwritten-committed-offset",
@@ -26,7 +24,10 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "The coordinator mixes up groups or partitions, or misreads its log.",
     sketch: "committed 4  ·  fetched 7",
     rank: 242,
-    describe: Some(describe),
+    describe: Describe::As(
+        "OffsetFetch returned offset {offset} of {key} for group {group}, which no client had \
+         tried to commit ({operations}).",
+    ),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -114,17 +115,5 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     require(
         !offsets_of(raw, known, finding).contains(&offset),
         "the group had another offset",
-    )
-}
-
-fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
-    format!(
-        "OffsetFetch returned offset {} of {} for group {}, which no client had tried to commit \
-         ({}).",
-        is("offset"),
-        is("key"),
-        is("group"),
-        operations_of(witness)
     )
 }

@@ -8,7 +8,8 @@ use checker_history::{Op, OpId, Record, RunKind, Value};
 use serde_json::Value as Json;
 
 use crate::definition::{
-    Anomaly, Context, Counted, InLists, InLogs, ListContext, ListSearch, Picture, Search, Tag,
+    Anomaly, Context, Counted, Describe, InLists, InLogs, ListContext, ListSearch, Picture, Search,
+    Tag,
 };
 use crate::facts::{Facts, NONE};
 use crate::findings::{Details, Findings};
@@ -18,7 +19,7 @@ use crate::lookup::logs::among;
 use crate::lookup::{Confirmed, Listed, Lookup, require, text};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule};
-use crate::wording::{field, has, message};
+use crate::wording::{fill, has};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "unwritten-read",
@@ -27,7 +28,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "Corruption on disk or on the wire, or messages from another partition.",
     sketch: "sent 5 6 7  ·  read 5 ? 7",
     rank: 70,
-    describe: Some(describe),
+    describe: Describe::By(describe),
     lists: Some(InLists {
         under_every_model: Some("only appended elements are read, under every model"),
         search: ListSearch::Alone(find_in_lists),
@@ -144,24 +145,14 @@ fn recheck_in_lists(raw: &Lookup, finding: &Listed) -> Confirmed {
 }
 
 fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
-    let key = is("key");
-    if has(witness, "corrupt") {
-        return format!(
-            "operation {} polled a corrupt message from {key} at offset {}: {}.",
-            is("reader"),
-            is("offset"),
-            is("corrupt")
-        );
-    }
-    if has(witness, "reader") {
-        return format!(
-            "operation {} polled {}, which no producer sent.",
-            is("reader"),
-            message(witness)
-        );
-    }
-    format!("{} was read, but never written.", message(witness))
+    let sentence = if has(witness, "corrupt") {
+        "operation {reader} polled a corrupt message from {key} at offset {offset}: {corrupt}."
+    } else if has(witness, "reader") {
+        "operation {reader} polled {message}, which no producer sent."
+    } else {
+        "{message} was read, but never written."
+    };
+    fill(witness, sentence)
 }
 
 #[cfg(test)]

@@ -26,7 +26,7 @@ use serde_json::{Map, Value as Json};
 
 use super::lost_write;
 use super::shared::compaction::details_of_missing;
-use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Search, Tag};
 use crate::evidence::full_reads::{FullRead, FullReads, UNPROVEN};
 use crate::evidence::reported_watermarks::ReportedWatermarks;
 use crate::evidence::survivors::Survivors;
@@ -51,7 +51,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
             served.",
     sketch: "read 5 6 7 8  ·  after restart 5 6 _ 8",
     rank: 20,
-    describe: Some(describe),
+    describe: Describe::By(describe),
     hint: Some(hint),
     ..Anomaly::in_logs(IN_LOGS)
 };

@@ -8,11 +8,9 @@
 
 use crate::findings::Role;
 use checker_history::RunKind;
-use serde_json::Value as Json;
 
-use super::shared::read_witnesses::who_read;
 use super::shared::uncovered::{End, uncovered, uncovered_reads};
-use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Search};
 use crate::evidence::reach::Reached;
 use crate::evidence::visibility_delay::VisibilityDelay;
 use crate::findings::Findings;
@@ -21,7 +19,6 @@ use crate::lookup::logs::uncovered_holds;
 use crate::lookup::{Confirmed, Listed, Lookup};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
-use crate::wording::{field, low_watermark_response};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "visible-above-watermark",
@@ -31,7 +28,9 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "Fetch responses are bounded by the log end offset instead of the high watermark.",
     sketch: "read 9  ·  high watermark 7",
     rank: 130,
-    describe: Some(describe),
+    describe: Describe::As(
+        "a {who-read} offset {offset} (operation {reader}), and afterwards {low-watermark}.",
+    ),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -90,17 +89,6 @@ fn find(context: &Context, reached: &Reached, findings: &mut Findings) {
 
 fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     uncovered_holds(raw, finding, "reader", RunKind::Poll)
-}
-
-fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
-    format!(
-        "a {} offset {} (operation {}), and afterwards {}.",
-        who_read(witness),
-        is("offset"),
-        is("reader"),
-        low_watermark_response(witness)
-    )
 }
 
 #[cfg(test)]

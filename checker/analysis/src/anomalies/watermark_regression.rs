@@ -12,7 +12,7 @@ use crate::findings::End;
 use checker_history::{KeyId, Sample};
 use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Search};
 use crate::evidence::visibility_delay::VisibilityDelay;
 use crate::excuses::{Excuse, Ruling};
 use crate::facts::Facts;
@@ -23,7 +23,7 @@ use crate::lookup::{Confirmed, Listed, Lookup, text};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
 use crate::timeline::watermarks::{KeyResponses, ListOffsetsResponse};
-use crate::wording::{field, has, operations_of};
+use crate::wording::{fill, has};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "watermark-regression",
@@ -34,7 +34,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
             had advanced before the ISR had the messages.",
     sketch: "high watermark 9  ·  later 4",
     rank: 120,
-    describe: Some(describe),
+    describe: Describe::By(describe),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -231,26 +231,15 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
 }
 
 fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
-    let key = is("key");
-    if has(witness, "from-field") {
-        return format!(
-            "the high watermark of {key} was {}, after its last stable offset had been {} ({}).",
-            is("to"),
-            is("from"),
-            operations_of(witness)
-        );
-    }
-    format!(
-        "the {} of {key} decreased from {} to {} ({}).",
-        match is("field").as_str() {
-            "lso" => "last stable offset",
-            _ => "high watermark",
-        },
-        is("from"),
-        is("to"),
-        operations_of(witness)
-    )
+    let sentence = if has(witness, "from-field") {
+        "the high watermark of {key} was {to}, after its last stable offset had been {from} \
+         ({operations})."
+    } else if witness["field"] == "lso" {
+        "the last stable offset of {key} decreased from {from} to {to} ({operations})."
+    } else {
+        "the high watermark of {key} decreased from {from} to {to} ({operations})."
+    };
+    fill(witness, sentence)
 }
 
 #[cfg(test)]

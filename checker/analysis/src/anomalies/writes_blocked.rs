@@ -6,7 +6,7 @@
 //! what a fault took away, so it records this as an observation.
 
 use super::shared::observed;
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Picture, Search, Tag};
 use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::need::Need;
@@ -20,7 +20,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "No new leader is elected, or a lagging follower is never removed from the ISR.",
     sketch: "one broker down  ·  no ack",
     rank: 647,
-    describe: Some(observed::describe),
+    describe: Describe::By(observed::describe),
     ..Anomaly::in_logs(IN_LOGS)
 };
 

@@ -12,7 +12,7 @@ use serde_json::Value as Json;
 
 use super::shared::aggregation::{self, KeyTotals};
 use super::shared::pipeline;
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Picture, Search, Tag};
 use crate::evidence::full_reads::FullReads;
 use crate::findings::losses::ProvenLosses;
 use crate::findings::{Details, Finding, Findings};
@@ -30,7 +30,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
             inputs twice or forgets them.",
     sketch: "in a a a  ·  out a=4",
     rank: 525,
-    describe: Some(describe),
+    describe: Describe::By(describe),
     ..Anomaly::in_logs(IN_LOGS)
 };
 

@@ -8,8 +8,8 @@
 use checker_history::{Audit, AuditRecord, KeyId, OpId, RunKind};
 use serde_json::Value as Json;
 
-use super::shared::read_witnesses::{EXCEPTIONS, request};
-use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
+use super::shared::read_witnesses::EXCEPTIONS;
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Search};
 use crate::evidence::retention::LogEnds;
 use crate::excuses::Lost;
 use crate::facts::idempotent;
@@ -20,7 +20,7 @@ use crate::lookup::reads::{raw_read, raw_record, was_stored};
 use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::need::Need;
 use crate::promise::{Allowed, rule, source};
-use crate::wording::{field, has, message};
+use crate::wording::{fill, has};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "wrong-epoch-end",
@@ -30,7 +30,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "The leader epoch cache is not rebuilt after a restart, a truncation or a deletion.",
     sketch: "epoch 1 at 7  ·  epoch 1 ends at 5",
     rank: 142,
-    describe: Some(describe),
+    describe: Describe::By(describe),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -256,19 +256,11 @@ fn audited_record<'h>(raw: &Lookup<'h>, finding: &Listed) -> Option<&'h AuditRec
 }
 
 fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
+    let start = "leader epoch {requested} was said to end at offset {returned}, although";
     let contradiction = match has(witness, "log-end") {
-        true => format!(
-            "the log of {} ended at {} or earlier",
-            is("key"),
-            is("log-end")
-        ),
-        false => format!("{} is of epoch {}", message(witness), is("epoch")),
+        true => "the log of {key} ended at {log-end} or earlier",
+        false => "{message} is of epoch {epoch}",
     };
-    format!(
-        "leader epoch {} was said to end at offset {}, although {contradiction} ({}).",
-        is("requested"),
-        is("returned"),
-        request("OffsetForLeaderEpoch", witness)
-    )
+    let end = "(OffsetForLeaderEpoch{request}).";
+    fill(witness, &[start, contradiction, end].join(" "))
 }

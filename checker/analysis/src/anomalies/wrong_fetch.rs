@@ -15,9 +15,9 @@ use crate::findings::Role;
 use checker_history::{Acks, OpId};
 use serde_json::Value as Json;
 
-use super::shared::read_witnesses::{EXCEPTIONS, request};
+use super::shared::read_witnesses::EXCEPTIONS;
 use super::vanished::removal_for;
-use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Search};
 use crate::evidence::full_reads::FullReads;
 use crate::excuses::Lost;
 use crate::facts::random_reads::Read;
@@ -29,7 +29,7 @@ use crate::lookup::reads::raw_read;
 use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::need::Need;
 use crate::promise::{Allowed, rule, source};
-use crate::wording::field;
+use crate::wording::fill;
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "wrong-fetch",
@@ -40,7 +40,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
             inside a batch or a transaction is handled wrongly.",
     sketch: "poll 5: A  ·  fetch 5: B",
     rank: 95,
-    describe: Some(describe),
+    describe: Describe::By(describe),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -301,13 +301,8 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
 }
 
 fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
-    format!(
-        "at offset {} of {}, a fetch from offset {} returned {} ({}).",
-        is("offset"),
-        is("key"),
-        is("requested"),
-        witness["difference"].as_str().unwrap_or("?"),
-        request("Fetch", witness)
-    )
+    let start = "at offset {offset} of {key}, a fetch from offset {requested} returned";
+    let difference = witness["difference"].as_str().unwrap_or("?");
+    let end = fill(witness, "(Fetch{request}).");
+    format!("{} {difference} {end}", fill(witness, start))
 }

@@ -7,11 +7,10 @@
 //! [`super::vanished`] and related anomalies cover. There is one finding per key, for the first
 //! message that cannot have been [removed](crate::excuses::removal) by then.
 
-use checker_base::text::duration;
 use checker_history::{OpId, Outcome, Sample};
 use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Search};
 use crate::evidence::full_reads::FullReads;
 use crate::evidence::presence::{known_since, proven_at};
 use crate::excuses::Ruling;
@@ -25,7 +24,7 @@ use crate::lookup::{Confirmed, Listed, Lookup, integer, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule, source};
 use crate::timeline::watermarks::ListOffsetsResponse;
-use crate::wording::{field, has, message};
+use crate::wording::{fill, has};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "wrong-log-start",
@@ -36,7 +35,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
             lost.",
     sketch: "ack at 0  ·  log start offset 460",
     rank: 100,
-    describe: Some(describe),
+    describe: Describe::By(describe),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -154,31 +153,18 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
 }
 
 fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
-    let key = is("key");
-    let time = |name: &str| witness.get(name)?.as_i64().map(duration);
-    let although = match time("age").zip(time("retention")) {
-        Some((age, limit)) => format!("the message was {age} old and retention.ms is {limit}"),
-        None if has(witness, "requested") => {
-            format!(
-                "DeleteRecords covered only offsets below {}",
-                is("requested")
-            )
-        }
-        None if has(witness, "retention-bytes") => format!(
-            "the rest of the log was smaller than retention.bytes ({})",
-            is("retention-bytes")
-        ),
-        None => "nothing should have been deleted".to_owned(),
+    let start = "{message} was in the log, and afterwards ListOffsets on broker {asked} (operation \
+                 {op}) returned log start offset {log-start} for {key}, although";
+    let although = if has(witness, "age") && has(witness, "retention") {
+        "the message was {age:duration} old and retention.ms is {retention:duration}."
+    } else if has(witness, "requested") {
+        "DeleteRecords covered only offsets below {requested}."
+    } else if has(witness, "retention-bytes") {
+        "the rest of the log was smaller than retention.bytes ({retention-bytes})."
+    } else {
+        "nothing should have been deleted."
     };
-    format!(
-        "{} was in the log, and afterwards ListOffsets on broker {} (operation {}) returned log \
-         start offset {} for {key}, although {although}.",
-        message(witness),
-        is("asked"),
-        is("op"),
-        is("log-start")
-    )
+    fill(witness, &[start, although].join(" "))
 }
 
 #[cfg(test)]

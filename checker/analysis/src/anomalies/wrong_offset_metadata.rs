@@ -5,7 +5,7 @@
 //! any other as an observation.
 
 use super::shared::observed;
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Picture, Search, Tag};
 use crate::findings::Findings;
 use crate::kind::Kind;
 use crate::need::Need;
@@ -19,7 +19,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "A coordinator does not store that field, or does not restore it from its log.",
     sketch: "commit 7 with \"a\"  ·  failover  ·  fetch 7 with \"\"",
     rank: 209,
-    describe: Some(observed::describe),
+    describe: Describe::By(observed::describe),
     ..Anomaly::in_logs(IN_LOGS)
 };
 

@@ -7,10 +7,8 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value as Json;
-
-use super::shared::read_witnesses::{EXCEPTIONS, request};
-use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
+use super::shared::read_witnesses::EXCEPTIONS;
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Search};
 use crate::facts::random_reads::Read;
 use crate::findings::{Claim, Details, Findings};
 use crate::kind::Kind;
@@ -19,7 +17,6 @@ use crate::lookup::reads::raw_read;
 use crate::lookup::{Confirmed, Listed, Lookup, require};
 use crate::need::Need;
 use crate::promise::{Allowed, rule};
-use crate::wording::field;
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "wrong-out-of-range",
@@ -29,7 +26,11 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "A new leader serves fetches before it knows its older or remote segments.",
     sketch: "log from 0 to 9  ·  fetch 4: out of range",
     rank: 293,
-    describe: Some(describe),
+    describe: Describe::As(
+        "a fetch from offset {offset} of {key} got OFFSET_OUT_OF_RANGE, although the high \
+         watermark had reached {high-watermark} and nothing there was due for deletion \
+         (Fetch{request}).",
+    ),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -116,18 +117,6 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     require(
         response.precedes(op) && reported.any(|it| it.high_watermark >= Some(offset)),
         "a high watermark had reached that offset",
-    )
-}
-
-fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
-    format!(
-        "a fetch from offset {} of {} got OFFSET_OUT_OF_RANGE, although the high watermark had \
-         reached {} and nothing there was due for deletion ({}).",
-        is("offset"),
-        is("key"),
-        is("high-watermark"),
-        request("Fetch", witness)
     )
 }
 

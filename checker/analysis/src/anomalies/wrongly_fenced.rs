@@ -13,13 +13,11 @@
 //!
 //! Only clients that record `unanswered` are checked.
 
-use checker_base::text::duration;
 use checker_history::transactions::FENCED;
 use checker_history::{History, Op, OpId, Outcome};
 use rustc_hash::FxHashMap;
-use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Search, Tag};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Search, Tag};
 use crate::evidence::received_errors::named_api;
 use crate::evidence::timeouts;
 use crate::excuses::fencing::Fencing;
@@ -28,7 +26,6 @@ use crate::kind::Kind;
 use crate::lookup::{Confirmed, Listed, Lookup, integer, require, text};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, ProfileId, rule, source};
-use crate::wording::field;
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "wrongly-fenced",
@@ -39,7 +36,10 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
             request from an older epoch.",
     sketch: "only producer  ·  PRODUCER_FENCED",
     rank: 165,
-    describe: Some(describe),
+    describe: Describe::As(
+        "the only producer with the transactional id {transactional-id} got {error} (operation \
+         {op}), {age:duration} into a transaction that times out after {timeout:duration}.",
+    ),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -126,20 +126,6 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     require(
         Some(op.completed.time - op.invoked.time) < integer(finding, "timeout"),
         "it ended before its timeout",
-    )
-}
-
-fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
-    let time = |name: &str| duration(witness[name].as_i64().unwrap_or(0));
-    format!(
-        "the only producer with the transactional id {} got {} (operation {}), {} into a \
-         transaction that times out after {}.",
-        is("transactional-id"),
-        is("error"),
-        is("op"),
-        time("age"),
-        time("timeout")
     )
 }
 

@@ -15,14 +15,14 @@ use checker_history::{Detail, Function, History, KeyId, Op, OpId, Outcome};
 use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Search};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Search};
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::groups::offsets_of;
 use crate::lookup::{Confirmed, Listed, Lookup, integer, require, text};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule};
-use crate::wording::{field, operations_of};
+use crate::wording::fill;
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "zombie-commit",
@@ -32,7 +32,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "The coordinator does not check the generation.",
     sketch: "generation 4 commits 90, then generation 3 commits 70",
     rank: 190,
-    describe: Some(describe),
+    describe: Describe::By(describe),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -174,21 +174,13 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
 }
 
 fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
-    let key = is("key");
+    let start = "member {member} of group {group} committed offset {offset} of {key} in generation \
+                 {generation}, after another member had taken";
     let takeover = match witness["granted"] == witness["generation"] {
-        true => "its instance id".to_owned(),
-        false => format!("the partition over in generation {}", is("granted")),
+        true => "its instance id ({operations}).",
+        false => "the partition over in generation {granted} ({operations}).",
     };
-    format!(
-        "member {} of group {} committed offset {} of {key} in generation {}, after another \
-         member had taken {takeover} ({}).",
-        is("member"),
-        is("group"),
-        is("offset"),
-        is("generation"),
-        operations_of(witness)
-    )
+    fill(witness, &[start, takeover].join(" "))
 }
 
 #[cfg(test)]

@@ -7,16 +7,14 @@
 
 use checker_history::{History, Op, OpId, RunKind};
 use rustc_hash::FxHashMap;
-use serde_json::Value as Json;
 
-use crate::definition::{Anomaly, Context, Counted, InLogs, Picture, Search};
+use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Picture, Search};
 use crate::facts::NONE;
 use crate::findings::{Claim, Details, Findings};
 use crate::kind::Kind;
 use crate::lookup::{Confirmed, Listed, Lookup, require};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule, source};
-use crate::wording::{field, message};
 
 pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "zombie-write",
@@ -25,7 +23,10 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     cause: "The producer epoch was not checked.",
     sketch: "epoch 2 granted  ·  write of epoch 1 visible",
     rank: 160,
-    describe: Some(describe),
+    describe: Describe::As(
+        "operation {writer} sent {message} with producer id {producer} and epoch {epoch} after \
+         epoch {granted} had been granted (operation {op}), and a consumer polled it.",
+    ),
     ..Anomaly::in_logs(IN_LOGS)
 };
 
@@ -133,20 +134,6 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     };
     require(a == b && lower < higher, "the writer's epoch is lower")?;
     require(!seen.polls.is_empty(), "it was read")
-}
-
-fn describe(witness: &Json) -> String {
-    let is = |name: &str| field(witness, name);
-    format!(
-        "operation {} sent {} with producer id {} and epoch {} after epoch {} had been granted \
-         (operation {}), and a consumer polled it.",
-        is("writer"),
-        message(witness),
-        is("producer"),
-        is("epoch"),
-        is("granted"),
-        is("op")
-    )
 }
 
 #[cfg(test)]

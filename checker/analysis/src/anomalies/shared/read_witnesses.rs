@@ -6,9 +6,7 @@
 
 use std::ops::Range;
 
-use checker_history::random_reads::FETCH_AT;
 use checker_history::{Acks, KeyId, OpId, Value};
-use serde_json::Value as Json;
 
 use crate::definition::Context;
 use crate::excuses::removal::{Reading, Removal};
@@ -17,7 +15,6 @@ use crate::facts::random_reads::Read;
 use crate::findings::{Claim, Details, Isolation};
 use crate::promise::{Allowed, ProfileId, Rule, rule, source};
 use crate::timeline::watermarks::ListOffsetsResponse;
-use crate::wording::{field, has};
 
 pub const EXCEPTIONS: &[(ProfileId, Rule)] = &[rule(
     Allowed::ONLY_COPY,
@@ -184,30 +181,4 @@ impl<'h> Context<'h> {
             .json("max-bytes", read.value.max_bytes)
             .op(Some(read.op))
     }
-}
-
-/// Who got a record, without an article.
-pub fn who_read(witness: &Json) -> &'static str {
-    match witness["request"].as_str() {
-        Some(FETCH_AT) => "fetch returned",
-        Some(_) => "search by time returned",
-        None => "consumer polled",
-    }
-}
-
-/// `Fetch v12 to broker 2, read_committed, byte limit 100, operation 7`
-pub fn request(api: &str, witness: &Json) -> String {
-    let part = |before: &str, name: &str, after: &str| match has(witness, name) {
-        true => format!("{before}{}{after}", field(witness, name)),
-        false => String::new(),
-    };
-    [
-        api.to_owned(),
-        part(" v", "version", ""),
-        part(" to broker ", "asked", ""),
-        part(", ", "isolation", ""),
-        part(", byte limit ", "max-bytes", ""),
-        part(", operation ", "op", ""),
-    ]
-    .concat()
 }
