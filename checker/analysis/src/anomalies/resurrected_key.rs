@@ -3,13 +3,16 @@
 //! Compaction removes a key's older values before its tombstone, and keeps the tombstone for
 //! another `delete.retention.ms`. So a consumer that has polled a value, and reads past the key's
 //! last committed record, must get that record if it is a tombstone. Otherwise it rebuilds a state
-//! in which the key exists.
+//! in which the key exists. A tombstone that nobody has read counts as committed if a committed
+//! value before it is gone, because only committed records replace others.
 //!
 //! A consumer may miss the tombstone if it takes longer than `delete.retention.ms` from its assign
 //! to the tombstone's offset, unless another consumer had found the tombstone gone before it began.
 //! It may also miss it if the leader changed meanwhile, because replicas are cleaned independently.
 //! Members of groups are not checked. A replica's log (`audit`) is checked like a consumer's. There
 //! is one finding per tombstone.
+
+use std::ops::Range;
 
 use checker_history::{Audit, Function, History, KeyId, Moment, OpId, Outcome, ProcessId, RunKind};
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -263,6 +266,23 @@ fn committed_updates(
     updates
 }
 
+/// The offset and number of a record key's last tombstone within some offsets, committed or not.
+fn last_tombstone(
+    key: &KeyFacts,
+    log: &CompactedLog,
+    record_key: u32,
+    within: Range<i64>,
+) -> Option<(i64, u32)> {
+    let placed = |&number: &u32| {
+        let message = &key.messages[number as usize];
+        let index = key.last(message);
+        let is_placed = log.is_tombstone[number as usize] && !message.failed() && index != NONE;
+        is_placed.then(|| (key.log.offsets.at(index), number))
+    };
+    let tombstones = log.messages[record_key as usize].iter().filter_map(placed);
+    tombstones.filter(|(at, _)| within.contains(at)).max()
+}
+
 /// How long after its last response a deposed leader may still serve a consumer.
 const DEPOSED_NANOS: i64 = 1_000_000_000;
 
@@ -338,10 +358,15 @@ fn find(context: &Context, findings: &mut Findings) {
             let updates = committed.entry((pass.key, record_key));
             let updates = updates.or_insert_with(|| committed_updates(facts, key, log, record_key));
             let passed = &updates[..updates.partition_point(|&(update, _)| update < pass.end())];
-            let is_later_tombstone = |&&(update, number): &&(i64, u32)| {
-                update > offset && log.is_tombstone[number as usize]
+            let Some(&(missed_at, missed)) = passed.last().filter(|update| update.0 > offset)
+            else {
+                continue;
             };
-            let Some(&(deleted_at, tombstone)) = passed.last().filter(is_later_tombstone) else {
+            let deletion = match log.is_tombstone[missed as usize] {
+                true => Some((missed_at, missed)),
+                false => last_tombstone(key, log, record_key, missed_at..pass.end()),
+            };
+            let Some((deleted_at, tombstone)) = deletion else {
                 continue;
             };
             let Some(op) = pass.passed(deleted_at) else {
@@ -359,7 +384,7 @@ fn find(context: &Context, findings: &mut Findings) {
             let is_quick = pass.began.time >= 0
                 && took < time_of_stay(context, &key.messages[tombstone as usize], passed);
             if reported.contains(&(pass.key, tombstone))
-                || log.may_be_replaced(tombstone, passed) && !pass.has_reached_end(context, passed)
+                || log.may_be_replaced(missed, passed) && !pass.has_reached_end(context, passed)
                 || pass.may_miss_by_deletion(context, op, [offset, deleted_at])
             {
                 continue;

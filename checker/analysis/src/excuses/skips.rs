@@ -57,12 +57,15 @@ impl<'h> Excuses<'h> {
         let first_fetched = self.reading_of_poll(earlier, first_sent.unwrap_or(0)).since;
         let reading = self.reading_of_poll(later, since);
         let broker = self.only_broker_until(jump.key, later, reading.since);
+        // A reset that was reported before the earlier record cannot have passed later ones.
+        let after_earlier = self.reading_of_poll(later, since.max(earlier.completed.seq));
         Skip {
             key: jump.key,
             indices,
             position: key.log.offsets.at(jump.from.1) + 1,
             reading: Reading {
                 broker: broker.or_else(|| self.only_broker_between(jump.key, polls, first_fetched)),
+                reader: after_earlier.reader,
                 ..reading
             },
         }
