@@ -1,4 +1,9 @@
 //! The flags that raise a run's [limits](harness_base::limits), and when its clients get them.
+//!
+//! The cluster's response time is the median for ApiVersions, Metadata or ListOffsets before the
+//! first fault, whichever is slowest. librdkafka cannot change a timeout while it runs. So in a run
+//! with faults, the main phase's clients keep their short timeouts to its end, unless the user
+//! gives `--response-limit`. That flag ends at 5 minutes, the most that librdkafka accepts.
 
 use std::time::Duration;
 

@@ -2,6 +2,8 @@
 //!
 //! The changes are made during the faults, so that some brokers miss them. The use waits until all
 //! brokers know of them: one that is cut off rightly goes on serving a deleted topic.
+//!
+//! If a deletion gets no response, its topic is left alone, and the verdict has a note.
 
 mod changes;
 

@@ -1,5 +1,12 @@
 //! The flags that vary what is on the wire: the fields of records, codecs, and the versions and
 //! fields of requests.
+//!
+//! With `--random-versions`, the client reconnects often, and leaves out versions that lack a
+//! feature of the run. The lowest are Produce 7 and Fetch 10 with zstd, Fetch 12 with
+//! `--offset-reset`, OffsetFetch 7 for members, OffsetCommit 9 in the consumer protocol, and
+//! TxnOffsetCommit 3. With `--random-records`, a large key or header takes half of the message's
+//! size, and no timestamp is old, because retention would delete such a record. Our own client
+//! changes the codec with each batch, and librdkafka with each producer.
 
 use harness_base::flag::{Flag, Need, Optional, Theme};
 

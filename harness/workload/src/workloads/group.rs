@@ -1,5 +1,10 @@
 //! The consumer group as a whole: its first offsets, `--group-churn`, its catching up after the
 //! faults, and its offsets at the end.
+//!
+//! The reference broker's default group does not affect the schedule, so that a seed draws the same
+//! faults for every broker. No member crashes, pauses or leaves on purpose after the last fault, so
+//! that the harness's own disturbances count against no limit. In a simulation, or a run without
+//! faults, they end with the main phase.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

@@ -1,4 +1,9 @@
 //! The flags that set how producers behave.
+//!
+//! librdkafka pipelines the requests for one partition only if record batches are tiny, so with
+//! `--pipeline` each request carries one message. With `--new-producer-every`, a new producer has a
+//! new id, or a new epoch with transactions, and starts at sequence 0. A librdkafka producer takes
+//! half a second to start.
 
 use std::time::Duration;
 

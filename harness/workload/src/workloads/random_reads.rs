@@ -1,4 +1,7 @@
 //! `--random-reads`: when the reader of [`crate::traffic::random_reads`] runs.
+//!
+//! It reads throughout the faults, from a new leader immediately after its election, and after each
+//! final read.
 
 use std::time::Duration;
 

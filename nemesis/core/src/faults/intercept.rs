@@ -3,6 +3,10 @@
 //!
 //! A node whose listener cannot be intercepted, because it is down or does not speak the protocol
 //! in plaintext, is left alone. The fault is skipped if that holds for all its nodes.
+//!
+//! The agent finds that out with ApiVersions, or with `HEAD /`. If a port speaks HTTP/1 and another
+//! protocol, such as etcd's gRPC, the other passes unchanged after the reset. Peers are known by
+//! their addresses, so requests from the receiver's own address are not affected.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;

@@ -3,6 +3,10 @@
 //! A thread waits until another has renamed, deleted or truncated its file or directory, and then
 //! goes on while that one waits. The fault is active when a thread has been parked, and skipped if
 //! none was by its end. Healing releases them all.
+//!
+//! Linux locks a file during a write or a sync, so while a thread is parked in one, a second thread
+//! can act only on the file's directory. On an object store, a parked request goes on when the same
+//! broker replaces or deletes its object.
 
 use std::sync::OnceLock;
 use std::time::Duration;

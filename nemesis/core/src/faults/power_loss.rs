@@ -2,6 +2,10 @@
 //!
 //! The fault is active when the process is gone and its machine is unreachable. It is healed when
 //! the restarted broker responds. The history records how much each disk lost.
+//!
+//! The machine's packets stop first, in both directions, so that no peer gets a FIN or a reset.
+//! Then the process is killed, and then the disk drops what was not synced. The kernel caches file
+//! names for 200 ms, so the harness waits that long until it has forgotten those that were lost.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 

@@ -2,6 +2,10 @@
 //!
 //! The fault is active when the agent holds its threads and memory, and the broker's own counters
 //! show a shortage of either. It is healed when the agent holds nothing.
+//!
+//! With Docker and Compose, a short-lived container joins the broker's process namespace for each
+//! reading of the counters. The fault's time begins when the harness has seen the shortage, which
+//! may be late if the harness shares it.
 
 use std::sync::OnceLock;
 use std::time::Duration;
