@@ -3,6 +3,15 @@
 
     ci/disks/compare.py --seeds 20 target/debug/nemesis-agent disk
 
+A seed gives about 50 operations: plain, direct, asynchronous and mapped writes with each kind of
+sync, reads, listings, truncations, fallocate, links, renames and deletions. Before the power loss,
+every result must equal that of ext4. After it, oracle.py judges all disks. The column `zeros`
+counts the seeds that left zeros in place of appended bytes, with no synchronous write beyond them.
+
+The operations run one after another, on small files. `sync`, `syncfs`, times, owners, permissions,
+locks, io_uring and moves of a directory to another parent are not compared. The power loss of ext4
+and XFS is their shutdown request without a flush of the log, so they never lose a device's cache.
+
 Our disk needs FUSE. The real file systems need root, loop devices and their mkfs, and are skipped
 without them. Exits with 1 if a result differs or a power loss breaks a promise.
 """

@@ -2,7 +2,8 @@
 
 import json
 import re
-from dataclasses import asdict, dataclass
+from collections.abc import Sequence
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
 DATA = Path("docs/evidence/data")
@@ -64,9 +65,21 @@ class Measurement:
         lines += ['  "tables": [', ",\n".join(tables), "  ]"]
         path.write_text("\n".join(["{", *lines, "}\n"]))
 
-    def markdown(self, link: str) -> str:
+    def part(self, tables: Sequence[int] = (), rows: Sequence[str] = ()) -> "Measurement":
+        """Keeps the tables with these numbers, and the rows with these first cells, or else all."""
+        if missing := set(tables) - set(range(1, len(self.tables) + 1)):
+            raise ValueError(f"there is no table {min(missing)}")
+        chosen = [self.tables[number - 1] for number in tables] or self.tables
+        if unknown := set(rows) - {row[0] for table in chosen for row in table[1:]}:
+            raise ValueError(f"there is no row {min(unknown)!r}")
+        if rows:
+            chosen = [[head, *(row for row in body if row[0] in rows)] for head, *body in chosen]
+        return replace(self, tables=[table for table in chosen if len(table) > 1])
+
+    def markdown(self, link: str, is_part: bool) -> str:
         release = "the next release" if self.release == UNRELEASED else f"release {self.release}"
-        caption = f"*[Measured]({link}) for {release}. Machine: {self.machine}.*"
+        more = " The data file has more rows." if is_part else ""
+        caption = f"*[Measured]({link}) for {release}. Machine: {self.machine}.{more}*"
         command = [f"```sh\n{self.command}\n```"] if self.command else []
         return "\n\n".join([*command, *map(markdown_of, self.tables), caption])
 

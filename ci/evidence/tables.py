@@ -3,9 +3,13 @@
 
 A page marks the place of docs/evidence/data/NAME.json with two lines, `<!-- measurement NAME -->`
 and `<!-- end -->`. Everything between them is generated. Run this script in the repository's root.
+
+To show only a part of a long measurement, put a JSON object after the name. `{"tables": [1, 3]}`
+chooses tables by their numbers, and `{"rows": ["all"]}` chooses rows by their first cells.
 """
 
 import argparse
+import json
 import os
 import re
 import subprocess
@@ -14,7 +18,7 @@ from pathlib import Path
 
 from measurement import DATA, UNRELEASED, Measurement, Problem, current_release
 
-PLACE = re.compile(r"(?ms)^<!-- measurement (\S+) -->\n.*?^<!-- end -->$")
+PLACE = re.compile(r"(?ms)^<!-- measurement (\S+)( \{[^\n]*\})? -->\n.*?^<!-- end -->$")
 BEGINNING = re.compile(r"(?m)^<!-- measurement ")
 HASH = re.compile(r"\b[0-9a-f]{7,40}\b")
 
@@ -26,8 +30,13 @@ def pages() -> list[Path]:
 def generated(page: Path) -> str:
     def fill(place: re.Match[str]) -> str:
         path = DATA / f"{place[1]}.json"
-        body = Measurement.read(path).markdown(os.path.relpath(path, page.parent))
-        return f"<!-- measurement {place[1]} -->\n\n{body}\n\n<!-- end -->"
+        whole, choice = Measurement.read(path), place[2] or ""
+        try:
+            shown = whole.part(**json.loads(choice or "{}"))
+        except (TypeError, ValueError) as error:
+            raise Problem(f"{page} cannot show{choice} of {path}: {error}") from error
+        body = shown.markdown(os.path.relpath(path, page.parent), is_part=shown != whole)
+        return f"<!-- measurement {place[1]}{choice} -->\n\n{body}\n\n<!-- end -->"
 
     text = page.read_text()
     if len(BEGINNING.findall(text)) != len(PLACE.findall(text)):
@@ -62,10 +71,10 @@ def is_our_commit(word: str) -> bool:
 def problems() -> list[str]:
     advice = "run ci/evidence/tables.py --update"
     found = [f"{path} does not name its release; {advice}" for path in without_release()]
-    shown = set()
+    shown: set[str] = set()
     for page in pages():
         text = page.read_text()
-        shown.update(PLACE.findall(text))
+        shown.update(name for name, _ in PLACE.findall(text))
         if generated(page) != text:
             found.append(f"{page} has a table that differs from its data file; {advice}")
         if page.parent == DATA.parent:

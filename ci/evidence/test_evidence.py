@@ -84,6 +84,22 @@ class Evidence(unittest.TestCase):
         self.page.write_text(f"{self.page.read_text()}\nIt was slower at {self.commit}.\n")
         self.assertIn(f"names the commit {self.commit}", self.errors("tables.py"))
 
+    def test_a_page_shows_the_rows_and_tables_that_it_chooses(self) -> None:
+        self.results.write_text(RESULTS + "| large | 40 s |\n\n| other |\n|---|\n| 1 |\n")
+        self.assertEqual(self.errors("measure.py", "speed", "--command", "cat results.md"), "")
+        lines = ["| base | 12 s |", "| large | 40 s |", "| other |"]
+        for choice, shown in (('{"rows": ["large"]}', lines[1:2]), ('{"tables": [1]}', lines[:2])):
+            self.page.write_text(PAGE.replace("speed", f"speed {choice}"))
+            self.assertEqual(self.errors("tables.py", "--update"), "")
+            text = self.page.read_text()
+            self.assertEqual([line for line in lines if line in text], shown)
+            self.assertIn("has more rows", text)
+
+    def test_a_choice_that_the_data_lacks_fails(self) -> None:
+        for choice in ('{"rows": ["large"]}', '{"tables": [0]}', '{"columns": [1]}', "{rows}"):
+            self.page.write_text(PAGE.replace("speed", f"speed {choice}"))
+            self.assertIn("cannot show", self.errors("tables.py", "--update"))
+
     def test_every_measurement_is_shown(self) -> None:
         self.page.write_text("# Speed\n")
         self.assertIn("no page shows", self.errors("tables.py"))

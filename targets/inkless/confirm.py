@@ -2,7 +2,10 @@
 """Shows three defects of Inkless's diskless topics, with nothing but kafka-python 3.0.
 
 $KAFKA_BOOTSTRAP_SERVERS names a test cluster that has log.diskless.enable=true. The script leaves
-one topic there. The exit code is 0 if all three defects showed.
+one topic there. The exit code is 0 if all three defects showed. The harness can start the cluster:
+
+    harness exec --target targets/inkless/target.toml --nemesis none --rate 2 --batch 2 \\
+      --messages 20 --trickles 0 --time 10 -- targets/inkless/confirm.py
 """
 
 import os

@@ -1,7 +1,11 @@
 #!/usr/bin/env python3
 """Shows with kafka-python what a hunt finds in Tansu on S3; see docs/diskless-brokers.md.
 
-`harness exec` runs it while the store fails. The exit code is 0 if all the bugs showed.
+`harness exec` runs it while the store fails, as in `ci/nightly object-store`. The exit code is 0 if
+all the bugs showed.
+
+    harness exec --target targets/tansu/s3.toml --schedule targets/tansu/lose-responses.toml \\
+      -- targets/tansu/confirm.py
 """
 
 import os
