@@ -3,6 +3,10 @@
 //! A client's first request is ApiVersions, and it waits for the response. So no write is sent
 //! before the login completes, and a failed login looks like a failed connection to the client: the
 //! proxy makes no outcome more or less certain.
+//!
+//! librdkafka is built without OpenSSL, which would add minutes to the first build. So its clients
+//! speak plain text to the proxy and never get the credentials. Each has its own connection here,
+//! which does TLS and SASL, and logs in again before its session expires.
 
 use std::io;
 use std::time::Duration;

@@ -3,6 +3,10 @@
 //!
 //! The evidence is the APIs that a port advertises, and which containers are connected to it. A
 //! role without evidence stays unknown, and the faults that need it are refused.
+//!
+//! The replication port serves Fetch but not Produce, or is the only Kafka port to which other
+//! brokers are connected, or is Apache Kafka's only listener besides the clients'. The controller
+//! port serves KRaft's Vote, or is ZooKeeper's, or is the only other port in use between brokers.
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddrV4};

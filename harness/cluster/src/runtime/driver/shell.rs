@@ -4,6 +4,8 @@
 //! background, and a timeout kills the command with all its children. An action's output goes to a
 //! file, because a broker in the background would hold a pipe open. A command that
 //! is still running when an interrupted harness ends is killed in the same way.
+//!
+//! Values reach a command as environment variables, and are never pasted into its text.
 
 use std::fs::File;
 use std::io::{Read as _, Seek as _, SeekFrom};

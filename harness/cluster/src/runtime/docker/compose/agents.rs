@@ -7,6 +7,9 @@
 //!
 //! Docker hands out the lowest free address. Stand-ins therefore start one at a time, in the order
 //! of the addresses, and a container normally gets its own back.
+//!
+//! A container that the harness starts is paused until its rules are back. One that its restart
+//! policy starts runs without them until the next poll notices it.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
