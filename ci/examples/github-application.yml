@@ -1,3 +1,4 @@
+# A nightly hunt on a service of your Compose project; see docs/ci.md and docs/applications.md.
 name: application
 on: { schedule: [{ cron: "17 2 * * *" }], workflow_dispatch: {} }
 jobs:

@@ -1,3 +1,4 @@
+# A hunt on a cluster that needs credentials; see docs/ci.md.
 name: consistency
 on: workflow_dispatch
 jobs:

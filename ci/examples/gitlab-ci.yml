@@ -1,3 +1,6 @@
+# A nightly hunt on GitLab; see docs/ci.md. Add a pipeline schedule. The jobs run at the same time,
+# so remove `parallel` and `--shard` if they would share the driver's cluster. The image must have
+# the programs that your driver calls; if it lacks one, build an image on top of it.
 consistency:
   image: { name: "ghcr.io/OWNER/REPOSITORY:VERSION", entrypoint: [""] }
   rules: [{ if: $CI_PIPELINE_SOURCE == "schedule" }]

@@ -1,5 +1,5 @@
 # A namespace for `harness hunt --pods`, and an account with the rights of its launcher, such as a
-# build server needs. See docs/many-pods.md.
+# build server needs. See docs/ci.md.
 apiVersion: v1
 kind: Namespace
 metadata:

@@ -1,5 +1,7 @@
 //! Runs the cases: first those that show which APIs and versions work, and then the others, with
 //! the newest versions that do.
+//!
+//! Several cases run at once, so one that meets a timeout or a lost connection is repeated alone.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;

@@ -1,4 +1,7 @@
 //! Chooses the faults that an incident's story mentions, and says what each did.
+//!
+//! They are the faults in effect at the time, or else the last one shortly before. A headline names
+//! a fault only if it touched the incident's brokers, and stands out from the others.
 
 use std::cmp::Reverse;
 

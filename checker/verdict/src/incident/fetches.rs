@@ -1,5 +1,8 @@
 //! What the followers of an incident's partition said about their logs while the run went on. A
 //! follower fetches from the end of its log, so a lower fetch offset shows a truncation.
+//!
+//! Only fetches that passed through a proxy between brokers are known. On a real cluster, those are
+//! the connections that a fault has diverted. A broker sends no fetches while it leads.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;

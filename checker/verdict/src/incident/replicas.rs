@@ -1,4 +1,7 @@
 //! What the replicas of an incident's partition held when they were compared after the run.
+//!
+//! A difference is dated only by the earliest send of a message at that offset. Records that a
+//! replica has truncated since do not show.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

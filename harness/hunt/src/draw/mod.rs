@@ -1,6 +1,11 @@
 //! Draws a plan from a seed. A sparse plan leaves out most fault kinds and client features, because
 //! one can suppress the bug of another (Groce et al., "Swarm Testing", ISSTA 2012). A dense plan
 //! has many at once, so that each fault meets more work.
+//!
+//! A dense plan also delays all replication during its chains, and moves every leadership after
+//! each chain, so that former followers serve what they hold. Plans with one long outage or without
+//! faults are never dense, and neither are those for services, for applications, or for a library
+//! on the reference broker. Apart from the ledger, plans are independent of each other.
 
 pub mod application;
 mod chains;

@@ -3,6 +3,9 @@
 //!
 //! The next plan waits for the verdict if that may change what happens next: when the run has seen
 //! trouble itself, when the cluster has refused a setting, or when a failure would end the hunt.
+//!
+//! A stall that shows only in the verdict therefore replaces the cluster one plan late. That extra
+//! plan counts like any other.
 
 use std::time::{Duration, Instant};
 

@@ -1,5 +1,9 @@
 //! What a hunt does with a run that has ended: it learns from it, counts it, groups its failure,
 //! and stores it if it is the first of its group, or shows why the hunt cannot go on.
+//!
+//! The further workloads of a plan are not independent samples, so they count as runs only if they
+//! fail or have excused findings. Such a run is replayed with the other workloads, but shrunk
+//! alone.
 
 use std::path::Path;
 

@@ -2,6 +2,15 @@
 //! cannot tell which parts a rare failure needs. The failure is therefore first made frequent, by
 //! repeating the faults of its incident many times in each run, and by making the clients busier. A
 //! part is then removed only if the failure stays frequent without it.
+//!
+//! First the rounds that `story` offers take turns, each with the plan's own clients and with
+//! busier ones, until one has failed twice and in at least half of its runs. Then kinds of fault
+//! are left out, the least suspect first, and then single faults, repetitions and settings. The
+//! last quarter of the time goes to fresh runs, which alone give the failure rate.
+//!
+//! The runs share a cluster, which earlier faults may leave in a state in which any plan fails. So
+//! a failure without faults is repeated on a new cluster, and all further runs get new clusters,
+//! provided that the harness starts them.
 
 use std::cmp::{Ordering, Reverse};
 use std::time::Duration;
