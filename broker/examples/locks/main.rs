@@ -1,4 +1,4 @@
-//! Writes the last section of `docs/dev/testing.md`: puts three brokers in this process under
+//! Writes the last section of the README beside it: puts three brokers in this process under
 //! load, kills one and brings it back, and notes what every lock went through.
 //!
 //! `cargo run -p broker --example locks` (about half a minute).
@@ -84,7 +84,7 @@ fn main() -> anyhow::Result<()> {
          of 1,000) and a reader on {PARTITIONS} partitions, one broker killed and restarted: \
          {records} records in {took} s on {cores} cores. The figures are sums over the three."
     );
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/dev/testing.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/locks/README.md");
     let page = std::fs::read_to_string(path)?;
     let Some((before, _)) = page.split_once("## Locks") else {
         anyhow::bail!("{path} must end with a section `## Locks`");

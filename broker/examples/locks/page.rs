@@ -1,4 +1,4 @@
-//! Generates the "Locks" section of `docs/dev/testing.md`: each lock's rank, purpose and
+//! Generates the "Locks" section of the README beside it: each lock's rank, purpose and
 //! statistics.
 
 use std::fmt::Write;
@@ -37,8 +37,7 @@ pub fn page(load: &str) -> String {
          once a batch. Fetch, ListOffsets and Metadata read published views, and take no lock \
          except `wal-opened` to open a WAL file; \
          `broker/tests/replication/reading.rs` checks that. `/metrics` has \
-         the same figures as `broker_lock_*`, with times in both `_seconds` and \
-         `_microseconds`.\n\n\
+         the same figures as `broker_lock_*`, with times in seconds.\n\n\
          Measured: {load}\n\n\
          | order | label in metrics | where | what it guards | taken | had to wait | \
          longest wait | longest hold |\n\

@@ -2,7 +2,7 @@
 //!
 //! Each lock has a name, a rank in the global lock order, and a description ([`REGISTRY`]). Each
 //! counts acquisitions, contended acquisitions, wait time and the longest hold. `cargo run -p
-//! broker --example locks` writes both into `docs/dev/testing.md`.
+//! broker --example locks` writes both into `broker/examples/locks/README.md`.
 //!
 //! In debug builds, acquiring a lock out of order panics even without an actual deadlock, and the
 //! [`watchdog`] reports long waits with the holder. The fetch path takes no lock, which tests

@@ -496,7 +496,7 @@ mod tests {
 
     #[test]
     fn the_manual_has_every_setting_and_every_default_that_differs() {
-        let manual = include_str!("../../../../docs/broker/settings.md");
+        let manual = include_str!("../../../../docs/broker/running.md");
         for TopicSetting { name, .. } in TOPIC_SETTINGS {
             assert!(manual.contains(&format!("`{name}`")), "{name}");
         }

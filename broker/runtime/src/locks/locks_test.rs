@@ -18,7 +18,7 @@ fn the_registry_is_ordered_and_describes_each_lock() {
 
 #[test]
 fn the_page_lists_every_lock_as_the_code_does() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/dev/testing.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/locks/README.md");
     let page = std::fs::read_to_string(path).expect("the page");
     let (_, page) = page.split_once("## Locks").expect("its last section");
     let lines: Vec<_> = page.lines().filter(|line| line.starts_with("| ")).collect();
@@ -37,7 +37,7 @@ fn the_page_lists_every_lock_as_the_code_does() {
         "a row for each, and the head"
     );
     for (line, row) in lines[1..].iter().zip(&expected) {
-        let stale = "docs/dev/testing.md is stale: cargo run -p broker --example locks";
+        let stale = "the table of locks is stale: cargo run -p broker --example locks";
         assert!(line.starts_with(row.as_str()), "{stale}\n{line}\n{row}");
     }
 }

@@ -153,7 +153,8 @@ fn the_worked_examples_apply() {
     for what in ["an-anomaly", "a-fault", "a-workload"] {
         let applies = |how: &[&str]| {
             let mut git = Command::new("git");
-            git.args(["apply", "--check", &format!("docs/dev/add-{what}.patch")]);
+            let patch = format!("docs/patches/add-{what}.patch");
+            git.args(["apply", "--check", &patch]);
             let output = git.args(how).current_dir(source::root()).output();
             output.expect("git runs").status.success()
         };
