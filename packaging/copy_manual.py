@@ -29,8 +29,7 @@ def copy(path: Path, to: Path, copied: set[Path]) -> None:
 
 def main() -> None:
     copied: set[Path] = set()
-    # Pages that only released programs name have no link to them.
-    for path in [*map(Path, ["README.md", *LICENSES, *WHOLE]), *Path("docs").rglob("*.md")]:
+    for path in map(Path, ["README.md", *LICENSES, *WHOLE]):
         copy(path, Path(sys.argv[1]), copied)
 
 

@@ -97,7 +97,7 @@ fn one_key(mut event: Json) -> Json {
     event
 }
 
-/// Events that history.md allows in imported histories, in arbitrary order.
+/// Events that history-format.md allows in imported histories, in arbitrary order.
 fn an_event() -> impl Strategy<Value = Json> {
     let process = prop_oneof![
         5 => (0i64..4).prop_map(Json::from),

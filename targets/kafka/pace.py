@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs a hunt and prints its pace: docs/evidence/kafka-hunts.md.
+"""Runs a hunt and prints its pace: docs/evidence/figures.md#pace.
 
 It counts in the histories, so that it measures every release of the harness alike. It counts
 elections, faults, messages and disk points.

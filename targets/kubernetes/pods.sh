@@ -289,7 +289,7 @@ cut_links() {
   echo >&4
   read -r answer <&3
   [[ $answer == cut ]] || fail "the policy spares established connections, so $pod is not cut" \
-    "off: SEVER_IMAGE has to name an image whose ss can end them (docs/kubernetes-policies.md)"
+    "off: SEVER_IMAGE has to name an image whose ss can end them (targets/kubernetes/README.md)"
 }
 
 # Not named after the pod, which may be gone when it is time to heal.

@@ -2,8 +2,8 @@
 # UNTESTED.
 #
 # Developer mode lets three brokers share a small machine, and does not count kills as a crash loop.
-# The further flags switch fsync on again, and let compaction happen within a run. docs/redpanda.md
-# explains them.
+# The further flags switch fsync on again, and let compaction happen within a run.
+# targets/redpanda/README.md explains them.
 name: redpanda-under-test
 x-broker: &broker
   image: docker.redpanda.com/redpandadata/redpanda:latest

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Shows with kafka-python what a hunt finds in Tansu on S3; see docs/diskless-brokers.md.
+"""Shows with kafka-python what a hunt finds in Tansu on S3; see docs/brokers.md.
 
 `harness exec` runs it while the store fails, as in `ci/nightly object-store`. The exit code is 0 if
 all the bugs showed.

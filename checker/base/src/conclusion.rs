@@ -22,7 +22,7 @@ pub enum Conclusion {
 }
 
 impl Conclusion {
-    /// The exit code documented in history.md.
+    /// The exit code documented in docs/glossary.md.
     pub fn exit_code(self) -> i32 {
         match self {
             Conclusion::Valid => 0,

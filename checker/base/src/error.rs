@@ -14,7 +14,7 @@ pub enum CheckError {
         /// The cause. It is not the error's `source`, because the message already includes it.
         reason: std::io::Error,
     },
-    /// A line does not follow the format in history.md.
+    /// A line does not follow the format in history-format.md.
     #[error(
         "{file}, line {line}, column {column}: field `{field}`: expected {expected}, found {found}"
     )]
@@ -77,7 +77,7 @@ fn instead(reason: &std::io::Error) -> &'static str {
 }
 
 impl CheckError {
-    /// The process's exit code for this error (history.md): 64 usage, 65 bad input, 70 internal.
+    /// The process's exit code for this error: 64 usage, 65 bad input, 70 internal.
     pub fn exit_code(&self) -> i32 {
         match self {
             CheckError::Usage(_) => 64,

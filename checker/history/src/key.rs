@@ -14,7 +14,7 @@ impl KeyId {
     }
 }
 
-/// Names of keys. Key `7` and key `"7"` are one key (history.md).
+/// Names of keys. Key `7` and key `"7"` are one key (history-format.md).
 #[derive(Clone, Debug, Default)]
 pub struct Keys {
     names: Vec<String>,

@@ -48,8 +48,8 @@ impl History {
         Ok(())
     }
 
-    /// The value of each operation's completion, as history.md writes it; of its invocation, for
-    /// those that never completed.
+    /// The value of each operation's completion, as history-format.md writes it; of its invocation,
+    /// for those that never completed.
     #[doc(hidden)]
     pub fn values_written(&self) -> Vec<Json> {
         let tables = Tables::new(self);

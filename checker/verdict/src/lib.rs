@@ -1,7 +1,7 @@
 //! The verdict: the findings of a check, their conclusion, and its wording.
 //!
 //! [`Verdict`] is the only result type: the command line prints it, `verdict.json` stores it, and
-//! the report is rendered from it. See "The verdict" in `docs/history.md` for its JSON.
+//! the report is rendered from it. See "The verdict" in `docs/history-format.md` for its JSON.
 
 mod application;
 mod asked;

@@ -28,7 +28,7 @@ impl RunOptions {
                 }
                 () if needs_commands && !has_commands => {
                     "--target kafka, or a target file or a driver with its commands (see \
-                     docs/faults.md)"
+                     docs/faults.md#changes-to-a-cluster)"
                 }
                 () if kind == FaultKind::Upgrade && self.lacks_second_release() => {
                     "a second release: --upgrade-image NAME, or an `image` or a `command` under \

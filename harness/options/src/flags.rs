@@ -1,4 +1,4 @@
-//! The list of all flags of a run. See `docs/dev/add-a-workload.md`.
+//! The list of all flags of a run. See `docs/dev.md#add-a-flag`.
 
 use std::collections::BTreeSet;
 

@@ -86,7 +86,7 @@ impl RunOptions {
             Some(request) if self.runtime() != RuntimeName::Sim => Err(format!(
                 "request faults cannot affect {request}: the harness sends it directly to the \
                  brokers, since a late copy could make a correct broker look wrong; choose \
-                 another request (docs/faults.md)"
+                 another request (docs/faults.md#choose-the-requests)"
             )),
             _ => Ok(()),
         }

@@ -14,7 +14,7 @@ pub(crate) fn of_write_caching(reported: &BTreeMap<String, String>) -> Option<St
         format!(
             "The topic has {WRITE_CACHING}=true, so a power loss may destroy acknowledged \
              messages. Redpanda's developer mode (--mode dev-container) sets this, and also \
-             bypasses fsync; see docs/redpanda.md."
+             bypasses fsync; see targets/redpanda/README.md."
         )
     })
 }
@@ -25,7 +25,7 @@ pub(crate) fn of_failed_start(broker: u32, log_tail: &str) -> Option<String> {
         format!(
             "Broker {broker} refuses to start because it has detected a crash loop. It counts \
              every kill by the harness as a crash, so raise its crash_loop_limit; see \
-             docs/redpanda.md."
+             targets/redpanda/README.md."
         )
     })
 }

@@ -78,7 +78,8 @@ pub(crate) enum Command {
     /// Follow a Kubernetes Job whose launcher has died, and collect its results.
     ///
     /// It waits until the Job's pods have finished, and then removes the Job. It prints the same
-    /// result, and has the same exit code, as the command that started it. See docs/many-pods.md.
+    /// result, and has the same exit code, as the command that started it. See
+    /// docs/ci.md#hunt-in-many-pods.
     Collect(CollectArgs),
     /// What the harness does inside the pods of its Jobs.
     #[command(hide = true, subcommand)]
@@ -100,7 +101,7 @@ pub(crate) enum Command {
     /// Repeat a stored run with the same settings, seed and faults.
     ///
     /// If the run had failed, it says whether the same finding showed again. See
-    /// docs/reproducing.md.
+    /// docs/failures.md#replay-a-finding.
     #[command(after_help = exit::table(), after_long_help = exit::table())]
     Replay {
         #[command(flatten)]

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Reproduces a published bug of Apache Kafka, and confirms the finding with kafka-python.
 
-Run it from the root of the repository; see docs/evidence/kafka-bugs.md. Other flags go to the
+Run it from the root of the repository; see reports/published.md beside it. Other flags go to the
 harness.
 The exit code is 0 if the bug was found and confirmed (with --fixed: if neither the harness nor
 kafka-python saw it), and otherwise 1.

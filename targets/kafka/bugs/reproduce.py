@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs the reproductions in reports/, which do not use the harness: docs/evidence/kafka-bugs.md.
+"""Runs the reproductions in reports/, which do not use the harness: docs/evidence/bugs.md.
 
 Each starts its own brokers from $KAFKA_HOME/libs on loopback. The exit code is 0 if all bugs showed.
 """

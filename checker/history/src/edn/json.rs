@@ -1,13 +1,14 @@
-//! Converts losslessly between Jepsen's operation maps and the events of history.md.
+//! Converts losslessly between Jepsen's operation maps and the events of history-format.md.
 //!
-//! Fields that history.md defines are translated by meaning: names of fields, types, functions and
-//! micro-ops are keywords in EDN and strings in JSON, and maps by Kafka key have integer or string
-//! keys. Everything else is kept as it is. Forms that JSON cannot represent become marked strings:
-//! `~:name` for a keyword, and `~#` followed by the EDN text for any other form. A string that
-//! itself looks like one of these is written as `~#"..."`.
+//! Fields that history-format.md defines are translated by meaning: names of fields, types,
+//! functions and micro-ops are keywords in EDN and strings in JSON, and maps by Kafka key have
+//! integer or string keys. Everything else is kept as it is. Forms that JSON cannot represent
+//! become marked strings: `~:name` for a keyword, and `~#` followed by the EDN text for any other
+//! form. A string that itself looks like one of these is written as `~#"..."`.
 //!
 //! Jepsen's clients use lists and vectors interchangeably (`:rebalance-log` is a list, `:value` may
-//! be one), and Clojure considers them equal. So either is accepted wherever history.md has a list.
+//! be one), and Clojure considers them equal. So either is accepted wherever history-format.md has
+//! a list.
 
 use serde_json::{Map, Number, Value as Json};
 
@@ -179,8 +180,8 @@ fn key_to_json(key: &Edn) -> Json {
     }
 }
 
-/// Key 7 and key "7" are one key in history.md, but two in Jepsen. Map keys convert to numbers, so
-/// keys elsewhere must too.
+/// Key 7 and key "7" are one key in history-format.md, but two in Jepsen. Map keys convert to
+/// numbers, so keys elsewhere must too.
 fn key_to_edn(key: &Json) -> Edn {
     let Json::String(text) = key else {
         return to_edn(key);
@@ -351,7 +352,8 @@ fn to_json(form: &Edn) -> Json {
     }
 }
 
-/// Like [`to_json`], for places where history.md has lists: lists count as vectors, at any depth.
+/// Like [`to_json`], for places where history-format.md has lists: lists count as vectors, at any
+/// depth.
 fn listed_to_json(form: &Edn) -> Json {
     match form {
         Edn::Vector(forms) | Edn::List(forms) => forms.iter().map(listed_to_json).collect(),

@@ -2,7 +2,7 @@
 //! JSON.
 //!
 //! [`parse`] reads forms one at a time and reports where it stopped; [`mod@print`] writes them;
-//! [`json`] converts between an operation map and an event of history.md.
+//! [`json`] converts between an operation map and an event of history-format.md.
 
 pub mod json;
 pub mod parse;

@@ -2,7 +2,7 @@
 //!
 //! Reading is streaming: besides the history itself, only a few pieces of the file are in memory,
 //! and they are parsed on all cores. A truncated last line (the run was killed) is omitted, and
-//! sets [`History::truncated`]. Any other line that violates history.md is an error with its
+//! sets [`History::truncated`]. Any other line that violates history-format.md is an error with its
 //! position.
 //!
 //! Reading takes about a third of a check. The file is split into `pieces` of about a megabyte of

@@ -446,7 +446,7 @@ const DOC: &str = "\
 
 The name of each type leads to its exact definition. `checker profiles` says what the other profiles
 allow. `UPDATE_DOCS=1 cargo test -p checker --test suite gallery` writes this page from the
-definitions; see [how to add one](dev/add-an-anomaly.md).
+definitions; see [how to add one](dev.md#add-an-anomaly).
 
 Each type has a bad history that shows it, small enough to be read, and a good one beside it that
 looks alike and does not: `checker/tests/gallery/MODEL/TYPE/{bad,good}.jsonl`. To see one explained,

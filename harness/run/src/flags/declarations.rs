@@ -14,7 +14,7 @@ harness_base::flags! {
     Cluster;
 
     /// Declare that any broker serves any partition, which turns off only the checks that assume a
-    /// leader (docs/diskless-brokers.md).
+    /// leader (docs/brokers.md#without-leaders).
     LEADERLESS: Flag<bool> = Flag::switch(declarations::LEADERLESS).of_cluster();
 
     /// Declare that, despite --durability shared, the brokers' disks hold the state of groups and

@@ -28,7 +28,7 @@ use crate::flags;
 use crate::replicas::{Method, uses_existing_topic};
 
 const WITHIN: Duration = Duration::from_secs(5);
-const MANUAL: &str = "docs/managed-clusters.md";
+const MANUAL: &str = "docs/connect.md#the-rights-that-a-run-needs";
 
 /// An ACL operation: its name, and its bit in Metadata's authorized operations.
 type Operation = (&'static str, u8);

@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-/// See `docs/evidence/many-pods.md`.
+/// See `docs/evidence/figures.md#kubernetes`.
 const MOST_PODS: u64 = 1_000;
 const HEADING: &str = "Many pods";
 
@@ -10,7 +10,7 @@ const HEADING: &str = "Many pods";
 pub struct PodArgs {
     /// Hunt in this many pods of --kubernetes, each with a whole cluster.
     ///
-    /// There can be up to 1,000. See docs/many-pods.md.
+    /// There can be up to 1,000. See docs/ci.md#hunt-in-many-pods.
     #[arg(long, value_name = "N", help_heading = HEADING,
         value_parser = clap::value_parser!(u64).range(1..=MOST_PODS))]
     pub pods: Option<u64>,

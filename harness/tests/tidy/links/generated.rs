@@ -111,7 +111,8 @@ fn the_page_of_flags_is_current() {
     let of_run = tables(harness.find_subcommand("run").unwrap(), "");
     let text = [
         "# Commands and flags\n\nEvery flag of a run can also be [kept in a \
-         file](runs.md#keep-settings-in-a-file).\n",
+         file](runs.md#keep-settings-in-a-file), except `--allow-data-loss` and \
+         `--allow-outside-access`.\n",
         &commands("harness", &harness, &of_run),
         &commands("checker", &checker::command_line::Cli::command(), ""),
         "\n## broker\n\nRun the [reference broker](broker/running.md).\n",
@@ -152,8 +153,9 @@ fn the_page_of_conformance_cases_is_current() {
 #[test]
 fn the_table_of_limits_is_current() {
     let text = format!(
-        "# The limits of a run\n\n[Time limits](../time-limits.md) explains how they apply.\n\n{}",
+        "# The limits of a run\n\n[The guide to runs](runs.md#stalled-runs-and-time-limits) \
+         explains how they apply.\n\n{}",
         harness_base::limits::manual_table()
     );
-    is_current("docs/reference/limits.md", &text);
+    is_current("docs/limits.md", &text);
 }

@@ -20,7 +20,7 @@ harness_base::flags! {
     External;
 
     /// Use this existing topic of an external cluster instead of creating one. The run's records
-    /// stay in it (docs/managed-clusters.md).
+    /// stay in it (docs/connect.md#an-existing-topic).
     TOPIC: Optional<String> = Flag::text("topic", "NAME", parse_name).of_cluster();
 }
 

@@ -1,7 +1,7 @@
 //! The workloads of `--workload`, and the list that registers them.
 //!
 //! Every workload has the producers and consumers of a [`WorkloadSpec`]. A [`Definition`] changes
-//! their defaults, and may add an [`Activity`]. See `docs/dev/add-a-workload.md`.
+//! their defaults, and may add an [`Activity`]. See `docs/dev.md#add-a-workload`.
 
 mod activity;
 mod administration;

@@ -1,5 +1,5 @@
 //! The list of fault kinds. [`FaultKind`], [`Action`], `--nemesis`, schedule files and
-//! `docs/fault-kinds.md` are made from it; `docs/dev/add-a-fault.md` says how to add one.
+//! `docs/fault-kinds.md` are made from it; `docs/dev.md#add-a-fault` says how to add one.
 //!
 //! A line has up to three parts:
 //!

@@ -273,7 +273,7 @@ impl Behavior for Wire {
         let by_partition = [Request::Produce, Request::Fetch, Request::ReplicaFetch];
         if request.error_code(InjectedError::NotLeader).is_none() {
             let why = "error-code has no retriable error for this request; use drop-response, or \
-                       a request that docs/reference/faults.md lists for error-code";
+                       a request that docs/faults.md#error-codes lists";
             Some(("request", why))
         } else if request.error_code(error).is_none() {
             Some(("lie", "this request has no such error; use `not-leader`"))

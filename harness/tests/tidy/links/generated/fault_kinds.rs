@@ -30,7 +30,7 @@ const FIELDS: &[(&str, &str)] = &[
     ("jitter-ms", "how much the delay varies"),
     ("jump-ms", "how far the clock jumps; it may be negative"),
     ("kib-per-second", "the link's bandwidth"),
-    ("lie", "[the error](reference/faults.md#error-codes) that the sender gets"),
+    ("lie", "[the error](faults.md#error-codes) that the sender gets"),
     ("linger-ms", "the time until the connection is reset"),
     ("link", "what happens to the node's packets"),
     ("listeners", "those of `client`, `replication`, `controller` and `admin` that are hit. If it \
@@ -49,7 +49,7 @@ const FIELDS: &[(&str, &str)] = &[
     ("percent", "the share of the requests or packets that is affected"),
     ("points", "[the points](faults.md#disk-points), in which `*` is any text"),
     ("replicas", "the brokers to ask for, instead of a `change`"),
-    ("request", "[the type of the affected requests](reference/faults.md#requests)"),
+    ("request", "[the type of the affected requests](faults.md#choose-the-requests)"),
     ("response", "`any`, or for replica-fetch `records`, `empty`, `error` or `diverging-epoch`"),
     ("rest-ms", "the least time between two bursts of elections"),
     ("rounds", "the elections in one burst"),
