@@ -13,6 +13,30 @@
 //!
 //! Nothing here knows a seeded bug or a release of a broker. The caller may give a list of known
 //! bugs, which only labels findings.
+//!
+//! # One hunt, from its flags to a finding
+//!
+//! 1. `harness/src/hunt/setup.rs` checks the flags and finds the cluster. A dry run ends there.
+//! 2. `hunt/mod.rs` starts the cluster. `hunt/survey.rs` turns its features and the user's flags
+//!    into `Capabilities`, which say what may be drawn. A flag that is given is not drawn.
+//! 3. On a real cluster the conformance cases run first, and later plans avoid the features whose
+//!    cases fail. A calibration run with a light load then measures how long a failover takes.
+//! 4. `draw/mod.rs` draws a plan from the next seed: its theme and density, then a value for each
+//!    flag, and then faults that a correct cluster with those settings must survive.
+//! 5. `subject.rs` turns the plan into the flags and the schedule of an ordinary run, which
+//!    `executor.rs` or `hunt/overlap.rs` runs.
+//! 6. `hunt/results.rs` takes in the verdict, and sets aside the incidents that are accepted or
+//!    explained. If no earlier group covers the others, the run is stored and begins a new group,
+//!    which the hunt reports as a finding. The first run with each suspicion is stored too.
+//! 7. `investigation/shrinking.rs` runs the smaller plans that `shrink.rs` proposes, and
+//!    `investigation/finding.rs` decides whether a run has shown the same finding.
+//! 8. The loop returns to step 4 until its time is up and it has run at least one drawn plan.
+//!    `hunt/summary.rs` says how it has ended. `harness/run/src/results/ci/fail_on.rs` judges that
+//!    and the runs, and `index/publisher.rs` gives the exit code and the index.
+//!
+//! `harness/src/hunt/progress.rs` puts the events into words. With `--pods`, `harness/src/pods/`
+//! starts a Kubernetes Job in which every pod runs this loop. Each pod appends its results to a
+//! journal, which the user's harness reads with `kubectl exec`.
 
 #[macro_use]
 extern crate harness_base;

@@ -1,4 +1,9 @@
 //! Draws what a plan is mainly about, and how much it has under way.
+//!
+//! In a simulation, the themes of stale leaders, coordinators and crash recovery choose the
+//! brokers' settings together with the chains. A real cluster keeps its settings for many plans, so
+//! there they choose only the chains and the workload. Most plans of crash recovery have a single
+//! broker, so that no replica repairs what its recovery loses.
 
 use harness_base::flag::Theme;
 use harness_options::flags::library_features;
