@@ -46,9 +46,10 @@ def contents() -> tuple[str, list[Path]]:
             lines.append(f"{indent}* [{name}]({page})")
     linked = linked_pages(pages)
     if linked:
-        lines += ["", "# Notes beside the code", ""]
+        # Below a chapter without a page, the many drafts of bug reports are folded away.
+        lines += ["", "# Appendix", "", "* [Notes beside the code]()"]
     for page in linked:
-        lines.append(f"* [{page.read_text().splitlines()[0].lstrip('# ')}]({page})")
+        lines.append(f"  * [{page.read_text().splitlines()[0].lstrip('# ')}]({page})")
     return "\n".join(lines) + "\n", pages + linked
 
 
