@@ -1,5 +1,5 @@
 //! One file per anomaly, with its [`Anomaly`] definition, analysis, recheck and description.
-//! `list.rs` registers them; `docs/dev/add-an-anomaly.md` explains how to add one.
+//! `list.rs` registers them; `docs/dev.md#add-an-anomaly` explains how to add one.
 
 pub(crate) mod shared;
 

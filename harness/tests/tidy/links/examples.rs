@@ -1,5 +1,6 @@
 //! Example files are read by the code that users give them to, and blocks marked `sh run` are run.
-//! Those marked `sh slow` are run every night.
+//! Those marked `sh slow` are run every night. A block marked `text output` quotes what the block
+//! of commands before it prints.
 
 use std::path::Path;
 use std::process::Command;
@@ -10,6 +11,7 @@ use clap::Parser as _;
 use harness_cluster::runtime::driver::file::DriverFile;
 use serde_json::Value;
 
+use super::messages::has_quotation;
 use super::page::{Block, PAGES, Page, enforce, is_tracked};
 use super::shell;
 use crate::source;
@@ -17,23 +19,41 @@ use crate::source;
 /// The blocks of a page share one folder, in their order.
 fn broken_examples(page: &Page) -> Vec<String> {
     let dir = tempfile::tempdir().expect("a scratch folder");
+    let mut printed = Some(String::new());
     let broken = |block: &Block| {
-        let error = try_out(block, dir.path()).err()?;
+        let error = try_out(block, dir.path(), &mut printed).err()?;
         Some(page.breach(block.line, &format!("{error:#}")))
     };
     page.blocks.iter().filter_map(broken).collect()
 }
 
-fn try_out(block: &Block, dir: &Path) -> Result<()> {
+/// `printed` is the output of the last block of commands, or `None` if that was too slow to run.
+fn try_out(block: &Block, dir: &Path, printed: &mut Option<String>) -> Result<()> {
+    match (block.label.as_str(), printed.as_deref()) {
+        ("run", _) => {
+            let commands = shell::of_block(block);
+            let outputs = commands.iter().map(|command| run(command, dir));
+            *printed = Some(outputs.collect::<Result<String>>()?);
+        }
+        ("slow", _) => *printed = None,
+        ("output", Some(output)) => compare(&block.text, output)?,
+        ("output", None) => {}
+        _ => read_file(block, dir)?,
+    }
+    Ok(())
+}
+
+/// A page may break and indent lines as it likes.
+fn compare(quotation: &str, output: &str) -> Result<()> {
+    let in_one_line = |text: &str| Vec::from_iter(text.split_whitespace()).join(" ");
+    let parts = Vec::from_iter(quotation.lines().map(in_one_line));
+    let is_quoted = has_quotation(&in_one_line(output), &parts.join("..."));
+    ensure!(is_quoted, "the commands print this instead:\n{output}");
+    Ok(())
+}
+
+fn read_file(block: &Block, dir: &Path) -> Result<()> {
     let Block { label, text, .. } = block;
-    if label == "run" {
-        return shell::of_block(block)
-            .iter()
-            .try_for_each(|one| run(one, dir));
-    }
-    if label == "slow" {
-        return Ok(());
-    }
     let file = dir.join(if label.is_empty() { "example" } else { label });
     std::fs::write(&file, text)?;
     match block.language.as_str() {
@@ -46,8 +66,14 @@ fn try_out(block: &Block, dir: &Path) -> Result<()> {
     Ok(())
 }
 
-fn run(command: &shell::Command, dir: &Path) -> Result<()> {
-    let (words, expected) = (&command.words, command.exit);
+/// Returns what the harness has printed.
+fn run(command: &shell::Command, dir: &Path) -> Result<String> {
+    let expected = command.exit;
+    let line = command.words.join(" ");
+    let mut words = command.words.clone();
+    if line.starts_with("cargo run -p harness -- ") {
+        words.splice(..5, ["harness".to_owned()]);
+    }
     let (exit, said) = match words[0].as_str() {
         "harness" => {
             // Without the environment, the settings of whoever runs the tests do not count.
@@ -56,17 +82,17 @@ fn run(command: &shell::Command, dir: &Path) -> Result<()> {
                 .env_clear()
                 .current_dir(dir)
                 .output()?;
-            (output.status.code(), String::from_utf8(output.stderr)?)
+            let said = String::from_utf8([output.stderr, output.stdout].concat())?;
+            (output.status.code(), said)
         }
-        "checker" => (Some(run_checker(words, dir)?), String::new()),
+        "checker" => (Some(run_checker(&words, dir)?), String::new()),
         other => bail!("this test cannot run {other}"),
     };
-    let line = words.join(" ");
     ensure!(
         exit == Some(expected),
         "{line}: exit {exit:?}, not {expected}\n{said}"
     );
-    Ok(())
+    Ok(said)
 }
 
 /// Through the library: cargo builds no other package's program for a test.
@@ -122,11 +148,13 @@ fn the_tutorial_leads_to_a_bug_report() {
     let programs = Path::new(env!("CARGO_BIN_EXE_harness")).parent().unwrap();
     let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap());
     let mut printed = String::new();
+    let mut of_last_block = None;
     for block in &page.blocks {
-        try_out(block, dir.path()).unwrap();
+        try_out(block, dir.path(), &mut of_last_block).unwrap();
         if block.label != "slow" {
             continue;
         }
+        let start = printed.len();
         for (line, command) in block.text.lines().zip(shell::of_block(block)) {
             let mut shell = Command::new("sh");
             shell
@@ -142,6 +170,7 @@ fn the_tutorial_leads_to_a_bug_report() {
                 "{line}\n{printed}"
             );
         }
+        of_last_block = Some(printed[start..].to_owned());
     }
     for expected in ["KAFKA-15591", "README.md", "schedule.toml"] {
         assert!(printed.contains(expected), "no {expected} in\n{printed}");
@@ -167,6 +196,8 @@ fn the_worked_examples_apply() {
 fn planted_broken_examples_are_found() {
     for block in [
         "sh run\nharness list workloads # exit 1",
+        "sh run\nharness list workloads\n```\n```text output\nno such workload",
+        "text output\nwithout a command",
         "sh run\nchecker check gone.jsonl",
         "toml driver.toml\n[comands]",
         "toml harness.toml\nmesages = 5\n```\n```sh run\nharness config",

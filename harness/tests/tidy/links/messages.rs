@@ -24,7 +24,7 @@ fn lines_with_strings(source: &Source) -> Vec<String> {
     with_strings.map(str::to_owned).collect()
 }
 
-fn has_quotation(code: &str, quotation: &str) -> bool {
+pub fn has_quotation(code: &str, quotation: &str) -> bool {
     let mut rest = code;
     for part in quotation.split(VARYING_PART) {
         let Some((_, after)) = rest.split_once(part.trim()) else {
