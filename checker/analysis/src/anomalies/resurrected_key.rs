@@ -95,33 +95,29 @@ impl Pass {
         self.reached.get(at).map(|(_, op)| *op)
     }
 
-    /// Whether nothing beyond this pass had been committed by a moment. Whatever had replaced a
-    /// record by then is in the pass too, unless it has expired.
-    fn has_reached_end(&self, context: &Context, at: Moment) -> bool {
+    /// The operation that read past all that had been committed by a moment. Whatever had replaced
+    /// a record by then is in the pass too, unless it expired before that operation.
+    fn reached_end(&self, context: &Context, at: Moment) -> Option<OpId> {
         let responses = context.watermarks.of(self.key);
         let answers = &responses.answers;
         let first = answers.partition_point(|response| response.completed < at.seq);
         let next = (first..answers.len()).find(|&position| {
             answers[position].invoked > at.seq && responses.is_from_leader(position, self.end())
         });
-        let end = next.and_then(|position| answers[position].sample.high_watermark);
-        end.is_some_and(|end| end <= self.end()) && !context.ends.lag(self.key)
+        let end = answers[next?].sample.high_watermark?;
+        let op = self.passed(end.saturating_sub(1));
+        op.filter(|_| !context.ends.lag(self.key))
     }
 
-    /// Whether the log start offset explains why the operation `op` has gone past a tombstone. A
+    /// Whether the log start offset explains why the operation `op` has gone past a record. A
     /// disk may keep a value below that offset, which the cleaner then ignores.
-    fn may_miss_by_deletion(
-        &self,
-        context: &Context,
-        op: OpId,
-        [value, tombstone]: [i64; 2],
-    ) -> bool {
+    fn may_miss_by_deletion(&self, context: &Context, op: OpId, [value, missed]: [i64; 2]) -> bool {
         let excuses = context.excuses;
         let op = context.facts.history.op(op);
         match op.function {
             Function::Poll => {
                 let reading = excuses.reading_of_poll(op, self.began.seq);
-                excuses.removal_during(self.key, reading).bound() > tombstone
+                excuses.removal_during(self.key, reading).bound() > missed
             }
             _ => excuses.removal(self.key, op.completed).bound() > value,
         }
@@ -277,7 +273,7 @@ fn last_tombstone(
         let message = &key.messages[number as usize];
         let index = key.last(message);
         let is_placed = log.is_tombstone[number as usize] && !message.failed() && index != NONE;
-        is_placed.then(|| (key.log.offsets.at(index), number))
+        (is_placed && !key.log.has_conflict(index)).then(|| (key.log.offsets.at(index), number))
     };
     let tombstones = log.messages[record_key as usize].iter().filter_map(placed);
     tombstones.filter(|(at, _)| within.contains(at)).max()
@@ -373,7 +369,15 @@ fn find(context: &Context, findings: &mut Findings) {
                 continue;
             };
             let passed = history.op(op).completed;
-            let took = passed.time.saturating_sub(pass.began.time);
+            let last_needed = match log.may_be_replaced(missed, passed) {
+                true => pass.reached_end(context, passed),
+                false => Some(op),
+            };
+            let Some(last_needed) = last_needed else {
+                continue;
+            };
+            let until = history.op(last_needed.max(op)).completed;
+            let took = until.time.saturating_sub(pass.began.time);
             let is_steady = |from| has_one_leader(history, pass.key, from, passed);
             let found_it_gone = |other: &Pass| {
                 let op = other.passed(deleted_at).filter(|_| other.key == pass.key);
@@ -382,10 +386,9 @@ fn find(context: &Context, findings: &mut Findings) {
                     && is_steady(other.began)
             };
             let is_quick = pass.began.time >= 0
-                && took < time_of_stay(context, &key.messages[tombstone as usize], passed);
+                && took < time_of_stay(context, &key.messages[tombstone as usize], until);
             if reported.contains(&(pass.key, tombstone))
-                || log.may_be_replaced(missed, passed) && !pass.has_reached_end(context, passed)
-                || pass.may_miss_by_deletion(context, op, [offset, deleted_at])
+                || pass.may_miss_by_deletion(context, op, [offset, missed_at])
             {
                 continue;
             }

@@ -6,6 +6,7 @@ pub mod consumer_starts;
 pub mod full_reads;
 pub mod group_offsets;
 pub mod jumps;
+pub mod members;
 pub mod presence;
 pub mod reach;
 pub mod rebalances;

@@ -22,7 +22,8 @@ pub(crate) fn topic_of(history: &History, key: KeyId) -> &str {
 
 /// Whether members use the classic protocol, which is the default, and not that of KIP-848.
 pub(crate) fn has_classic_groups(history: &History) -> bool {
-    let protocol = history.config.get("group-protocol");
+    let of_clients = || history.config.get("client-config")?.get("group.protocol");
+    let protocol = history.config.get("group-protocol").or_else(of_clients);
     protocol.is_none_or(|protocol| protocol == "classic")
 }
 

@@ -8,7 +8,8 @@ use std::cell::{OnceCell, RefCell};
 
 use checker_history::fatal_errors::{Api, Cause};
 use checker_history::fault_effects::FaultEffect;
-use checker_history::{Function, History, KeyId, Op, OpId, Outcome, RunKind};
+use checker_history::{Function, History, KeyId, OpId, Outcome, RunKind};
+use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
 use super::expiry::Lifetime;
@@ -17,7 +18,7 @@ use super::{Claim, Event, Excuse, Excuses, Lost, Ruling};
 use crate::evidence::received_errors::ReceivedError;
 use crate::evidence::settings::{number, topic_of};
 use crate::evidence::timeouts;
-use crate::facts::late_requests::InTransit;
+use crate::facts::late_end_txn::{End, LateEndTxn};
 use crate::timeline::disturbances::Effect;
 use operations::{Operations, sent_keys};
 
@@ -51,7 +52,10 @@ pub(crate) struct Causes<'h> {
     excuses: &'h Excuses<'h>,
     history: &'h History,
     operations: OnceCell<Operations<'h>>,
-    end_txn: OnceCell<InTransit>,
+    /// The requests that have not ended a transaction yet.
+    end_txn: OnceCell<RefCell<LateEndTxn>>,
+    /// By transaction, the sender of the request that has ended it.
+    late_ends: RefCell<FxHashMap<OpId, Option<OpId>>>,
     /// `None` if the history has no transaction timeout.
     fencing: OnceCell<Option<RefCell<Fencing<'h>>>>,
 }
@@ -63,6 +67,7 @@ impl<'h> Causes<'h> {
             history: excuses.facts.history,
             operations: OnceCell::new(),
             end_txn: OnceCell::new(),
+            late_ends: RefCell::default(),
             fencing: OnceCell::new(),
         }
     }
@@ -109,9 +114,7 @@ impl<'h> Causes<'h> {
             // The profile decides that.
             Cause::LostState => None,
             Cause::Injection => self.injection(error),
-            Cause::LateEndTxn => self
-                .late_end(error, self.transaction(error)?)
-                .map(Shown::by),
+            Cause::LateEndTxn => self.late_end(self.transaction(error)?).map(Shown::by),
             Cause::UnopenedTransaction => {
                 let transaction = self.transaction(error);
                 transaction
@@ -126,12 +129,7 @@ impl<'h> Causes<'h> {
             }
             Cause::LaterEpoch => self.later_epoch(error).map(Shown::by),
             Cause::RivalInstance => Shown::when(self.has_rival_instance(error)),
-            Cause::DelayedRequest => self.recent_fault(error, |fault| {
-                matches!(
-                    fault.effect,
-                    Effect::Network | Effect::Slowness | Effect::Unknown
-                )
-            }),
+            Cause::DelayedRequest => self.recent_fault(error, |fault| fault.delays),
             Cause::Failover => self.failover(error),
             Cause::WrongClock => self.recent_fault(error, |fault| {
                 matches!(fault.effect, Effect::Clock | Effect::Unknown)
@@ -217,20 +215,11 @@ impl<'h> Causes<'h> {
         version.and_then(Json::as_u64).is_none_or(|level| level < 2)
     }
 
-    fn late_end(&self, error: &ReceivedError, transaction: OpId) -> Option<OpId> {
-        let history = self.history;
-        let producer = |op: &Op| history.detail(op).and_then(|detail| detail.producer);
-        let end_txn = (self.end_txn).get_or_init(|| InTransit::of(history, "EndTxn", "end-txn"));
-        let current = history.op(transaction);
-        let has_same_epoch = |op: &Op| match producer(op).zip(producer(current)) {
-            Some((earlier, later)) => earlier == later,
-            None => op.process == current.process,
-        };
-        let has_left_one = |id: &OpId| {
-            let op = history.op(*id);
-            op.precedes(current) && has_same_epoch(op) && end_txn.left_by(history, op) > 0
-        };
-        let sender = self.with_same_id(error).iter().copied().rfind(has_left_one);
+    fn late_end(&self, transaction: OpId) -> Option<OpId> {
+        let requests = (self.end_txn).get_or_init(|| RefCell::new(LateEndTxn::of(self.history)));
+        let take = || requests.borrow_mut().take(transaction, End::Either);
+        let mut late_ends = self.late_ends.borrow_mut();
+        let sender = *late_ends.entry(transaction).or_insert_with(take);
         sender.filter(|_| self.is_before_kip_890())
     }
 
@@ -272,8 +261,14 @@ impl<'h> Causes<'h> {
             let later = sends.filter(|(epoch, _)| *epoch > own_epoch);
             later.map(|(_, id)| *id).find(is_earlier)
         });
-        let bump = operations.first_epoch_bump.get(&op.process).copied();
-        successor.or(bump.filter(is_earlier))
+        // A client may record a bump with the send before the one that it affects.
+        let earlier = (0..=error.op.0).rev().map(OpId);
+        let own = earlier.filter(|id| self.history.op(*id).process == op.process);
+        let has_bumped = |id: &OpId| {
+            let detail = self.history.detail(self.history.op(*id));
+            detail.is_some_and(|detail| detail.epoch_bumped)
+        };
+        successor.or_else(|| own.take(2).find(has_bumped))
     }
 
     fn has_rival_instance(&self, error: &ReceivedError) -> bool {
@@ -340,11 +335,17 @@ impl<'h> Causes<'h> {
         let history = self.history;
         let fits = |id: &OpId| {
             let change = history.op(*id);
-            let topic = history
-                .topic_state(change)
-                .map(|state| state.topic.as_str());
+            let state = history.topic_state(change);
+            let topic = state.map(|state| state.topic.as_str());
             let is_of_topic = |key| topic.is_none_or(|topic| topic == topic_of(history, key));
-            change.invoked.seq < self.seen(error) && self.may_concern(error, is_of_topic)
+            let only_creates = change.outcome == Outcome::Ok
+                && state
+                    .is_some_and(|state| state.exists == Some(true) && state.settings.is_empty());
+            let known_by = (change.completed.time).saturating_add(self.excuses.recovery_limit());
+            let is_over = only_creates && known_by < history.op(error.op).invoked.time;
+            change.invoked.seq < self.seen(error)
+                && !is_over
+                && self.may_concern(error, is_of_topic)
         };
         self.operations().topic_changes.iter().copied().rfind(fits)
     }
@@ -365,7 +366,7 @@ impl<'h> Causes<'h> {
     }
 
     fn has_succeeded_before(&self, error: &ReceivedError) -> bool {
-        if error.is_observation {
+        if error.is_observation || error.apis == [Api::Produce] && !is_about_client(error) {
             return self.has_succeeded_for_any_client(error);
         }
         let op = self.history.op(error.op);
@@ -380,24 +381,37 @@ impl<'h> Causes<'h> {
             .all(has_succeeded)
     }
 
-    /// An observation names no process. Clients may differ in their rights, but not in what the
-    /// settings allow them. Brokers have the recovery limit to learn of a new topic.
+    /// Clients do not differ in what the settings allow them. Brokers have the recovery limit to
+    /// learn of a new topic.
     fn has_succeeded_for_any_client(&self, error: &ReceivedError) -> bool {
         let limit = self.excuses.recovery_limit();
         let (function, delay) = match error.apis[..] {
-            _ if error.code.ends_with("AUTHORIZATION_FAILED") => return false,
+            _ if is_about_client(error) => return false,
             [Api::Produce] => (Function::Send, 0),
             [Api::ListOffsets] => (Function::ListOffsets, limit),
             [Api::OffsetFetch] => (Function::FetchOffsets, limit),
             [Api::OffsetCommit] => (Function::CommitOffsets, 0),
             _ => return false,
         };
-        let seen = self.history.op(error.op).completed;
-        let first = self.operations().first_of_any_process.get(&function);
-        first.is_some_and(|first| {
-            first.seq < seen.seq && first.time.saturating_add(delay) <= seen.time
-        })
+        let op = self.history.op(error.op);
+        let asked = match error.is_observation {
+            true => op.completed,
+            false => op.invoked,
+        };
+        let has_succeeded = |key: Option<KeyId>| {
+            let first = self.operations().first_of_any_process.get(&(function, key));
+            first.is_some_and(|first| {
+                first.seq < asked.seq && first.time.saturating_add(delay) <= asked.time
+            })
+        };
+        let mut keys = sent_keys(self.history, op).map(Some).chain([None]);
+        keys.all(has_succeeded)
     }
+}
+
+/// Whether one client may get the error where another does not, by its rights or its `acks`.
+fn is_about_client(error: &ReceivedError) -> bool {
+    error.code.ends_with("AUTHORIZATION_FAILED") || error.code == "INVALID_REQUIRED_ACKS"
 }
 
 fn limits_timestamps(history: &History) -> bool {

@@ -1,11 +1,12 @@
 //! Whether a broker may have forgotten an offset, a transactional id or a producer, because it had
 //! been idle for as long as the settings allow.
 
-use checker_history::{Function, History, KeyId, Moment, Op, OpId, Outcome, RunKind};
+use checker_history::{History, KeyId, Moment, Op, OpId, Outcome};
 
 use super::{Excuse, Excuses, Lack, Ruling};
 use crate::evidence::group_offsets::Source;
-use crate::evidence::settings::{clock_rates, has_classic_groups, number, topic_of};
+use crate::evidence::members::Members;
+use crate::evidence::settings::{clock_rates, has_classic_groups, number};
 use crate::timeline::disturbances::ClockError;
 
 const MILLISECOND: i64 = 1_000_000;
@@ -106,56 +107,14 @@ impl Excuses<'_> {
             .max_by_key(|commit| commit.invoked)
             .or(commits.next())?;
         let of_offset = (Excuse::OffsetExpiry, Lifetime::OF_OFFSET);
-        let expiry = self.expiry(of_offset, last.op, shown)?;
-        let committed = history.op(last.op).invoked;
-        let is_kept = self.was_in_use((group, key), committed, shown);
-        (!is_kept).then_some(expiry)
-    }
-
-    /// Whether a classic group cannot have been empty for a whole lifetime between two moments,
-    /// and so has kept its offsets (KIP-211). Each commit that was accepted from a member, for any
-    /// partition, shows that the group was not empty.
-    fn was_in_use(&self, (group, key): (&str, KeyId), from: Moment, to: Moment) -> bool {
-        let history = self.facts.history;
-        if !has_classic_groups(history) || self.may_have_unsubscribed(group, key) {
-            return false;
+        if !has_classic_groups(history) {
+            return self.expiry(of_offset, last.op, shown);
         }
-        let is_of_member = |commit: &&Op| {
-            let generation = history.detail(commit).and_then(|detail| detail.generation);
-            commit.function == Function::CommitOffsets
-                && commit.outcome == Outcome::Ok
-                && generation >= Some(0)
-        };
-        let of_group = history.group_offsets.iter();
-        let of_group = of_group.filter(|recorded| recorded.group == group);
-        let commits = of_group.map(|recorded| history.op(recorded.op));
-        let is_between = |commit: &&Op| (from.seq..to.seq).contains(&commit.completed.seq);
+        let members = Members::until(self.facts, self.group_offsets(), group, shown);
+        let last_use = members.last_use_by(last.op);
         let is_short = |from, to| self.lifetimes(Lifetime::OF_OFFSET, from, to) == Some(0);
-        let mut last_use = from;
-        for commit in commits.filter(is_of_member).filter(is_between) {
-            if !is_short(last_use, commit.completed) {
-                return false;
-            }
-            last_use = std::cmp::max_by_key(last_use, commit.invoked, |moment| moment.seq);
-        }
-        is_short(last_use, to)
-    }
-
-    /// Even a group with members forgets the offsets of a topic that none of them subscribes to
-    /// (KIP-496).
-    fn may_have_unsubscribed(&self, group: &str, key: KeyId) -> bool {
-        let history = self.facts.history;
-        let topic = topic_of(history, key);
-        let may_be_of_group = |op: &&Op| {
-            let own = self.group_offsets().group_of(op.process);
-            op.function == Function::Subscribe && own.is_none_or(|own| own == group)
-        };
-        let omits_topic = |subscription: &Op| {
-            let mut keys = history.runs_of(subscription, RunKind::Assign);
-            !keys.any(|run| topic_of(history, run.key) == topic)
-        };
-        let mut subscriptions = history.ops().iter().filter(may_be_of_group).peekable();
-        subscriptions.peek().is_none() || subscriptions.any(omits_topic)
+        let is_kept = members.keep(key, last_use, is_short);
+        self.expiry(of_offset, last_use, shown).filter(|_| !is_kept)
     }
 
     /// How often the producer of a send may have expired before its copy at an offset was stored.

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use checker_history::KeyId;
+use checker_history::{Function, KeyId};
 
 use super::removal::{Reader, Reading};
 use super::{Claim, Excuses, Reason};
@@ -57,8 +57,10 @@ impl<'h> Excuses<'h> {
         let first_fetched = self.reading_of_poll(earlier, first_sent.unwrap_or(0)).since;
         let reading = self.reading_of_poll(later, since);
         let broker = self.only_broker_until(jump.key, later, reading.since);
-        // A reset that was reported before the earlier record cannot have passed later ones.
-        let after_earlier = self.reading_of_poll(later, since.max(earlier.completed.seq));
+        // The records of a poll follow the reset that it reports. A transaction may poll twice.
+        let follows_reset = earlier.function == Function::Poll && jump.from_op != jump.to_op;
+        let resets_since = earlier.completed.seq + u32::from(follows_reset);
+        let after_earlier = self.reading_of_poll(later, since.max(resets_since));
         Skip {
             key: jump.key,
             indices,

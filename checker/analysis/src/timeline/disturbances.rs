@@ -71,6 +71,8 @@ pub(crate) struct Disturbance {
     pub fails_disk: bool,
     /// It may leave corrupt data on a disk for good.
     pub corrupts: bool,
+    /// It may delay requests, whatever else it does.
+    pub delays: bool,
     /// It may repeat single requests or falsify responses, without the client's knowledge.
     pub is_of_requests: bool,
     /// `None` if its brokers may have run at any time during it.
@@ -162,6 +164,7 @@ impl Disturbance {
             is_of_clients: effects.has_any(&[FaultEffect::Clients, FaultEffect::Application]),
             fails_disk: effects.has(FaultEffect::DiskFailure),
             corrupts: effects.has(FaultEffect::Damage) && fault.kind != "new-disk",
+            delays: effect == Effect::Network || Effect::may_delay(effects),
             is_of_requests: effects.has_any(&[FaultEffect::Requests, FaultEffect::Unknown]),
             event: Event::Fault(fault.position),
             effect,
@@ -246,6 +249,7 @@ fn planned_restarts(history: &History) -> impl Iterator<Item = Disturbance> {
             is_of_clients: false,
             fails_disk: false,
             corrupts: false,
+            delays: false,
             is_of_requests: false,
             outage: None,
             stopped_at: None,
@@ -300,6 +304,7 @@ fn fault_of_exit(history: &History, exit: &Observation, noticed_within: i64) -> 
         is_of_clients: false,
         fails_disk: false,
         corrupts: false,
+        delays: false,
         is_of_requests: false,
         outage: broker.map(|broker| Outage {
             brokers: vec![broker],

@@ -76,7 +76,8 @@ const LATE_END_TXN: Definition = Definition {
     only_if: "The transaction version is below 2, and an earlier transaction of the same \
               producer epoch left an EndTxn request [in transit](#requests-in-transit), which \
               may have ended this one.",
-    refuted_if: "A transaction's own retry does not count.",
+    refuted_if: "A transaction's own retry does not count, and each request ends only one \
+                 transaction.",
     source: "KAFKA-17754",
     because: "a late EndTxn request may have ended the transaction",
     events: &["{} left the request in transit"],
@@ -116,8 +117,8 @@ const OWN_ABORT: Definition = Definition {
 
 const LATER_EPOCH: Definition = Definition {
     name: "later-epoch",
-    only_if: "A send with the same producer id and a higher epoch had begun, or the process had \
-              bumped its epoch.",
+    only_if: "A send with the same producer id and a higher epoch had begun, or the process \
+              bumped its epoch in this send or the one before it.",
     refuted_if: "That send began only after the error.",
     source: "`ProducerAppendInfo.checkProducerEpoch`",
     because: "the producer id had a later epoch",
@@ -161,7 +162,8 @@ const FAILOVER: Definition = Definition {
               other than by its clock, or a coordinator was seen to move within the recovery \
               limit. A new coordinator has to load its state, and lacks what its predecessor \
               had not stored. A deposed one responds from old state.",
-    refuted_if: "The fault was skipped, or hit only clients.",
+    refuted_if: "The fault was skipped, or hit only clients. For a plain send, a reassignment of \
+                 another partition does not count.",
     source: "Kafka protocol guide, error codes",
     because: "a leader or a coordinator may have moved",
     events: &["{} may have moved it"],
@@ -201,7 +203,7 @@ const WRONG_CLOCK: Definition = Definition {
 const TIMESTAMP_LIMIT: Definition = Definition {
     name: "timestamp-limit",
     only_if: "One of the settings `message.timestamp.*.max.ms` limits the timestamps of \
-              records.",
+              records. A history does not show the timestamps that were sent.",
     refuted_if: "Each of them is the largest integer, which is no limit.",
     source: "`LogValidator`",
     because: "the topic limits the timestamps of records",
@@ -254,7 +256,8 @@ const COMPACTED_TOPIC: Definition = Definition {
 const CHANGED_TOPIC: Definition = Definition {
     name: "changed-topic",
     only_if: "A `change-topic` operation had begun, and did not fail.",
-    refuted_if: "It changed another topic than those to which the refused operation sent.",
+    refuted_if: "It changed another topic than those to which the refused operation sent. A \
+                 creation without settings counts only for the recovery limit.",
     source: "Kafka protocol guide, error codes",
     because: "the topic had been deleted, or its settings changed",
     events: &["{} changed it"],
@@ -268,8 +271,9 @@ const NO_EARLIER_SUCCESS: Definition = Definition {
     only_if: "The cluster may refuse the request by an ACL or a setting that the history does \
               not show, or may not know a new topic yet.",
     refuted_if: "The process had already completed such an operation, and a send to each of its \
-                 partitions. An observation names no process, so any client's success refutes it, \
-                 unless it is about rights. For a new topic, that takes the recovery limit.",
+                 partitions. For an error of Produce, and for an observation, any client's success \
+                 refutes it, unless it is about rights or `acks`. For a new topic, that takes the \
+                 recovery limit.",
     source: "Kafka documentation, security 7.5 (authorisation and ACLs)",
     because: "the cluster may never have accepted such a request",
     events: &[],

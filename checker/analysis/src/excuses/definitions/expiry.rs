@@ -8,7 +8,8 @@ pub(super) const OFFSET: Definition = Definition {
     what: "A group's committed offset is gone, and its members reset their positions.",
     only_if: "The group's last successful commit for the partition began at least \
               `offsets.retention.minutes` before the offset was found missing. The error of a \
-              wrong clock counts towards that time.",
+              wrong clock counts towards that time. In a classic group that has had members, the \
+              time counts from the last commit of a member.",
     refuted_if: "The offset is younger, or the group has a lower offset instead of none. A \
                  classic group must also have been empty for that long, so commits with a \
                  `generation` refute the excuse if they leave no such gap and every `subscribe` \
@@ -17,7 +18,7 @@ pub(super) const OFFSET: Definition = Definition {
     source: "Broker config `offsets.retention.minutes`; KIP-211, KIP-496; \
              `offsetExpirationCondition` of `ClassicGroup` and `ConsumerGroup`",
     because: "the group's offset may have expired",
-    events: &["{} was its last commit"],
+    events: &["its retention counts from {}"],
     inside: "hard-cases/offset-expires-as-configured",
     outside: "hard-cases/offset-expires-too-early",
 };

@@ -1,6 +1,6 @@
 //! The faults that may justify a fatal error: those that took effect, at its broker and its time.
 
-use checker_history::Op;
+use checker_history::{Function, Op};
 
 use super::{Causes, Shown};
 use crate::evidence::received_errors::ReceivedError;
@@ -59,7 +59,14 @@ impl Causes<'_> {
     }
 
     pub(super) fn failover(&self, error: &ReceivedError) -> Option<Shown> {
-        let fault = self.recent_fault(error, |fault| fault.effect != Effect::Clock);
+        let is_plain_send = self.history.op(error.op).function == Function::Send;
+        let fault = self.recent_fault(error, |fault| match fault.effect {
+            Effect::Clock => false,
+            Effect::Move if is_plain_send => {
+                self.may_concern(error, |key| fault.may_move(self.history.keys().name(key)))
+            }
+            _ => true,
+        });
         fault.or_else(|| Shown::when(self.is_near_move_of_coordinator(error)))
     }
 

@@ -21,11 +21,10 @@ pub(super) struct Operations<'h> {
     pub activity: FxHashMap<ProcessId, Activity>,
     /// By producer id, each send with its epoch.
     pub epochs: FxHashMap<i64, Vec<(i64, OpId)>>,
-    pub first_epoch_bump: FxHashMap<ProcessId, OpId>,
     /// By process and function, and for sends also by key.
     pub first_success: FxHashMap<(ProcessId, Function, Option<KeyId>), u32>,
-    /// By function, the first success.
-    pub first_of_any_process: FxHashMap<Function, Moment>,
+    /// The same for all processes. A transaction with messages counts as a send.
+    pub first_of_any_process: FxHashMap<(Function, Option<KeyId>), Moment>,
     /// The `change-topic` operations that did not fail.
     pub topic_changes: Vec<OpId>,
 }
@@ -53,10 +52,13 @@ impl<'h> Operations<'h> {
         let activity = activity.or_insert(Activity { first, last });
         activity.last = activity.last.max(last);
         if op.outcome == Outcome::Ok {
-            self.first_of_any_process
-                .entry(op.function)
-                .or_insert(op.completed);
+            let function = match sent_keys(history, op).next() {
+                Some(_) => Function::Send,
+                None => op.function,
+            };
             for key in sent_keys(history, op).map(Some).chain([None]) {
+                let of_any = self.first_of_any_process.entry((function, key));
+                of_any.or_insert(op.completed);
                 let success = (op.process, op.function, key);
                 self.first_success.entry(success).or_insert(last);
             }
@@ -75,10 +77,6 @@ impl<'h> Operations<'h> {
         } else if let Some((producer, epoch)) = detail.producer {
             let sends = self.epochs.entry(producer).or_default();
             sends.push((epoch, id));
-        }
-        if detail.epoch_bumped {
-            let bump = self.first_epoch_bump.entry(op.process);
-            bump.or_insert(id);
         }
         if let Some(member) = detail.group.as_deref().zip(detail.instance()) {
             let processes = self.by_instance.entry(member).or_default();

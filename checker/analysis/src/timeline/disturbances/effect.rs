@@ -58,6 +58,11 @@ const SEVERITIES: [(Effect, &[FaultEffect]); 10] = [
 ];
 
 impl Effect {
+    pub(crate) fn may_delay(effects: FaultEffects) -> bool {
+        let mut rows = SEVERITIES.iter().filter(|(_, any)| effects.has_any(any));
+        rows.any(|row| matches!(row.0, Effect::Network | Effect::Slowness | Effect::Unknown))
+    }
+
     pub(crate) fn worst_of(effects: FaultEffects) -> Effect {
         let row = SEVERITIES.iter().find(|(_, any)| effects.has_any(any));
         row.map_or(Effect::None, |(effect, _)| *effect)
