@@ -98,8 +98,9 @@ impl Need {
                 !history.drains.is_empty() || Need::RecoveryCheck.is_met(facts)
             }
             Need::ProducerIds => {
+                let mut observations = history.observed(PRODUCER_ID);
                 any_detail(|detail| detail.producer.is_some())
-                    || history.observed(PRODUCER_ID).next().is_some()
+                    || observations.any(|seen| seen.value["producer"][1].is_i64())
             }
             Need::Fetches => !facts.random_reads().fetches.is_empty(),
             Need::Searches => !facts.random_reads().searches.is_empty(),

@@ -15,7 +15,7 @@ pub(super) const ANOMALY: Anomaly = Anomaly {
     name: "missed-write",
     title: "Missed writes",
     meaning: "A transaction read a list without an append of a transaction that its consistency \
-              model requires to be visible.",
+              model requires to be visible, as in a fractured read.",
     cause: "A read is served from a replica or a snapshot that lags behind what its client knows.",
     sketch: "T1 appends to x and y  ·  T2 sees only x",
     rank: 500,
