@@ -75,7 +75,8 @@ impl Root<'_> {
     }
 
     fn create_once(&mut self, folder: &Path) -> io::Result<()> {
-        let lock = File::open(folder)?;
+        // The harness holds the lock of the folder itself for as long as it runs.
+        let lock = File::create(folder.join("root.lock"))?;
         lock.lock()?;
         let list = folder.join("shared.json");
         if let Ok(shared) = serde_json::from_slice(&fs::read(&list).unwrap_or_default()) {
@@ -128,5 +129,34 @@ impl Root<'_> {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+    use std::time::Duration;
+
+    use harness_kafka::secure::private::PrivateDir;
+
+    use super::*;
+
+    #[test]
+    fn a_node_finds_its_root_while_the_harness_holds_the_folder() {
+        let folder = PrivateDir::new().unwrap();
+        let path = folder.path().to_owned();
+        fs::write(path.join("shared.json"), r#"["/usr/bin"]"#).unwrap();
+        let (sender, receiver) = mpsc::channel();
+        std::thread::spawn(move || {
+            let mut root = Root {
+                path: path.join("root"),
+                written: &[],
+                shared: Vec::new(),
+            };
+            root.create_once(&path).unwrap();
+            sender.send(root.shared).unwrap();
+        });
+        let shared = receiver.recv_timeout(Duration::from_secs(60));
+        assert_eq!(shared.unwrap(), [PathBuf::from("/usr/bin")]);
     }
 }
