@@ -5,9 +5,9 @@
 //! controller stores each block of ids before a broker hands any of them out.
 //!
 //! A producer is a transactional id, or one `producer-id` observation, or a process whose
-//! acknowledged plain sends name their `producer`. A process that uses the id in another epoch may
-//! be its successor (KIP-360), and a process gets another number after an unknown outcome. Neither
-//! is a second producer.
+//! acknowledged plain sends name their `producer`. Once such sends show a second epoch, the id may
+//! have been handed on (KIP-360), and `zombie-write` judges the old epoch. A process also gets
+//! another number after an unknown outcome. Neither is a second producer.
 
 use checker_history::observation::PRODUCER_ID;
 use checker_history::{History, Op, OpId, Outcome, ProcessId};
@@ -100,9 +100,14 @@ fn find(context: &Context, findings: &mut Findings) {
         let Some((producer_id, producer)) = new else {
             continue;
         };
+        let of_id = holders.entry(producer_id).or_default();
+        let is_handed_on = |own: i64| {
+            let mut all = of_id.iter().map(|(holder, _)| holder);
+            all.any(|holder| matches!(holder, Producer::Sending { epoch, .. } if *epoch != own))
+        };
         let collides = |&&(earlier, first): &&(Producer, OpId)| match (earlier, producer) {
-            (Producer::Sending { process, epoch }, Producer::Sending { epoch: own, .. }) => {
-                epoch == own && !renumbered.contains(&process)
+            (Producer::Sending { process, .. }, Producer::Sending { epoch, .. }) => {
+                !is_handed_on(epoch) && !renumbered.contains(&process)
             }
             // Its own InitProducerId may have been observed.
             (Producer::Sending { .. }, Producer::Initialised(_))
@@ -112,7 +117,6 @@ fn find(context: &Context, findings: &mut Findings) {
             }
             _ => true,
         };
-        let of_id = holders.entry(producer_id).or_default();
         let rival = of_id.iter().find(collides);
         if let Some(&(_, first)) = rival.filter(|_| reported.insert(producer_id)) {
             findings.add_whole(Kind::ReusedProducerId, 1, || {
