@@ -197,7 +197,7 @@ mod tests {
         fs::write(folder.path().join("1.log"), log).unwrap();
         let mut found = Found::default();
         let patterns = PATTERNS.map(str::to_owned);
-        found.search(folder.path(), "1.log", 0, &patterns, signature_of_line);
+        found.search(folder.path(), "1.log", 0, &patterns);
         let exceptions = found.into_list().into_iter();
         let exceptions = exceptions.map(|suspicion| suspicion.exception.unwrap().to_string());
         let expected = ["append", "roll"].map(|name| format!("IllegalStateException@Log.{name}"));
