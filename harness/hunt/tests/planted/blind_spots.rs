@@ -170,6 +170,17 @@ pub fn may_have_retried(history: &History, send: &Op, key: &str) -> bool {
     completion["epoch-bumped"] == true || history.setting("idempotence") == false && may_be_repeated
 }
 
+/// Whether a new leader may have got a retry after the first copy had been deleted, and so have
+/// known nothing of its producer. Both must lie between the samples on either side of the send.
+pub fn may_have_met_new_leader(history: &History, send: &Op, key: &str, offset: i64) -> bool {
+    let samples = || history.samples_of(key);
+    let before = samples().filter(|sample| sample.op.precedes(send)).last();
+    let after = samples().find(|sample| send.completion < sample.op.completion);
+    before.zip(after).is_some_and(|(before, after)| {
+        before.epoch != after.epoch && after.log_start > Some(offset)
+    })
+}
+
 /// Whether an earlier EndTxn request may have ended this transaction (KAFKA-17754).
 pub fn may_have_met_late_end_txn(history: &History, transaction: &Op) -> bool {
     let id = &history.completion_of(transaction)["transactional-id"];

@@ -69,7 +69,9 @@ pub fn store_twice<'r>(run: &'r Run, rng: &mut Rng) -> Option<Planted<'r>> {
 
     let (first, second) = (original.record.offset, replaced.record.offset);
     let what = format!("offsets {first} and {second} of {key} hold one message");
-    let is_hidden = blind_spots::may_have_retried(&run.history, &original.message.op, key);
+    let send = &original.message.op;
+    let is_hidden = blind_spots::may_have_retried(&run.history, send, key)
+        || blind_spots::may_have_met_new_leader(&run.history, send, key, first);
     Some(Planted::new(draft, what).hidden_by(BlindSpot::UnseenRetry.when(is_hidden)))
 }
 
