@@ -131,7 +131,7 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value as Json, json};
 
     use super::*;
     use crate::testing::own;
