@@ -47,7 +47,7 @@ fn try_out(block: &Block, dir: &Path, printed: &mut Option<String>) -> Result<()
 fn compare(quotation: &str, output: &str) -> Result<()> {
     let in_one_line = |text: &str| Vec::from_iter(text.split_whitespace()).join(" ");
     let parts = Vec::from_iter(quotation.lines().map(in_one_line));
-    let is_quoted = has_quotation(&in_one_line(output), &parts.join("..."));
+    let is_quoted = has_quotation(&in_one_line(output), &parts.join(" ... "));
     ensure!(is_quoted, "the commands print this instead:\n{output}");
     Ok(())
 }
