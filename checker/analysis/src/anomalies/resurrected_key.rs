@@ -4,7 +4,8 @@
 //! another `delete.retention.ms`. So a consumer that has polled a value, and reads past the key's
 //! last committed record, must get that record if it is a tombstone. Otherwise it rebuilds a state
 //! in which the key exists. A tombstone that nobody has read counts as committed if a committed
-//! value before it is gone, because only committed records replace others.
+//! value before it is gone, because only committed records replace others. That includes one of an
+//! indeterminate send or transaction, whose offset the log does not show.
 //!
 //! A consumer may miss the tombstone if it takes longer than `delete.retention.ms` from its assign
 //! to the tombstone's offset, unless another consumer had found the tombstone gone before it began.
@@ -279,6 +280,67 @@ fn last_tombstone(
     tombstones.filter(|(at, _)| within.contains(at)).max()
 }
 
+/// The last tombstone without an offset that was sent before an event, unless such a value may
+/// have replaced the key's records just as well.
+fn unplaced_tombstone(
+    history: &History,
+    key: &KeyFacts,
+    log: &CompactedLog,
+    record_key: u32,
+    before: u32,
+) -> Option<u32> {
+    let mut last = None;
+    for &number in &log.messages[record_key as usize] {
+        let message = &key.messages[number as usize];
+        let is_earlier = history.op(message.writer()?).invoked.seq < before;
+        if message.failed() || key.last(message) != NONE || !is_earlier {
+            continue;
+        }
+        if !log.is_tombstone[number as usize] {
+            return None;
+        }
+        last = Some(number);
+    }
+    last
+}
+
+/// A tombstone that a pass has missed.
+struct Deletion {
+    tombstone: u32,
+    offset: Option<i64>,
+    /// The operation that had read past it.
+    passed_by: OpId,
+}
+
+impl Deletion {
+    /// The tombstone that is, or has replaced, the last committed record that a pass has missed.
+    fn of(context: &Context, pass: &Pass, (missed_at, missed): (i64, u32)) -> Option<Self> {
+        let (history, key) = (context.facts.history, context.facts.key(pass.key));
+        let log = context.facts.compaction().log(pass.key)?;
+        let record_key = log.record_key[missed as usize];
+        let placed = match log.is_tombstone[missed as usize] {
+            true => Some((missed_at, missed)),
+            false => last_tombstone(key, log, record_key, missed_at..pass.end()),
+        };
+        if let Some((offset, tombstone)) = placed {
+            return Some(Self {
+                tombstone,
+                offset: Some(offset),
+                passed_by: pass.passed(offset)?,
+            });
+        }
+        let skipped = history.op(pass.passed(missed_at)?).completed;
+        if !log.may_be_replaced(missed, skipped) {
+            return None;
+        }
+        Some(Self {
+            tombstone: unplaced_tombstone(history, key, log, record_key, skipped.seq)?,
+            offset: None,
+            passed_by: pass.reached_end(context, skipped)?,
+        })
+    }
+}
+
 /// How long after its last response a deposed leader may still serve a consumer.
 const DEPOSED_NANOS: i64 = 1_000_000_000;
 
@@ -358,16 +420,10 @@ fn find(context: &Context, findings: &mut Findings) {
             else {
                 continue;
             };
-            let deletion = match log.is_tombstone[missed as usize] {
-                true => Some((missed_at, missed)),
-                false => last_tombstone(key, log, record_key, missed_at..pass.end()),
-            };
-            let Some((deleted_at, tombstone)) = deletion else {
+            let Some(deletion) = Deletion::of(context, pass, (missed_at, missed)) else {
                 continue;
             };
-            let Some(op) = pass.passed(deleted_at) else {
-                continue;
-            };
+            let (tombstone, op) = (deletion.tombstone, deletion.passed_by);
             let passed = history.op(op).completed;
             let last_needed = match log.may_be_replaced(missed, passed) {
                 true => pass.reached_end(context, passed),
@@ -380,6 +436,9 @@ fn find(context: &Context, findings: &mut Findings) {
             let took = until.time.saturating_sub(pass.began.time);
             let is_steady = |from| has_one_leader(history, pass.key, from, passed);
             let found_it_gone = |other: &Pass| {
+                let Some(deleted_at) = deletion.offset else {
+                    return false;
+                };
                 let op = other.passed(deleted_at).filter(|_| other.key == pass.key);
                 op.is_some_and(|op| history.op(op).completed.seq < pass.began.seq)
                     && (other.latest.get(&record_key)).is_some_and(|it| it.1 < deleted_at)
@@ -418,7 +477,7 @@ fn find(context: &Context, findings: &mut Findings) {
                     .offset(offset)
                     .record_key(log.names[record_key as usize].clone())
                     .json("tombstone", history.values().json(tombstone.value))
-                    .json("tombstone-offset", deleted_at)
+                    .json("tombstone-offset", deletion.offset)
                     .broker(pass.broker)
                     .served_by(served_by)
                     .writer(key.messages[message].writer())
@@ -439,7 +498,7 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
         integer(finding, "tombstone-offset"),
     );
     require(
-        offset.is_some() && offset < deleted_at,
+        offset.is_some() && (deleted_at.is_none() || offset < deleted_at),
         "the tombstone is later",
     )?;
     let sent = |op, value, is_tombstone| {
@@ -499,8 +558,13 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
 }
 
 fn describe(witness: &Json) -> String {
-    let start = "Record key {record-key} of {key} was deleted at offset {tombstone-offset} \
-                 (operation {ops}), but";
+    let start = match witness["tombstone-offset"].is_null() {
+        true => "Record key {record-key} of {key} was deleted (operation {ops}), but",
+        false => {
+            "Record key {record-key} of {key} was deleted at offset {tombstone-offset} \
+             (operation {ops}), but"
+        }
+    };
     let who = match (has(witness, "broker"), has(witness, "served-by")) {
         (true, _) => "broker {broker} still holds",
         (false, true) => "broker {served-by} later served",

@@ -22,6 +22,10 @@ use crate::facts::late_end_txn::{End, LateEndTxn};
 use crate::timeline::disturbances::Effect;
 use operations::{Operations, sent_keys};
 
+/// A history has no timestamps of records. They are taken to be this close to the broker's time at
+/// their send.
+const TIMESTAMP_ERROR_MS: i64 = 60_000;
+
 /// A cause that the history shows, or cannot rule out.
 #[derive(Clone, Copy)]
 enum Shown {
@@ -136,7 +140,7 @@ impl<'h> Causes<'h> {
                     && (fault.is_of_clients || fault.may_hit(error.broker))
             }),
             Cause::BrokenDisk => self.broken_disk(error),
-            Cause::TimestampLimit => Shown::when(limits_timestamps(self.history)),
+            Cause::TimestampLimit => Shown::when(self.may_exceed_timestamp_limit(error)),
             Cause::RemovedRecords => Shown::when(self.may_have_lost_records(error)),
             Cause::ExpiredProducer => Shown::when(self.may_have_expired(error)),
             Cause::CompactedTopic => Shown::when(self.may_lack_a_key(error)),
@@ -293,8 +297,7 @@ impl<'h> Causes<'h> {
         let history = self.history;
         let seen = history.op(error.op).completed;
         let may_be_deleted = |key| self.excuses.removal(key, seen).bound() > 0;
-        history.compacts()
-            || !history.config.contains_key("topic-config")
+        !history.config.contains_key("topic-config")
             || history.keys().iter().any(may_be_deleted) && self.may_concern(error, may_be_deleted)
     }
 
@@ -318,6 +321,29 @@ impl<'h> Causes<'h> {
                     (sends.clone()).rfind(|send| sent_keys(history, send).any(|it| it == key));
                 last.is_none_or(|send| has_expired(send.invoked))
             })
+    }
+
+    fn may_exceed_timestamp_limit(&self, error: &ReceivedError) -> bool {
+        let (history, op) = (self.history, self.history.op(error.op));
+        let sent = match error.is_observation {
+            true => 0,
+            false => op.invoked.time,
+        };
+        let age_ms = op.completed.time.saturating_sub(sent) / 1_000_000;
+        let settings = ["topic-config", "broker-config"].into_iter();
+        let mut settings = settings
+            .filter_map(|field| history.config.get(field)?.as_object())
+            .flatten();
+        settings.any(|(name, value)| {
+            let distance = match name.trim_start_matches("log.") {
+                "message.timestamp.after.max.ms" => TIMESTAMP_ERROR_MS,
+                "message.timestamp.before.max.ms" | "message.timestamp.difference.max.ms" => {
+                    TIMESTAMP_ERROR_MS + age_ms
+                }
+                _ => return false,
+            };
+            number(value).is_none_or(|limit| limit < distance)
+        })
     }
 
     fn may_lack_a_key(&self, error: &ReceivedError) -> bool {
@@ -412,15 +438,4 @@ impl<'h> Causes<'h> {
 /// Whether one client may get the error where another does not, by its rights or its `acks`.
 fn is_about_client(error: &ReceivedError) -> bool {
     error.code.ends_with("AUTHORIZATION_FAILED") || error.code == "INVALID_REQUIRED_ACKS"
-}
-
-fn limits_timestamps(history: &History) -> bool {
-    let settings = ["topic-config", "broker-config"].into_iter();
-    let mut settings = settings
-        .filter_map(|field| history.config.get(field)?.as_object())
-        .flatten();
-    settings.any(|(name, value)| {
-        let is_limit = name.contains("message.timestamp.") && name.ends_with(".max.ms");
-        is_limit && number(value) != Some(i64::MAX)
-    })
 }

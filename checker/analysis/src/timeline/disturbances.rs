@@ -71,6 +71,8 @@ pub(crate) struct Disturbance {
     pub fails_disk: bool,
     /// It may leave corrupt data on a disk for good.
     pub corrupts: bool,
+    /// The event by which its brokers certainly had empty disks.
+    emptied_at: Option<u32>,
     /// It may delay requests, whatever else it does.
     pub delays: bool,
     /// It may repeat single requests or falsify responses, without the client's knowledge.
@@ -110,6 +112,12 @@ impl Disturbance {
     /// itself may do so again and again until it has returned.
     pub fn has_struck_before(&self, event: u32) -> bool {
         self.stopped_at.is_some_and(|stopped| stopped < event)
+    }
+
+    /// Whether it had given that broker an empty disk before an event.
+    pub fn has_replaced_disk(&self, broker: i64, event: u32) -> bool {
+        let is_hit = self.brokers.as_ref().is_some_and(|it| it.contains(&broker));
+        is_hit && self.emptied_at.is_some_and(|emptied| emptied < event)
     }
 
     /// The event after which it ended no process.
@@ -158,12 +166,15 @@ impl Disturbance {
             .saturating_sub(first.at.time);
         let outage = Outage::of(all());
         let stopped_at = outage.as_ref().map(|outage| outage.from.seq);
+        let is_new_disk = fault.kind == "new-disk";
+        let effective = all().find(|step| step.step == FaultStage::Effective && !step.failed);
         Some(Disturbance {
             stopped_at: stopped_at.or_else(|| healing_at_point(all())),
             clock_error: ClockError::of(&first.value["skew"], duration),
             is_of_clients: effects.has_any(&[FaultEffect::Clients, FaultEffect::Application]),
             fails_disk: effects.has(FaultEffect::DiskFailure),
-            corrupts: effects.has(FaultEffect::Damage) && fault.kind != "new-disk",
+            corrupts: effects.has(FaultEffect::Damage) && !is_new_disk,
+            emptied_at: effective.filter(|_| is_new_disk).map(|step| step.at.seq),
             delays: effect == Effect::Network || Effect::may_delay(effects),
             is_of_requests: effects.has_any(&[FaultEffect::Requests, FaultEffect::Unknown]),
             event: Event::Fault(fault.position),
@@ -249,6 +260,7 @@ fn planned_restarts(history: &History) -> impl Iterator<Item = Disturbance> {
             is_of_clients: false,
             fails_disk: false,
             corrupts: false,
+            emptied_at: None,
             delays: false,
             is_of_requests: false,
             outage: None,
@@ -304,6 +316,7 @@ fn fault_of_exit(history: &History, exit: &Observation, noticed_within: i64) -> 
         is_of_clients: false,
         fails_disk: false,
         corrupts: false,
+        emptied_at: None,
         delays: false,
         is_of_requests: false,
         outage: broker.map(|broker| Outage {

@@ -177,8 +177,8 @@ const BROKEN_DISK: Definition = Definition {
     only_if: "The disk of the broker that responded failed in a \
               [recent](fatal-errors.md#which-errors-the-checker-sees) fault, or any earlier \
               fault damaged its data. A recent fault whose effect is unknown counts too.",
-    refuted_if: "The fault was skipped, or hit only other brokers, or replaced the disk by an \
-                 empty one.",
+    refuted_if: "The fault was skipped, or hit only other brokers. An empty disk is not \
+                 broken, and ends the damage of the disk that it replaces.",
     source: "`LogDirFailureChannel`; `CorruptRecordException`",
     because: "the broker's disk was broken",
     events: &["{} broke it"],
@@ -202,24 +202,27 @@ const WRONG_CLOCK: Definition = Definition {
 
 const TIMESTAMP_LIMIT: Definition = Definition {
     name: "timestamp-limit",
-    only_if: "One of the settings `message.timestamp.*.max.ms` limits the timestamps of \
-              records. A history does not show the timestamps that were sent.",
-    refuted_if: "Each of them is the largest integer, which is no limit.",
+    only_if: "One of the settings `message.timestamp.*.max.ms` is below a minute. For the limit \
+              on old records, the duration of the send is added to that minute.",
+    refuted_if: "All are higher, as by default. A history does not show the timestamps that were \
+                 sent, and the checker takes them to be within a minute of the broker's clock.",
     source: "`LogValidator`",
     because: "the topic limits the timestamps of records",
     events: &[],
     inside: "hard-cases/fatal-timestamp-refused-under-a-limit",
-    outside: "hard-cases/fatal-timestamp-refused-without-any-limit",
+    outside: "hard-cases/fatal-timestamp-refused-under-the-default-limit",
     ..FATAL_ERROR
 };
 
 const REMOVED_RECORDS: Definition = Definition {
     name: "removed-records",
-    only_if: "Records of the partition may have been compacted or deleted by then, or the history \
-              lacks `topic-config`. Before KIP-360, a leader forgot a producer together with its \
-              last record.",
-    refuted_if: "No limit of retention had been reached, and no deletion had been requested.",
-    source: "KIP-360",
+    only_if: "Records of the partition may have been deleted by then, or the history lacks \
+              `topic-config`. Before KIP-360, a leader forgot a producer together with its last \
+              record.",
+    refuted_if: "No limit of retention had been reached, and no deletion had been requested. \
+                 Compaction does not count, because the cleaner keeps the header of a producer's \
+                 last batch.",
+    source: "KIP-360; `Cleaner.cleanInto`",
     because: "the producer's records may have been removed",
     events: &[],
     inside: "hard-cases/fatal-producer-unknown-after-a-deletion",

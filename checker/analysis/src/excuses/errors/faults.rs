@@ -10,9 +10,20 @@ use crate::timeline::disturbances::{Disturbance, Effect};
 impl Excuses<'_> {
     /// A fault before an event that may have left corrupt data on a broker's disk.
     pub(crate) fn damage_before(&self, broker: Option<i64>, event: u32) -> Option<Event> {
-        let mut faults = self.facts.timeline.disturbances.iter();
-        let fault =
-            faults.rfind(|it| it.corrupts && it.began.seq <= event && it.may_hit(broker))?;
+        let faults = || self.facts.timeline.disturbances.iter();
+        let is_replaced = |damage: &Disturbance, broker: i64| {
+            let mut replacements = faults().filter(|it| it.has_replaced_disk(broker, event));
+            replacements.any(|it| damage.last_step < it.began.seq)
+        };
+        let lasts = |damage: &Disturbance| {
+            let mut damaged = match broker {
+                Some(_) => vec![broker].into_iter(),
+                None => damage.brokers().into_iter(),
+            };
+            damaged.any(|broker| broker.is_none_or(|broker| !is_replaced(damage, broker)))
+        };
+        let fault = faults()
+            .rfind(|it| it.corrupts && it.began.seq <= event && it.may_hit(broker) && lasts(it))?;
         Some(fault.event)
     }
 }
