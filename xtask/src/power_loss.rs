@@ -17,6 +17,7 @@ use rand::seq::SliceRandom;
 use serde_json::json;
 
 use harness_base::exit::Exit;
+use harness_base::pool::Pool;
 use harness_base::seed::{self, Use};
 use harness_hunt::runner::{Job, Runner};
 use harness_options::{Choice, DurabilityName, RunOptions, RuntimeName, flags, schedule_spec};
@@ -177,7 +178,7 @@ fn simulate_case(args: &PowerLossArgs, case: Case) -> anyhow::Result<Row> {
         let (args, schedule) = (&run, schedule(&run, seed, case.dark)?);
         Ok(Job { args, schedule })
     });
-    Runner::new(1, true, harness::brief_observer()).run_all(jobs, |_, finished| {
+    Runner::new(Pool::of(1), true, harness::brief_observer()).run_all(jobs, |_, finished| {
         let (schedule, outcome) = (finished.schedule, finished.outcome);
         let (seed, verdict, summary) = (schedule.seed, outcome.verdict, outcome.summary);
         row.seeds.push(seed);

@@ -168,6 +168,12 @@ fn end_unless_handled() {
     }
 }
 
+/// Ends the process as SIGKILL would, and leaves everything to `harness heal`.
+pub fn end_at_once() -> ! {
+    // SAFETY: it has no preconditions. Unlike `exit`, it runs no handlers, which could block.
+    unsafe { nix::libc::_exit(Exit::Unknown.code().into()) }
+}
+
 /// Ends the process by `signal`, or else with the exit code of a run that was cut short.
 fn end(signal: Option<Signal>) -> ! {
     let (done, is_done) = mpsc::channel();
@@ -179,8 +185,7 @@ fn end(signal: Option<Signal>) -> ! {
     if let Some(signal) = signal {
         signals::die_of(signal);
     }
-    // SAFETY: it has no preconditions. Unlike `exit`, it runs no handlers, which could block.
-    unsafe { nix::libc::_exit(Exit::Unknown.code().into()) }
+    end_at_once()
 }
 
 fn take_last_steps() {

@@ -1,30 +1,54 @@
-//! Runs trials: simulations on every core, or one run after another on a real cluster.
+//! Runs trials side by side: simulations, or plans on real clusters.
+//!
+//! Each cluster that the harness starts has a process of its own (`job`), because a real run has
+//! its process's namespaces, clients and signals to itself. An external cluster stays in this
+//! process, which holds its driver and its locks.
 
+mod cluster;
+pub mod job;
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
-use harness_base::flag::Setting;
-use harness_base::in_order::cores;
+use anyhow::Context as _;
+use harness_base::flag::Settings;
+use harness_base::folder::Folder;
+use harness_base::interrupt;
 use harness_base::notice::{self, Redirection, Scope};
-use harness_options::{RuntimeName, flags, schedule_of};
-use harness_run::{Config, Features, ReusedCluster};
+use harness_base::pool::{Order, Pool, Slot};
+use harness_base::threads::lock;
+use harness_kafka::secure::concealed;
+use harness_options::{RuntimeName, flags};
+use harness_run::{Config, Features, Outcome, ReusedCluster, RunsFolder, ShutdownSignal};
 use nemesis_core::{FaultKind, Schedule};
 
-use crate::runner::Runner;
-use crate::{Event, Observer, Plan, Ran, Subject, Trial, is_failure};
+use crate::runner::pool_for;
+use crate::{Event, Observer, Plan, Ran, Subject, Trial};
+use cluster::Terms;
+use job::JobProcess;
 
 pub(crate) struct Executor {
-    backend: Backend,
-    /// How long clients use a new cluster before a trial runs on it.
-    warm_up: Option<Duration>,
-    renews_cluster: bool,
+    site: Site,
+    pool: Pool,
+    terms: Mutex<Terms>,
+    /// When a run that is still going on must be stopped.
+    stop: Mutex<Option<Instant>>,
     _notices: Redirection,
 }
 
-enum Backend {
-    Simulations(Runner),
-    Cluster(Box<ReusedCluster>),
+enum Site {
+    Simulations,
+    Clusters(Clusters),
+    External(RefCell<Box<ReusedCluster>>),
+}
+
+/// The processes of the clusters that run no plan now, by their slots.
+struct Clusters {
+    idle: Mutex<BTreeMap<Slot, JobProcess>>,
+    observer: harness_run::Observer,
 }
 
 impl Executor {
@@ -35,80 +59,113 @@ impl Executor {
         observer: &Observer,
     ) -> anyhow::Result<Self> {
         let observer = observer.clone();
-        let of_runs: harness_run::Observer = Arc::new(move |event| observer(Event::Run(event)));
-        let notices = notice::redirect(Scope::Process, harness_run::sink_for(of_runs.clone()));
-        let backend = if subject.is_simulated() {
-            let runner = Runner::new(cores(), true, of_runs);
-            runner.signals()?;
-            Backend::Simulations(runner)
-        } else {
-            Backend::Cluster(Box::new(ReusedCluster::new(kinds, of_runs)))
+        let observer: harness_run::Observer = Arc::new(move |event| observer(Event::Run(event)));
+        let notices = notice::redirect(Scope::Process, harness_run::sink_for(observer.clone()));
+        let of_signals = observer.clone();
+        ShutdownSignal::listen(move |level| of_signals(harness_run::Event::Interrupted(level)))
+            .context("cannot install signal handlers")?;
+        let site = match subject.args.runtime() {
+            RuntimeName::Sim => Site::Simulations,
+            RuntimeName::External => {
+                let cluster = ReusedCluster::new(kinds.clone(), observer);
+                Site::External(RefCell::new(Box::new(cluster)))
+            }
+            _ => {
+                concealed::wipe_command_line()?;
+                harness_run::report_leftovers_in(&subject.args.get(&flags::OUT));
+                let idle = Mutex::default();
+                Site::Clusters(Clusters { idle, observer })
+            }
         };
         Ok(Self {
-            backend,
-            warm_up: None,
-            renews_cluster: false,
+            site,
+            pool: pool_for(&subject.args),
+            terms: Mutex::new(Terms::for_faults(kinds)),
+            stop: Mutex::new(None),
             _notices: notices,
         })
     }
 
-    pub fn is_interrupted(&self) -> bool {
-        match &self.backend {
-            Backend::Simulations(runner) => runner.is_interrupted(),
-            Backend::Cluster(cluster) => cluster.is_interrupted(),
-        }
+    /// The number of trials that it runs at once now.
+    pub fn jobs(&self) -> usize {
+        self.pool.size()
     }
 
-    /// Whether it is interrupted only because a run has reached [`ReusedCluster::stop_at`].
-    pub fn is_out_of_time(&self) -> bool {
-        matches!(&self.backend, Backend::Cluster(cluster) if cluster.is_out_of_time())
+    /// Whether a signal has come, or the time of [`Self::stop_at`].
+    pub fn is_interrupted(&self) -> bool {
+        interrupt::is_interrupted() || self.time_until_stop() == Some(Duration::ZERO)
+    }
+
+    /// A real run that begins later and is going on at this time ends as if it were interrupted.
+    pub fn stop_at(&self, time: Instant) {
+        *lock(&self.stop) = Some(time);
+    }
+
+    fn time_until_stop(&self) -> Option<Duration> {
+        lock(&self.stop).map(|stop| stop.saturating_duration_since(Instant::now()))
     }
 
     /// From now on, a trial that would get a new cluster is preceded by a run without faults.
-    pub(crate) fn set_warm_up(&mut self, time: Option<Duration>) {
-        self.warm_up = time;
+    pub fn set_warm_up(&self, time: Option<Duration>) {
+        lock(&self.terms).warm_up = time;
+    }
+
+    /// Gives the brokers of all clusters this default of `min.insync.replicas`.
+    pub fn set_min_isr(&self, min_isr: Option<i32>) {
+        lock(&self.terms).min_isr = min_isr;
     }
 
     /// Lets no trial have the cluster of an earlier one, if the harness starts the clusters.
     /// Returns whether that is a change.
-    pub(crate) fn renew_cluster_after_each_run(&mut self, subject: &Subject) -> bool {
-        let is_possible =
-            ![RuntimeName::External, RuntimeName::Sim].contains(&subject.args.runtime());
-        let is_change = is_possible && !self.renews_cluster;
-        self.renews_cluster = is_possible;
-        is_change
+    pub fn renew_cluster_for_each_run(&self) -> bool {
+        let is_possible = matches!(self.site, Site::Clusters(_));
+        !std::mem::replace(&mut lock(&self.terms).renews_cluster, is_possible) && is_possible
     }
 
-    /// Undoes the last two.
-    pub(crate) fn reuse_cluster(&mut self) {
-        self.warm_up = None;
-        self.renews_cluster = false;
+    /// Ends the warm-ups and the renewals.
+    pub fn reuse_clusters(&self) {
+        let mut terms = lock(&self.terms);
+        terms.warm_up = None;
+        terms.renews_cluster = false;
     }
 
-    /// Starts or joins a real cluster, and asks what it supports. A simulated one lacks nothing.
-    pub fn features(&mut self, subject: &Subject) -> anyhow::Result<Option<Features>> {
-        let Backend::Cluster(cluster) = &mut self.backend else {
-            return Ok(None);
+    /// Starts or joins a real cluster for plans with these settings, and asks what it supports. A
+    /// simulated one lacks nothing.
+    pub fn features(
+        &self,
+        subject: &Subject,
+        settings: &Settings,
+    ) -> anyhow::Result<Option<Features>> {
+        let plan = Plan {
+            settings: settings.clone(),
+            time_ms: 1_000,
+            ..Plan::default()
         };
-        let mut args = subject.args.clone();
-        args.set_faults(Vec::new());
-        let mut config = args.resolve(0);
-        config.open_driver.clone_from(&subject.driver);
-        cluster.features(&config, &schedule_of(&args, 0)?).map(Some)
-    }
-
-    /// `None` if the runs are simulations.
-    pub(crate) fn real_cluster(&mut self) -> Option<&mut ReusedCluster> {
-        match &mut self.backend {
-            Backend::Simulations(_) => None,
-            Backend::Cluster(cluster) => Some(cluster),
-        }
+        let trial = Trial::new(plan, 0);
+        let terms = || -> anyhow::Result<Terms> {
+            let (args, _) = subject.prepare_with_secrets(&trial)?;
+            let min_isr = args.resolve(0).resolved(&flags::MIN_INSYNC_REPLICAS);
+            let mut terms = lock(&self.terms);
+            terms.min_isr.get_or_insert(min_isr);
+            Ok(terms.clone())
+        };
+        let features = match &self.site {
+            Site::Simulations => return Ok(None),
+            Site::External(own) => {
+                cluster::features(&mut own.borrow_mut(), subject, &terms()?, &trial)
+            }
+            Site::Clusters(clusters) => {
+                let terms = terms()?;
+                clusters.with(0, subject, |job| job.features(subject, terms, trial))
+            }
+        };
+        features.map(Some)
     }
 
     /// Returns `None` if a signal came first.
-    pub fn run_one(&mut self, subject: &Subject, trial: Trial) -> anyhow::Result<Option<Ran>> {
+    pub fn run_one(&self, subject: &Subject, trial: Trial) -> anyhow::Result<Option<Ran>> {
         let mut result = None;
-        self.run_all(subject, std::iter::once(Ok(trial)), |ran| {
+        self.run_in_order(subject, std::iter::once(Ok(trial)), |ran| {
             result = Some(ran);
             Ok(ControlFlow::Break(()))
         })?;
@@ -116,84 +173,150 @@ impl Executor {
     }
 
     /// Passes each run to `receive`, in order, until that asks for a break or a signal arrives.
-    /// Simulations run ahead, and those that follow a break are discarded. The folder of a real run
-    /// is a temporary one.
-    pub fn run_all(
-        &mut self,
+    /// The runs that follow a break are discarded. The folder of a real run is a temporary one.
+    pub fn run_in_order(
+        &self,
         subject: &Subject,
-        trials: impl Iterator<Item = anyhow::Result<Trial>> + Send,
-        mut receive: impl FnMut(Ran) -> anyhow::Result<ControlFlow<()>> + Send,
+        mut trials: impl Iterator<Item = anyhow::Result<Trial>>,
+        mut receive: impl FnMut(Ran) -> anyhow::Result<ControlFlow<()>>,
     ) -> anyhow::Result<()> {
-        match &mut self.backend {
-            Backend::Simulations(runner) => {
-                let run = |trial| subject.execute(trial, simulate).map(Some);
-                runner.in_order(trials, run, |_, ran| receive(ran))
+        let trials = std::iter::from_fn(|| self.job_of(|| trials.next()));
+        let Site::External(own) = &self.site else {
+            return self.pool.run_in_order(trials, self.work(subject), receive);
+        };
+        for job in trials {
+            let run = |terms: Terms, trial: Trial| {
+                cluster::run(&mut own.borrow_mut(), subject, &terms, trial)
+            };
+            let Some(ran) = run_on_cluster(subject, job, run)? else {
+                break;
+            };
+            // An interrupted run may still have proven a failure.
+            if receive(ran)?.is_break() {
+                break;
             }
-            Backend::Cluster(cluster) => {
-                for trial in trials {
-                    if cluster.is_interrupted() {
-                        break;
-                    }
-                    let trial = trial?;
-                    if let Some(time) = self.warm_up {
-                        warm_up(cluster, subject, &trial, time)?;
-                        if cluster.is_interrupted() {
-                            break;
-                        }
-                    }
-                    let ran = subject.execute_together(trial, |runs| cluster.run_together(runs))?;
-                    let ran = ran.into_ran(Ok)?;
-                    if self.renews_cluster {
-                        cluster.replace();
-                    }
-                    // An interrupted run may still have proven a failure.
-                    if receive(ran)?.is_break() {
-                        break;
-                    }
-                }
-                Ok(())
-            }
+        }
+        Ok(())
+    }
+
+    /// Passes every run that has begun to `receive` as soon as it ends, until `next` has no trial
+    /// for the cluster of a slot.
+    pub fn run_as_they_come(
+        &self,
+        subject: &Subject,
+        mut next: impl FnMut(Slot) -> Option<anyhow::Result<Trial>>,
+        mut receive: impl FnMut(Ran) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        let mut receive = |ran| receive(ran).map(ControlFlow::Continue);
+        if let Site::External(_) = self.site {
+            return self.run_in_order(subject, std::iter::from_fn(|| next(0)), receive);
+        }
+        let next = |slot| self.job_of(|| next(slot));
+        let receive = |ran: anyhow::Result<Option<Ran>>| match ran? {
+            Some(ran) => receive(ran),
+            None => Ok(ControlFlow::Break(())),
+        };
+        (self.pool).run(Order::OfResults, next, self.work(subject), receive)
+    }
+
+    fn job_of(&self, next: impl FnOnce() -> Option<anyhow::Result<Trial>>) -> Option<Job> {
+        if self.is_interrupted() {
+            return None;
+        }
+        let trial = next()?;
+        let mut terms = lock(&self.terms).clone();
+        terms.time_until_stop = self.time_until_stop();
+        Some(Job { terms, trial })
+    }
+
+    /// What a thread of the pool does with a job.
+    fn work<'a>(
+        &'a self,
+        subject: &'a Subject,
+    ) -> impl Fn(Slot, Job) -> anyhow::Result<Option<Ran>> + Sync + 'a {
+        let pool = &self.pool;
+        let clusters = match &self.site {
+            Site::Clusters(clusters) => Some(clusters),
+            _ => None,
+        };
+        move |slot, job| {
+            let Some(clusters) = clusters else {
+                return subject.execute(job.trial?, simulate).map(Some);
+            };
+            let run =
+                |terms, trial| clusters.with(slot, subject, |it| it.run(subject, terms, trial));
+            let ran = run_on_cluster(subject, job, run);
+            // The machine does not carry these clusters any longer.
+            let surplus = lock(&clusters.idle).split_off(&pool.size());
+            drop(surplus);
+            ran
         }
     }
 }
 
-/// Runs the clients of a trial without faults, unless its cluster has served a run already. The
-/// brokers then have their internal topics, snapshots and compiled code.
-fn warm_up(
-    cluster: &mut ReusedCluster,
+struct Job {
+    terms: Terms,
+    trial: anyhow::Result<Trial>,
+}
+
+/// A cluster that fails costs only this trial. Returns `None` if a signal has ended it.
+fn run_on_cluster(
     subject: &Subject,
-    trial: &Trial,
-    time: Duration,
-) -> anyhow::Result<()> {
-    let (args, _) = subject.prepare_with_secrets(trial)?;
-    if cluster.is_warm_for(&subject.config_of(&args, trial)) {
-        return Ok(());
-    }
-    let mut plan = Plan {
-        settings: trial.plan.settings.clone(),
-        time_ms: time.as_millis() as u64,
-        ..Plan::default()
-    };
-    let brief = [
-        Setting::of(&flags::MESSAGES, 1),
-        Setting::of(&flags::NO_RESTART, true),
-        Setting::of(&flags::COMPARE_REPLICAS, "off".to_owned()),
-    ];
-    for setting in brief {
-        if !subject.given.is_given(setting.flag) {
-            plan.settings.insert(setting);
+    Job { mut terms, trial }: Job,
+    run: impl FnOnce(Terms, Trial) -> anyhow::Result<Vec<Outcome>>,
+) -> anyhow::Result<Option<Ran>> {
+    let trial = trial?;
+    let folder = RunsFolder::new(&subject.args.get(&flags::OUT), trial.seed);
+    folder.path().clone_into(&mut terms.folder);
+    let ran = subject.execute_together(trial.clone(), |runs| match run(terms, trial) {
+        Ok(outcomes) => Ok(outcomes),
+        Err(_) if interrupt::is_interrupted() => Ok(Vec::new()),
+        Err(error) => {
+            let mut config = runs[0].0.clone();
+            config.folder = Some(
+                Folder::create(folder.path(), config.seed)?
+                    .path()
+                    .to_owned(),
+            );
+            Ok(vec![Outcome::failed(&config, &format!("{error:#}"))?])
         }
-    }
-    harness_base::notice!("warming up a new cluster for {} s", time.as_secs());
-    let quiet = Trial::new(plan, trial.seed);
-    let ran = subject.execute(quiet, |config, schedule| cluster.run(config, schedule))?;
-    let verdict = &ran.outcome.verdict;
-    if is_failure(verdict.verdict) || !cluster.is_reusable() {
-        harness_base::notice!("the warm-up has no faults, yet: {}", verdict.headline());
-    }
-    Ok(())
+    })?;
+    Ok(ran.map(|ran| ran.in_temporary_folder(folder)))
 }
 
-fn simulate(config: &Config, schedule: &Schedule) -> anyhow::Result<harness_run::Outcome> {
+impl Clusters {
+    /// Uses the process of a slot, and starts one if there is none.
+    fn with<T>(
+        &self,
+        slot: Slot,
+        subject: &Subject,
+        work: impl FnOnce(&mut JobProcess) -> anyhow::Result<T>,
+    ) -> anyhow::Result<T> {
+        let idle = lock(&self.idle).remove(&slot);
+        let mut process = match idle {
+            Some(process) => process,
+            None => JobProcess::start(self.observer.clone())?,
+        };
+        let result = work(&mut process);
+        if process.is_usable() {
+            lock(&self.idle).insert(slot, process);
+        } else {
+            drop(process);
+            if let Err(error) = harness_run::heal_killed_runs(&subject.args.get(&flags::OUT)) {
+                warning!(LeftBehind, "{error:#}");
+            }
+        }
+        result
+    }
+}
+
+impl Drop for Clusters {
+    fn drop(&mut self) {
+        // They then remove their clusters side by side.
+        lock(&self.idle).values_mut().for_each(JobProcess::dismiss);
+    }
+}
+
+fn simulate(config: &Config, schedule: &Schedule) -> anyhow::Result<Outcome> {
     harness_run::run(config, schedule, Arc::new(|_| {}))
 }

@@ -1,11 +1,13 @@
 //! What shrinking and the search for a cause need from whoever runs their plans.
 
+use serde::{Deserialize, Serialize};
+
 use crate::Plan;
 use crate::circumstances::Circumstances;
 use crate::statistics::Rate;
 
 /// One run of a plan.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Trial {
     pub plan: Plan,
     /// The seed of the workload, and of a simulation's network and disks.

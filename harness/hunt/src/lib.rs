@@ -24,7 +24,7 @@
 //! 4. `draw/mod.rs` draws a plan from the next seed: its theme and density, then a value for each
 //!    flag, and then faults that a correct cluster with those settings must survive.
 //! 5. `subject.rs` turns the plan into the flags and the schedule of an ordinary run, which
-//!    `executor.rs` or `hunt/overlap.rs` runs.
+//!    `executor.rs` runs, on as many clusters at once as the machine carries.
 //! 6. `hunt/results.rs` takes in the verdict, and sets aside the incidents that are accepted or
 //!    explained. If no earlier group covers the others, the run is stored and begins a new group,
 //!    which the hunt reports as a finding. The first run with each suspicion is stored too.
@@ -61,6 +61,7 @@ pub mod shrink;
 pub mod situations;
 pub mod statistics;
 mod subject;
+mod testbed;
 mod timetable;
 
 use checker_verdict::Conclusion;
@@ -68,6 +69,7 @@ use harness_base::exit::Exit;
 
 pub use accepted::Accepted;
 pub use event::{Estimate, Event, Observer, Progress};
+pub use executor::job::serve as serve_as_job;
 pub use experiment::{Experiments, Trial};
 pub use harness_options::Facts;
 pub use harness_options::{Plan, Step};

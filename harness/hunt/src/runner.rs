@@ -1,20 +1,19 @@
-//! Runs many jobs side by side, and passes on their results in order: the simulations of a hunt,
-//! and the seeds of a series.
+//! Runs the seeds of a series side by side, and passes on their results in order.
 //!
 //! A simulation runs in this process. A real run gets a process of its own: a hang or a crash then
 //! takes no other run with it, and namespaces can be entered only once.
 
 use std::io::ErrorKind;
 use std::ops::ControlFlow;
-use std::process::{Command, Stdio};
+use std::process::{Command, Output, Stdio};
 use std::sync::OnceLock;
 
 use anyhow::Context as _;
 use harness_base::exit::{Exit, exit_of};
 use harness_base::folder::Folder;
-use harness_base::in_order;
 use harness_base::interrupt::{self, ChildKind};
 use harness_base::invocation::{PROGRAM_NAME_VARIABLE, executable, program_name};
+use harness_base::pool::{Order, Pool, cores};
 use harness_kafka::secure::concealed;
 use harness_run::{Event, Observer, Outcome, ShutdownSignal, report_leftovers_in};
 use nemesis_core::Schedule;
@@ -25,6 +24,45 @@ use harness_options::{RunOptions, RuntimeName, flags, settings};
 
 /// The variable that passes a child the folder that the runner created for its run.
 pub const FOLDER: &str = "HARNESS_INTERNAL_FOLDER";
+
+/// Refuses a `--jobs` that the cluster of these flags rules out.
+pub fn check_jobs(args: &RunOptions) -> Result<(), String> {
+    match (args.get(&flags::JOBS), why_one_job(args)) {
+        (Some(jobs @ 2..), Some(why)) => Err(format!("--jobs {jobs}: {why}; leave it out")),
+        _ => Ok(()),
+    }
+}
+
+fn why_one_job(args: &RunOptions) -> Option<&'static str> {
+    if args.runtime() == RuntimeName::External {
+        Some("an external cluster is one job, because each run would meet the others' faults")
+    } else if args.get(&flags::TUI) {
+        Some("--tui shows one run")
+    } else {
+        None
+    }
+}
+
+/// The pool for the runs with these flags.
+pub fn pool_for(args: &RunOptions) -> Pool {
+    let asked = args.get(&flags::JOBS);
+    if args.runtime() == RuntimeName::Sim {
+        let cores = cores();
+        if let Some(jobs) = asked.filter(|jobs| *jobs > cores) {
+            notice!("--jobs {jobs} is lowered to {cores}: each simulation needs a core");
+        }
+        return Pool::of(asked.unwrap_or(cores).min(cores));
+    }
+    // Only the user knows whether two runs would share a database, a port or a bucket.
+    let may_share_something = args.is_given(&flags::EXEC)
+        || args.is_given(&flags::APPLICATION)
+        || args.get(&flags::ALLOW_OUTSIDE_ACCESS)
+        || args.get(&flags::KEEP);
+    match why_one_job(args).is_some() || may_share_something && asked.is_none() {
+        true => Pool::of(1),
+        false => Pool::measured(asked),
+    }
+}
 
 /// One run. A real run regenerates its schedule from the flags.
 pub struct Job<'a> {
@@ -38,11 +76,13 @@ pub struct Finished {
     pub outcome: Outcome,
     /// The verdict's exit code, or the child's if it produced no verdict.
     pub exit: Exit,
+    /// What its process has printed, if it ran beside others.
+    pub output: Option<Output>,
 }
 
 pub struct Runner {
     observer: Observer,
-    parallelism: usize,
+    pool: Pool,
     /// Whether the output of child processes is hidden.
     quiet: bool,
     /// Set up with the first child, so the first Ctrl-C still ends a simulation.
@@ -50,11 +90,11 @@ pub struct Runner {
 }
 
 impl Runner {
-    pub fn new(parallelism: usize, quiet: bool, observer: Observer) -> Self {
+    pub fn new(pool: Pool, quiet: bool, observer: Observer) -> Self {
         let signals = OnceLock::new();
         Self {
             observer,
-            parallelism,
+            pool,
             quiet,
             signals,
         }
@@ -65,49 +105,58 @@ impl Runner {
     }
 
     /// Runs the jobs, and passes each result with its index to `each`, in the order of the jobs.
-    /// No job starts after `each` has returned false, after an error, or after a signal.
+    /// No job starts after `each` has returned false, after an error, or after a signal. A real run
+    /// that has begun by then has a folder, and is still passed on.
     pub fn run_all<'a>(
         &self,
-        jobs: impl Iterator<Item = anyhow::Result<Job<'a>>> + Send,
-        mut each: impl FnMut(usize, Finished) -> anyhow::Result<bool> + Send,
+        jobs: impl Iterator<Item = anyhow::Result<Job<'a>>>,
+        mut each: impl FnMut(usize, Finished) -> anyhow::Result<bool>,
     ) -> anyhow::Result<()> {
-        let receive = |index, finished| match each(index, finished)? {
-            true => Ok(ControlFlow::Continue(())),
-            false => Ok(ControlFlow::Break(())),
+        let mut jobs = jobs.take_while(|_| !self.is_interrupted()).enumerate();
+        let next = |_| Some((jobs.next()?, self.pool.size() == 1));
+        let work = |_, ((index, job), is_alone): ((usize, anyhow::Result<Job<'a>>), bool)| {
+            (index, job.and_then(|job| self.run_job(job, is_alone)))
         };
-        self.in_order(jobs, |job| self.run(job), receive)
-    }
-
-    /// The same for any kind of job. `work` returns `None` if a signal has ended it.
-    pub(crate) fn in_order<J: Send, R: Send>(
-        &self,
-        jobs: impl Iterator<Item = anyhow::Result<J>> + Send,
-        work: impl Fn(J) -> anyhow::Result<Option<R>> + Sync,
-        receive: impl FnMut(usize, R) -> anyhow::Result<ControlFlow<()>> + Send,
-    ) -> anyhow::Result<()> {
-        let jobs = jobs.take_while(|_| !self.is_interrupted());
-        in_order::run(self.parallelism, jobs, |job| work(job?), receive)
+        let mut goes_on = true;
+        let receive = |(index, finished): (usize, anyhow::Result<Option<Finished>>)| {
+            let went_on = std::mem::take(&mut goes_on);
+            let counts = |finished: &Finished| went_on || finished.outcome.folder.is_some();
+            if let Some(finished) = finished?.filter(counts) {
+                goes_on = each(index, finished)? && went_on;
+            }
+            match goes_on {
+                true => Ok(ControlFlow::Continue(())),
+                false => Ok(ControlFlow::Break(())),
+            }
+        };
+        self.pool.run(Order::OfJobs, next, work, receive)
     }
 
     /// Runs one job. Returns `None` if a signal ended it before it had a verdict.
-    pub fn run(&self, Job { args, schedule }: Job<'_>) -> anyhow::Result<Option<Finished>> {
+    pub fn run(&self, job: Job<'_>) -> anyhow::Result<Option<Finished>> {
+        self.run_job(job, true)
+    }
+
+    fn run_job(&self, job: Job<'_>, is_alone: bool) -> anyhow::Result<Option<Finished>> {
+        let Job { args, schedule } = job;
         let (start, seed) = (Start::now(), schedule.seed);
         let ended = if args.runtime() == RuntimeName::Sim {
             let outcome = harness_run::run(&args.resolve(seed), &schedule, self.observer.clone())?;
-            Some((exit_of(outcome.verdict.verdict), outcome))
+            Some((exit_of(outcome.verdict.verdict), outcome, None))
         } else {
-            self.run_child(args, seed)?
+            self.run_child(args, seed, is_alone)?
         };
-        Ok(ended.map(|(exit, outcome)| Finished {
+        Ok(ended.map(|(exit, outcome, output)| Finished {
             schedule,
             start,
             outcome,
             exit,
+            output: output.filter(|_| !is_alone),
         }))
     }
 
     /// Handles signals from now on, so that they end the series rather than the process.
-    pub(crate) fn signals(&self) -> anyhow::Result<&ShutdownSignal> {
+    fn signals(&self) -> anyhow::Result<&ShutdownSignal> {
         let observer = self.observer.clone();
         let print = move |level| observer(Event::Interrupted(level));
         let signals = self.signals.get_or_init(|| ShutdownSignal::listen(print));
@@ -115,7 +164,12 @@ impl Runner {
         signals.context("cannot install signal handlers")
     }
 
-    fn run_child(&self, args: &RunOptions, seed: u64) -> anyhow::Result<Option<(Exit, Outcome)>> {
+    fn run_child(
+        &self,
+        args: &RunOptions,
+        seed: u64,
+        is_alone: bool,
+    ) -> anyhow::Result<Option<(Exit, Outcome, Option<Output>)>> {
         let shutdown = self.signals()?;
         report_leftovers_in(&args.get(&flags::OUT));
         let folder = Folder::create(&args.get(&flags::OUT), seed);
@@ -148,6 +202,8 @@ impl Runner {
         command.envs(harness_base::secrets::commands::withheld().iter());
         if self.quiet {
             command.stdout(Stdio::null()).stderr(Stdio::piped());
+        } else if !is_alone {
+            command.stdout(Stdio::piped()).stderr(Stdio::piped());
         }
         let remove_if_empty = || {
             let _ = [folder.file("brokers"), folder.file("")].map(std::fs::remove_dir);
@@ -176,14 +232,14 @@ impl Runner {
         }
         let exit = exit.unwrap_or(Exit::Internal);
         if let Some(outcome) = outcome {
-            return Ok(Some((exit, outcome)));
+            return Ok(Some((exit, outcome, Some(output))));
         }
         let mut why = format!("the run ended without a verdict ({})", exit.meaning());
         if let Some(last) = String::from_utf8_lossy(&output.stderr).lines().last() {
             why = format!("{why}: {last}");
         }
         let outcome = store::failure(args, seed, Some(&folder), &why)?;
-        Ok(Some((exit, outcome)))
+        Ok(Some((exit, outcome, Some(output))))
     }
 }
 
@@ -208,7 +264,7 @@ mod tests {
             seeds.push(finished.schedule.seed);
             Ok(index < 2)
         };
-        let runner = Runner::new(2, true, std::sync::Arc::new(|_| {}));
+        let runner = Runner::new(Pool::of(2), true, std::sync::Arc::new(|_| {}));
         runner.run_all(jobs, each).unwrap();
         assert_eq!(seeds, [10, 11, 12]);
         assert!(started < 990, "{started}");

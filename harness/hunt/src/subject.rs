@@ -1,6 +1,7 @@
 //! The cluster under test, and how a plan becomes the flags, the schedule and the result of a run.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -11,7 +12,7 @@ use harness_options::schedules::{self, ScheduleFile};
 use harness_options::store::{self, Start, Stored};
 use harness_options::{Choice, RunOptions, RuntimeName, driven, flags, schedule_of};
 use harness_run::safety::Restarts;
-use harness_run::{Branch, Config, OpenDriver, Outcome, Recorded, Summary};
+use harness_run::{Branch, Config, OpenDriver, Outcome, RunsFolder};
 use nemesis_core::wire::Request;
 use nemesis_core::{Fault, FaultKind, Schedule};
 
@@ -39,21 +40,20 @@ pub struct Ran {
     pub outcome: Outcome,
     /// The runs that shared its faults.
     pub secondaries: Vec<Ran>,
+    /// It holds the run's folder until that is stored.
+    pub(crate) temporary: Option<Arc<RunsFolder>>,
 }
 
 /// A run that is about to begin.
-struct Prepared {
+pub(crate) struct Prepared {
     trial: Trial,
     args: RunOptions,
     schedule: Schedule,
     start: Start,
 }
 
-/// A trial that has run with its secondaries, and what each of them has returned.
-pub(crate) struct Executed<T> {
-    /// The primary comes first.
-    runs: Vec<(Prepared, T)>,
-}
+/// What a backend needs to run a trial and its secondaries. The primary comes first.
+type Runs = Vec<(Config, Schedule)>;
 
 impl Subject {
     /// Checks the flags, and opens the driver. `kinds` are the faults that the user has named. A
@@ -90,6 +90,12 @@ impl Subject {
             driver,
             replicas_max: None,
         })
+    }
+
+    /// Takes the user's `--jobs`.
+    pub fn set_jobs(&mut self, jobs: Option<usize>) -> Result<(), Refusal> {
+        self.args.derive(&flags::JOBS, jobs);
+        crate::runner::check_jobs(&self.args).map_err(usage)
     }
 
     pub fn is_simulated(&self) -> bool {
@@ -168,19 +174,31 @@ impl Subject {
         trial: Trial,
         run: impl FnOnce(&Config, &Schedule) -> anyhow::Result<Outcome>,
     ) -> anyhow::Result<Ran> {
-        self.execute_together(trial, |runs| {
-            let (config, schedule) = runs.first().context("there is no run")?;
-            Ok(vec![run(config, schedule)?])
-        })?
-        .into_ran(Ok)
+        let ran = self.execute_together(trial, |runs| Ok(vec![run(&runs[0].0, &runs[0].1)?]))?;
+        ran.context("there is no run")
     }
 
-    /// Runs a trial and its secondaries, which follow it in the list that `run` gets.
-    pub(crate) fn execute_together<T>(
+    /// Runs a trial and its secondaries with `run`. Returns `None` if that has no outcome.
+    pub(crate) fn execute_together(
+        &self,
+        primary: Trial,
+        run: impl FnOnce(&Runs) -> anyhow::Result<Vec<Outcome>>,
+    ) -> anyhow::Result<Option<Ran>> {
+        let (prepared, runs) = self.prepare_together(primary)?;
+        let outcomes = prepared.into_iter().zip(run(&runs)?);
+        let mut ended = Vec::from_iter(outcomes.map(|(prepared, outcome)| prepared.ended(outcome)));
+        note_circumstances(&mut ended);
+        let mut ended = ended.into_iter();
+        Ok(ended.next().map(|primary| Ran {
+            secondaries: ended.collect(),
+            ..primary
+        }))
+    }
+
+    pub(crate) fn prepare_together(
         &self,
         mut primary: Trial,
-        run: impl FnOnce(&[(Config, Schedule)]) -> anyhow::Result<Vec<T>>,
-    ) -> anyhow::Result<Executed<T>> {
+    ) -> anyhow::Result<(Vec<Prepared>, Runs)> {
         let mut secondaries = std::mem::take(&mut primary.secondaries);
         // Only the primary may restart the brokers.
         if !self.given.is_given(&flags::NO_RESTART) {
@@ -202,10 +220,7 @@ impl Subject {
                 start,
             });
         }
-
-        let results = run(&runs)?;
-        let runs = prepared.into_iter().zip(results).collect();
-        Ok(Executed { runs })
+        Ok((prepared, runs))
     }
 
     pub(crate) fn prepare_with_secrets(
@@ -235,23 +250,6 @@ impl Subject {
     }
 }
 
-impl<T> Executed<T> {
-    pub(crate) fn into_ran(
-        self,
-        outcome_of: fn(T) -> anyhow::Result<Outcome>,
-    ) -> anyhow::Result<Ran> {
-        let mut ended = Vec::new();
-        for (prepared, result) in self.runs {
-            ended.push(prepared.ended(outcome_of(result)?));
-        }
-        note_circumstances(&mut ended);
-        let mut ended = ended.into_iter();
-        let mut primary = ended.next().context("there is no run")?;
-        primary.secondaries = ended.collect();
-        Ok(primary)
-    }
-}
-
 /// Tells each of the runs that shared a cluster and its faults about the others.
 fn note_circumstances(runs: &mut [Ran]) {
     let workloads = Vec::from_iter(
@@ -268,13 +266,6 @@ fn note_circumstances(runs: &mut [Ran]) {
     }
 }
 
-impl Executed<Recorded> {
-    /// The primary's comes first.
-    pub fn summaries(&self) -> impl Iterator<Item = &Summary> {
-        self.runs.iter().map(|(_, recorded)| &recorded.summary)
-    }
-}
-
 impl Prepared {
     fn ended(mut self, outcome: Outcome) -> Ran {
         let history = outcome.history.as_ref();
@@ -286,6 +277,7 @@ impl Prepared {
             start: self.start,
             outcome,
             secondaries: Vec::new(),
+            temporary: None,
         }
     }
 }
@@ -314,9 +306,13 @@ impl Validator for Subject {
 }
 
 impl Ran {
-    /// Whether the cluster was fit for another run after this one and its secondaries.
-    pub(crate) fn has_recovered(&self) -> bool {
-        self.outcome.has_recovered() && self.secondaries.iter().all(Self::has_recovered)
+    /// Keeps `folder` for as long as this run or one of its secondaries exists.
+    pub(crate) fn in_temporary_folder(mut self, folder: RunsFolder) -> Self {
+        self.temporary = Some(Arc::new(folder));
+        for secondary in &mut self.secondaries {
+            secondary.temporary.clone_from(&self.temporary);
+        }
+        self
     }
 
     /// Stores the run in `folder`, which is empty or missing, with its report.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, Once};
+use std::sync::{Mutex, MutexGuard, Once};
 
 use harness_base::java_properties;
 use harness_base::java_properties::Entry;
@@ -162,10 +162,14 @@ impl BrokerConfigFile {
     }
 }
 
-/// Reads the file. A pipe can be read only once, so its content is kept for this process.
-fn read_bytes(path: &Path) -> std::io::Result<Vec<u8>> {
+/// The contents of the files that were pipes, and so could be read only once.
+pub fn piped_files() -> MutexGuard<'static, BTreeMap<PathBuf, Vec<u8>>> {
     static PIPES: Mutex<BTreeMap<PathBuf, Vec<u8>>> = Mutex::new(BTreeMap::new());
-    let mut pipes = lock(&PIPES);
+    lock(&PIPES)
+}
+
+fn read_bytes(path: &Path) -> std::io::Result<Vec<u8>> {
+    let mut pipes = piped_files();
     if let Some(bytes) = pipes.get(path) {
         return Ok(bytes.clone());
     }

@@ -23,7 +23,7 @@ pub static ALL: Registry = &[
     &LEADERLESS, &COORDINATORS_ON_DISK, &VISIBILITY_DELAY, &SEARCH_TOLERANCE,
     &FAST_AGING, &COMPACTION,
     &REPLICATION_FACTOR, &MIN_INSYNC_REPLICAS, &SEEDED_BUG, &BROKER_BINARY, &ODD, &SECURE, &KEEP,
-    &SEED, &SEEDS, &FAIL_FAST, &JSON, &OUT, &KEEP_GOING, &TUI, &FAIL_ON, &OPTIONAL, &SHARD,
+    &SEED, &SEEDS, &JOBS, &FAIL_FAST, &JSON, &OUT, &KEEP_GOING, &TUI, &FAIL_ON, &OPTIONAL, &SHARD,
     &BOOTSTRAP, &COMPOSE, &COMPOSE_PROJECT, &DURABLE_SERVICES,
     &ALLOW_DATA_LOSS, &ALLOW_OUTSIDE_ACCESS,
     &KUBERNETES, &SELECTOR, &HARNESS_IMAGE, &POD_PATCH, &SCHEDULING_TIMEOUT,
@@ -105,6 +105,26 @@ pub fn is_sparing(flag: &flag::Definition) -> bool {
 
 pub fn named(name: &str) -> Option<&'static dyn AnyFlag> {
     ALL.iter().copied().find(|flag| flag.name == name)
+}
+
+/// Passes given settings to another process of this build, with their secrets.
+pub mod by_name {
+    use harness_base::flag::Settings;
+    use serde::de::Error;
+    use serde::{Deserialize as _, Deserializer, Serializer};
+
+    pub fn serialize<S: Serializer>(settings: &Settings, to: S) -> Result<S::Ok, S::Error> {
+        to.collect_seq(settings.iter().map(|it| (it.flag.name, &it.text)))
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Settings, D::Error> {
+        let parse = |(name, text): (String, String)| {
+            let flag = super::named(&name).ok_or_else(|| format!("`{name}` is no flag"))?;
+            flag.setting(&text)
+        };
+        let settings = Vec::deserialize(from)?.into_iter().map(parse);
+        settings.collect::<Result<_, _>>().map_err(Error::custom)
+    }
 }
 
 /// Makes a type a part of a clap command, with some of the flags of a run. `$arrange` adapts each

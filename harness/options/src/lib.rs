@@ -42,7 +42,7 @@ mod validate;
 #[cfg(test)]
 mod workloads_test;
 
-pub use broker_config_file::{BrokerConfigFile, conceal_unless_harmless};
+pub use broker_config_file::{BrokerConfigFile, conceal_unless_harmless, piped_files};
 pub use client_args::{ClientArgs, read_broker_config};
 pub use client_library::{Unsupported, learn_client_features, unsupported_by};
 pub use flags::{BUGS, Broker, Choice, Form, NemesisList, ODDITIES, OddList, parse_setting};

@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 
 use harness_base::flag::{Setting, Settings, Shrink};
 use nemesis_core::{Action, Chain, Fault, FaultKind, Replica, Target, Timing, Trigger};
+use serde::{Deserialize, Serialize};
 
 /// The main phase lasts this much longer than its last fault is scheduled to.
 const TAIL_MS: u64 = 1_000;
 
 /// Everything that the search chooses about a run.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
+    #[serde(with = "crate::flags::by_name")]
     pub settings: Settings,
     /// The least length of the main phase. Chains make it longer.
     pub time_ms: u64,

@@ -40,7 +40,7 @@ impl Start {
 pub fn run_file(args: &RunOptions, seed: u64, start: &Start, outcome: &Outcome) -> RunFile {
     let (mut file, summary) = (RunFile::default(), &outcome.summary);
     // The brokers' logs are dated by it, and a cluster may have been started in between.
-    file.started = Some(summary.began_at.unwrap_or(start.time).to_string());
+    file.started = Some(summary.began().unwrap_or(start.time).to_string());
     file.seconds = start.clock.elapsed().as_secs_f64();
     file.seed = Some(seed);
     file.command = Some(repeat::command_of_seed(args, seed));
@@ -183,7 +183,8 @@ fn keep_simulated_logs(
     Ok(keep_requests(&again, folder)?)
 }
 
-fn keep_requests(outcome: &Outcome, folder: &Folder) -> std::io::Result<()> {
+/// Writes the requests that the clients sent, if the outcome has them.
+pub fn keep_requests(outcome: &Outcome, folder: &Folder) -> std::io::Result<()> {
     let Some(all) = &outcome.summary.requests else {
         return Ok(());
     };

@@ -37,7 +37,6 @@ mod phases;
 mod points;
 mod proxies;
 mod real;
-mod recorded;
 mod recovery;
 mod replicas;
 pub mod results;
@@ -66,14 +65,13 @@ pub use leftovers::{journal_dir, report_leftovers_in};
 pub use limits::{FAILOVER_LIMIT, RESPONSE_LIMIT, START_LIMIT};
 pub use outcome::{ClusterUse, MemoryHistory, Outcome, Summary};
 pub use phases::{Order, Reply};
-pub use recorded::Recorded;
 pub use replicas::{COMPARE_REPLICAS, Method as ComparisonMethod};
-pub use reuse::{Features, ReusedCluster};
+pub use reuse::{Features, ReusedCluster, RunsFolder};
 pub use setup::setup;
 pub use shutdown::{Shutdown, ShutdownSignal};
 pub use simulated::IS_DETERMINISTIC;
 pub use simulated::logs::{LogLine, Logs, simulate_with_logs};
-pub use source::ManagedRuntime;
+pub use source::{ManagedRuntime, heal_killed_runs};
 
 /// Runs the workload under the schedule's faults, checks the history, and cleans up.
 ///

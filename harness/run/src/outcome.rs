@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use crate::results::stored::Suspicion;
 use anyhow::Context as _;
@@ -43,7 +43,7 @@ pub struct MemoryHistory {
 }
 
 /// Facts about a run for reports and statistics. The verdict depends on none of them.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Summary {
     /// The history's `config` event.
     pub settings: Json,
@@ -63,6 +63,7 @@ pub struct Summary {
     /// Assertions that failed in simulated brokers.
     pub panics: Vec<String>,
     /// Protocol violations and failed recoveries, which no client operation shows.
+    #[serde(skip)]
     pub violations: Vec<ProtocolViolation>,
     /// Signs of a bug in the logs or the errors of a real run.
     pub suspicions: Vec<Suspicion>,
@@ -80,8 +81,9 @@ pub struct Summary {
     pub elapsed: Duration,
     pub interrupted: bool,
     /// The time of day from which the times in a real run's history count.
-    pub began_at: Option<jiff::Timestamp>,
+    pub began_at: Option<SystemTime>,
     /// The requests that clients sent. Of simulations, only [`crate::simulate_with_logs`] has them.
+    #[serde(skip)]
     pub requests: Option<Arc<Requests>>,
     /// Measurements of each phase, for `run.json`.
     pub notes: Map<String, Json>,
@@ -110,6 +112,11 @@ impl Summary {
         self.violations.push(ProtocolViolation { name, what });
     }
 
+    /// [`Self::began_at`] as a timestamp.
+    pub fn began(&self) -> Option<jiff::Timestamp> {
+        self.began_at?.try_into().ok()
+    }
+
     /// Whether a simulated run did enough for a valid verdict to count towards a bound.
     pub fn is_substantial(&self) -> bool {
         self.acknowledged >= 1000 && self.elections >= 1 && self.elapsed.as_secs() >= 30
@@ -117,13 +124,20 @@ impl Summary {
 }
 
 impl Outcome {
-    pub(crate) fn in_folder(verdict: Verdict, folder: Folder, summary: Summary) -> Self {
+    pub fn in_folder(verdict: Verdict, folder: Folder, summary: Summary) -> Self {
         let (folder, history) = (Some(folder), None);
         Self {
             verdict,
             folder,
             history,
             summary,
+        }
+    }
+
+    /// Adds to its incidents the exceptions in the brokers' logs, which must be in its folder.
+    pub(crate) fn add_exceptions(&mut self) {
+        if let Some((folder, began)) = self.folder.as_ref().zip(self.summary.began()) {
+            checker_report::add_exceptions(&mut self.verdict, folder.path(), began.as_nanosecond());
         }
     }
 

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, bail};
 use async_trait::async_trait;
@@ -43,11 +43,10 @@ use crate::config::{Config, MAX_VERSIONS};
 use crate::event::{Event, Observer};
 use crate::flags;
 use crate::leftovers::journal_dir;
-use crate::outcome::{Outcome, Summary};
+use crate::outcome::{self, Outcome, Summary};
 use crate::phases::Session;
 use crate::points::Watch;
 use crate::proxies::Proxies;
-use crate::recorded::{Check, Recorded};
 use crate::safety::{ALLOW_OUTSIDE_ACCESS, Restarts};
 use crate::settings::{self, ConfigEvent};
 use crate::sharing::Sharing;
@@ -67,7 +66,7 @@ pub fn run(config: &Config, schedule: &Schedule, observer: Observer) -> anyhow::
     }
     concealed::wipe_command_line()?;
     let tokio = runtime()?;
-    let recorded = tokio.block_on(async {
+    let outcome = tokio.block_on(async {
         let shutdown = listen(observer.clone())?;
         run_on(
             config,
@@ -80,7 +79,7 @@ pub fn run(config: &Config, schedule: &Schedule, observer: Observer) -> anyhow::
     });
     // A request to a broker that never responds must not keep the process alive.
     tokio.shutdown_background();
-    recorded?.checked()
+    outcome
 }
 
 pub fn runtime() -> anyhow::Result<tokio::runtime::Runtime> {
@@ -89,20 +88,19 @@ pub fn runtime() -> anyhow::Result<tokio::runtime::Runtime> {
     tokio.context("cannot start the async runtime")
 }
 
-pub fn listen(observer: Observer) -> anyhow::Result<ShutdownSignal> {
+fn listen(observer: Observer) -> anyhow::Result<ShutdownSignal> {
     let shutdown = ShutdownSignal::listen(move |level| observer(Event::Interrupted(level)));
     shutdown.context("cannot install signal handlers")
 }
 
-/// Runs on the `reused` cluster, and does not wait for the verdict. Without one, it runs on a
-/// cluster of its own, and waits.
+/// Runs on the `reused` cluster, or else on a cluster of its own.
 pub async fn run_on(
     config: &Config,
     schedule: &Schedule,
     (source, reused): (&ClusterSource, Option<&RealCluster>),
     observer: Observer,
     (shutdown, sharing): (ShutdownSignal, Sharing),
-) -> anyhow::Result<Recorded> {
+) -> anyhow::Result<Outcome> {
     let folder = config.open_folder()?;
     let began = Instant::now();
     config
@@ -122,7 +120,7 @@ pub async fn run_on(
         broker: source.broker(),
     });
     let path = folder.file("history.jsonl");
-    let began_at = jiff::Timestamp::now();
+    let began_at = SystemTime::now();
     let (recorder, writer, violation) =
         history::start_watched(&path, settings::online_checker(config))?;
     let faults = schedule.faults.iter();
@@ -194,7 +192,7 @@ pub async fn run_on(
         summary.testbed_failures.push(error.to_string());
     }
     (session.observer)(Event::Checking(&summary.testbed_failures));
-    let check = Check::start(path);
+    let check = tokio::task::spawn_blocking(move || outcome::check(&path));
     let driven = cluster
         .as_ref()
         .and_then(|cluster| cluster.testbed.driven.as_deref());
@@ -206,10 +204,9 @@ pub async fn run_on(
         warning!(LeftBehind, "{error:#}");
         summary.note("warnings", json!([format!("{error:#}")]));
     }
-    let mut check = check?;
-    if reused.is_none() {
-        check.ended().await;
-    }
+    // The primary may have to wait for this run before it goes on.
+    session.sharing.leave();
+    let checked = check.await?;
     written.context("the history is incomplete")?;
     capture::catch_up();
     let executed = summary.executed.as_deref().unwrap_or_default();
@@ -224,11 +221,11 @@ pub async fn run_on(
     summary.interrupted |= session.shutdown.is_requested() && !stays_up;
     summary.elapsed = began.elapsed();
     summary.began_at = Some(began_at);
-    Ok(Recorded {
-        summary,
-        folder,
-        check,
-    })
+    let mut outcome = Outcome::in_folder(checked?, folder, summary);
+    if reused.is_none() {
+        outcome.add_exceptions();
+    }
+    Ok(outcome)
 }
 
 /// A running cluster.

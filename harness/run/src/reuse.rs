@@ -3,9 +3,8 @@
 //! Each run has new topics, and a folder with its own part of the brokers' logs. The cluster is
 //! replaced when the brokers' settings change, after a run that it did not recover from, and after
 //! each run of an application.
-//! The next run may begin while the last one is still being checked.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
@@ -25,25 +24,23 @@ use kafka_protocol::messages as api;
 use nemesis_core::wire::Request;
 use nemesis_core::{Fault, FaultKind, NodeState, Schedule};
 use rand::SeedableRng as _;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
 use crate::config::{Config, MAX_VERSIONS};
 use crate::event::Observer;
 use crate::flags;
-use crate::outcome::{ClusterUse, Outcome, Summary};
+use crate::outcome::{ClusterUse, Outcome};
 use crate::real::{self, RealCluster};
-use crate::recorded::Recorded;
 use crate::sharing::Sharing;
 use crate::shutdown::ShutdownSignal;
 use crate::source::ClusterSource;
 use crate::suspicions;
 
 const WITHIN: Duration = Duration::from_secs(10);
-/// The folders of the runs that go on, and those of the runs that are being checked meanwhile.
-const RUN_FOLDERS_KEPT: usize = 2;
 
 /// The optional parts of Kafka's protocol that a cluster advertises.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub struct Features {
     /// The brokers without the standbys.
     pub active_brokers: usize,
@@ -73,11 +70,6 @@ pub struct ReusedCluster {
     /// The brokers' default of `min.insync.replicas`, which internal topics have. It is the first
     /// run's, so that no later run's topic weakens what the others are promised.
     min_isr: Option<i32>,
-    /// The temporary folders of the latest runs, oldest first. They outlast their cluster.
-    run_folders: VecDeque<PathBuf>,
-    /// When a run that is still going on is stopped, and whether one was.
-    stop: Option<Instant>,
-    has_stopped_a_run: bool,
 }
 
 struct Running {
@@ -103,28 +95,15 @@ impl ReusedCluster {
             observer,
             running: None,
             min_isr: None,
-            run_folders: VecDeque::new(),
-            stop: None,
-            has_stopped_a_run: false,
         }
     }
 
     /// Gives the brokers of all clusters this default, and not that of the first run.
-    pub fn set_min_isr(&mut self, min_isr: i32) {
-        self.min_isr = Some(min_isr);
+    pub fn set_min_isr(&mut self, min_isr: Option<i32>) {
+        self.min_isr = min_isr;
     }
 
-    /// A run that is going on at this time ends like one that is interrupted, and is the last.
-    pub fn stop_at(&mut self, time: Instant) {
-        self.stop = Some(time);
-    }
-
-    /// Whether that has happened, and no signal has come.
-    pub fn is_out_of_time(&self) -> bool {
-        self.has_stopped_a_run && !harness_base::interrupt::is_interrupted()
-    }
-
-    /// Whether a signal or [`Self::stop_at`] has asked for a shutdown.
+    /// Whether a signal or the end of a run's time has asked for a shutdown.
     pub fn is_interrupted(&self) -> bool {
         self.shutdown.iter().any(ShutdownSignal::is_requested)
     }
@@ -174,30 +153,10 @@ impl ReusedCluster {
         })
     }
 
-    /// Like [`crate::run`]. The outcome's folder is a temporary one, which later calls remove.
-    pub fn run(&mut self, config: &Config, schedule: &Schedule) -> anyhow::Result<Outcome> {
-        Ok(self
-            .run_together(&[(config.clone(), schedule.clone())])?
-            .remove(0))
-    }
-
-    /// Several such runs at once, which all have the brokers and the faults of the first.
-    pub fn run_together(&mut self, all: &[(Config, Schedule)]) -> anyhow::Result<Vec<Outcome>> {
-        let recorded = self.record_together(all)?.into_iter();
-        let outcomes: anyhow::Result<Vec<_>> = recorded.map(Recorded::checked).collect();
-        let is_fit = outcomes
-            .as_ref()
-            .is_ok_and(|all| all.iter().all(Outcome::has_recovered));
-        if !is_fit {
-            self.replace();
-        }
-        outcomes
-    }
-
-    /// Gives the next run a new cluster.
-    pub fn replace(&mut self) {
+    /// Gives the next run a cluster that has served none.
+    pub fn renew(&mut self) {
         if let Some(running) = &mut self.running {
-            running.is_worn_out = true;
+            running.is_worn_out |= running.runs > 0;
         }
     }
 
@@ -213,25 +172,28 @@ impl ReusedCluster {
         self.is_reusable() && self.running.iter().any(is_warm)
     }
 
-    /// Like [`Self::run_together`], but does not wait for the verdicts. The caller must
-    /// [`Self::replace`] the cluster unless each outcome says [`Outcome::has_recovered`]. The runs'
-    /// folders last until the next call but one.
-    pub fn record_together(&mut self, all: &[(Config, Schedule)]) -> anyhow::Result<Vec<Recorded>> {
+    /// Several runs like [`crate::run`] at once, which all have the brokers and the faults of the
+    /// first. Their folders are in `runs`. At the time `stop` they end as if they were interrupted,
+    /// and are the last.
+    pub fn run_together(
+        &mut self,
+        all: &[(Config, Schedule)],
+        runs: &Path,
+        stop: Option<Instant>,
+    ) -> anyhow::Result<Vec<Outcome>> {
         let (config, schedule) = all.first().context("no run")?;
         let observer = self.observer.clone();
         let notices = crate::event::sink_for(observer.clone());
         let _redirection = notice::redirect(Scope::Process, notices);
         // An application's topics, groups and transactional ids have the same names in each run.
         let is_reusable = config.workload.command().is_none() || config.is_external();
-        let runs = self.next_run_folder(config);
-        let stop = self.stop;
         let (tokio, shutdown, running) = self.provide(config, schedule)?;
         let earlier_runs = running.runs;
         let age_seconds = running.started.elapsed().as_secs();
         running.runs += 1;
         let mut all = all.to_vec();
         for (config, _) in &mut all {
-            config.folder = Some(Folder::create(&runs, config.seed)?.path().to_owned());
+            config.folder = Some(Folder::create(runs, config.seed)?.path().to_owned());
             config.ends_faults_at_stall = true;
         }
         let mut logs = log_lengths(&running.folder);
@@ -256,13 +218,12 @@ impl ReusedCluster {
                     );
                     run.inspect(move |_| sharing.leave())
                 });
-        let (ended, was_stopped) = tokio.block_on(shutdown.request_at(stop, join_all(each)));
+        let ended = tokio.block_on(shutdown.request_at(stop, join_all(each)));
         running.is_worn_out = true;
-        let mut recorded = ended.into_iter().collect::<anyhow::Result<Vec<_>>>()?;
+        let mut outcomes = ended.into_iter().collect::<anyhow::Result<Vec<_>>>()?;
 
-        let summaries = || recorded.iter().map(|run| &run.summary);
-        if is_reusable && !was_stopped && summaries().all(Summary::has_recovered) {
-            let topics = Vec::from_iter(summaries().flat_map(|summary| summary.topics.clone()));
+        if is_reusable && !shutdown.is_requested() && outcomes.iter().all(Outcome::has_recovered) {
+            let topics = Vec::from_iter(outcomes.iter().flat_map(|run| run.summary.topics.clone()));
             running.is_worn_out = tokio.block_on(running.reset(&topics)).is_err();
         }
         if let Some(driven) = &running.cluster.testbed.driven {
@@ -271,29 +232,27 @@ impl ReusedCluster {
                 logs.entry(path).or_insert(earlier.len() as u64);
             }
         }
-        for run in &recorded {
-            copy_logs(&running.folder, &logs, &run.folder).context("the brokers' logs")?;
+        for (position, run) in outcomes.iter_mut().enumerate() {
+            let folder = run.folder.as_ref().context("a real run has a folder")?;
+            copy_logs(&running.folder, &logs, folder).context("the brokers' logs")?;
+            // All these runs have the same logs.
+            if position == 0 {
+                let none = suspicions::EarlierLines::default();
+                let found = suspicions::in_logs(config, folder.path(), &none);
+                run.summary.suspicions.extend(found);
+            }
+            run.add_exceptions();
         }
-        // All these runs have the same logs.
-        if let Some(primary) = recorded.first_mut() {
-            let found = suspicions::in_logs(
-                config,
-                primary.folder.path(),
-                &suspicions::EarlierLines::default(),
-            );
-            primary.summary.suspicions.extend(found);
-        }
-        self.has_stopped_a_run |= was_stopped;
         let cluster_use = Some(ClusterUse {
             earlier_runs,
             age_seconds,
             min_insync_replicas: self.min_isr,
             fault_kinds: self.kinds.clone(),
         });
-        for run in &mut recorded {
+        for run in &mut outcomes {
             run.summary.cluster_use.clone_from(&cluster_use);
         }
-        Ok(recorded)
+        Ok(outcomes)
     }
 
     /// What a cluster is started with, and keeps for all its runs.
@@ -306,21 +265,6 @@ impl ReusedCluster {
             config.get(&flags::BROKER_CONFIG),
             limits
         ])
-    }
-
-    /// Names a folder for runs, and removes the oldest. Whoever wanted its runs has moved them.
-    fn next_run_folder(&mut self, config: &Config) -> PathBuf {
-        // Several hunts may share one folder for results, and each may be PID 1.
-        let now = jiff::Timestamp::now().as_nanosecond();
-        let name = format!("{now}.runs");
-        let folder = clusters_dir(&config.get(&flags::OUT)).join(name);
-        self.run_folders.push_back(folder.clone());
-        if self.run_folders.len() > RUN_FOLDERS_KEPT
-            && let Some(oldest) = self.run_folders.pop_front()
-        {
-            remove(&oldest);
-        }
-        folder
     }
 
     /// Returns a cluster with the broker settings of `config`.
@@ -352,7 +296,8 @@ impl ReusedCluster {
         };
         let shutdown = match &mut self.shutdown {
             Some(shutdown) => shutdown,
-            none => none.insert(real::listen(self.observer.clone())?),
+            // The owner of the cluster tells the user of a signal.
+            none => none.insert(ShutdownSignal::listen(|_| {})?),
         };
         if let Some(source) = source {
             let folder = Folder::create(&clusters_dir(&config.get(&flags::OUT)), config.seed);
@@ -396,9 +341,6 @@ impl ReusedCluster {
 impl Drop for ReusedCluster {
     fn drop(&mut self) {
         self.take_down();
-        for folder in &self.run_folders {
-            remove(folder);
-        }
         // A request to a broker that never responds must not keep the process alive.
         if let Some(tokio) = self.tokio.take() {
             tokio.shutdown_background();
@@ -427,21 +369,36 @@ impl Running {
 
 impl Outcome {
     /// Whether the cluster was fit for another run after this one.
-    pub fn has_recovered(&self) -> bool {
+    fn has_recovered(&self) -> bool {
+        let mut violations = self.summary.violations.iter();
         !matches!(self.verdict.verdict, Conclusion::Stalled | Conclusion::Infrastructure)
             // An invalid run may not have recovered either.
-            && !self.verdict.anomalies.contains_key(Kind::NotWhole.name())
-            && self.summary.has_recovered()
+            && !self.verdict.has(Kind::NotWhole)
+            && !violations.any(|violation| violation.name == Kind::NotWhole.name())
+            && self.summary.exits.is_empty()
+            && self.summary.testbed_failures.is_empty()
     }
 }
 
-impl Summary {
-    /// What the run itself has seen of that. The checker may find more.
-    fn has_recovered(&self) -> bool {
-        let mut violations = self.violations.iter();
-        !violations.any(|violation| violation.name == Kind::NotWhole.name())
-            && self.exits.is_empty()
-            && self.testbed_failures.is_empty()
+/// The temporary folder of the runs of one plan. Whoever wants to keep one moves it out.
+pub struct RunsFolder(PathBuf);
+
+impl RunsFolder {
+    /// Only names it.
+    pub fn new(out: &Path, seed: u64) -> Self {
+        // Several hunts may share one folder for results, and each may be PID 1.
+        let now = jiff::Timestamp::now().as_nanosecond();
+        Self(clusters_dir(out).join(format!("{now}-{seed}.runs")))
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.0
+    }
+}
+
+impl Drop for RunsFolder {
+    fn drop(&mut self) {
+        remove(&self.0);
     }
 }
 

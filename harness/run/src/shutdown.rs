@@ -67,22 +67,21 @@ impl ShutdownSignal {
         }
     }
 
-    /// Awaits `work`, and requests a graceful shutdown if that lasts until `time`. Also returns
-    /// whether it has done so.
+    /// Awaits `work`, and requests a graceful shutdown if that lasts until `time`.
     pub(crate) async fn request_at<T>(
         &self,
         time: Option<Instant>,
         work: impl Future<Output = T>,
-    ) -> (T, bool) {
+    ) -> T {
         let Some(time) = time else {
-            return (work.await, false);
+            return work.await;
         };
         let mut work = std::pin::pin!(work);
         if let Ok(result) = tokio::time::timeout_at(time.into(), &mut work).await {
-            return (result, false);
+            return result;
         }
         self.request(Shutdown::Graceful);
-        (work.await, true)
+        work.await
     }
 
     pub(crate) fn get(&self) -> Shutdown {
@@ -120,7 +119,7 @@ mod tests {
     async fn only_work_that_lasts_until_its_time_is_shut_down_and_it_may_still_end_in_order() {
         let shutdown = ShutdownSignal::default();
         let time = Some(Instant::now());
-        assert_eq!(shutdown.request_at(time, async { 1 }).await, (1, false));
+        assert_eq!(shutdown.request_at(time, async { 1 }).await, 1);
         assert!(!shutdown.is_requested());
 
         let endless = async {
@@ -128,6 +127,6 @@ mod tests {
             shutdown.get()
         };
         let ended = shutdown.request_at(time, endless).await;
-        assert_eq!(ended, (Shutdown::Graceful, true));
+        assert_eq!(ended, Shutdown::Graceful);
     }
 }

@@ -23,7 +23,7 @@ pub(crate) enum ClusterSource {
 }
 
 /// Removes what killed runs left behind.
-fn heal_killed_runs(out: &Path) -> anyhow::Result<()> {
+pub fn heal_killed_runs(out: &Path) -> anyhow::Result<()> {
     report_leftovers_in(out);
     for line in block_on(runtime::heal(&journal_dir(out), false))??.removed {
         notice!("removed what a killed run left behind: {line}");

@@ -180,6 +180,9 @@ pub(crate) enum Command {
     /// Run one client of the workload, controlled through standard input.
     #[command(hide = true)]
     Client,
+    /// Own one cluster of a hunt. Only the harness itself runs this.
+    #[command(hide = true)]
+    Job,
     /// List the faults, workloads, anomalies, seeded bugs or oddities.
     List {
         /// Which list.

@@ -155,6 +155,7 @@ fn dispatch(command: Command, origins: &Origins) -> Result<Exit, (Exit, String)>
         Command::Check(args) => check::check(&args)?,
         Command::Report(args) => check::report(&args)?,
         Command::Client => harness_workload::clients::subprocess::serve(),
+        Command::Job => harness_hunt::serve_as_job(),
         Command::List {
             what,
             json,
@@ -197,7 +198,7 @@ fn log_filter(command: &Command) -> &'static str {
         Command::Run(options) if options.runtime() == RuntimeName::Sim => "off",
         Command::Conform(args) if args.is_simulated() => "off",
         Command::Hunt { .. } | Command::Shrink(_) | Command::Cause(_) => "off",
-        Command::Replay { .. } => "off",
+        Command::Replay { .. } | Command::Job => "off",
         Command::Doctor { .. } | Command::List { .. } => "off",
         _ => "warn,librdkafka=off,rdkafka=off",
     }

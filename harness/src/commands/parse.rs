@@ -64,7 +64,10 @@ pub fn parse(
             Ok(Command::Config { run, listed })
         }
         // These have no flags, and the harness or a shell calls them.
-        command @ (Command::Client | Command::Pod(_) | Command::Completions { .. }) => Ok(command),
+        command @ (Command::Client
+        | Command::Job
+        | Command::Pod(_)
+        | Command::Completions { .. }) => Ok(command),
         command => line.other(command, origins),
     }
 }

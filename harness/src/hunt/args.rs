@@ -72,7 +72,20 @@ pub struct Repetition {
     /// cluster gets its other workloads, a warm cluster, and the faults as they were executed.
     #[arg(long)]
     pub plain: bool,
+    #[command(flatten)]
+    pub jobs: Jobs,
 }
+
+/// `--jobs`, for the commands that repeat a stored run.
+#[derive(Clone, Debug, Default)]
+pub struct Jobs(pub Option<usize>);
+
+flags::clap_args!(
+    Jobs,
+    flags::named(flags::JOBS.name).into_iter(),
+    |_, arg| arg,
+    |settings| Ok(Self(settings.get(&flags::JOBS)))
+);
 
 /// The flags of `shrink` and `cause`.
 #[derive(Clone, Debug, Args)]
@@ -91,6 +104,8 @@ pub struct OnRunArgs {
     #[arg(long)]
     pub json: bool,
     #[command(flatten)]
+    pub jobs: Jobs,
+    #[command(flatten)]
     pub moved: MovedFiles,
     #[command(flatten)]
     pub dry_run: DryRun,
@@ -106,6 +121,7 @@ impl OnRunArgs {
             time: Some(time),
             anomaly: None,
             json: false,
+            jobs: Jobs::default(),
             moved: MovedFiles::default(),
             dry_run: DryRun { form: None },
             sparing: Sparing::default(),

@@ -32,10 +32,11 @@ Exit codes:
   70  internal error: a bug in the harness";
 
 /// The flags of `run` that `-h` shows.
-const COMMON: [&str; 14] = [
+const COMMON: [&str; 15] = [
     "nemesis",
     "dry-run",
     "seed",
+    "jobs",
     "json",
     "out",
     "target",
@@ -100,6 +101,7 @@ fn short_help(flag: &Definition) -> Option<&'static str> {
         "nemesis" => Some("The fault kinds to draw from [default: all]"),
         "no-restart" => Some("Never restart all brokers at the end of a run"),
         "seed" => Some("The seed of the first run"),
+        "jobs" => Some("The most clusters at once [default: as many as fit]"),
         "dry-run" => Some("Say what the hunt may do, and do nothing"),
         _ => flag.brief,
     }

@@ -28,6 +28,7 @@ pub(crate) fn replay(
     let again = again(args).map_err(|error| (Exit::Usage, format!("{error:#}")))?;
     let is_edited = !again.edits.is_empty();
     let mut options = sparing.options_of_replay(again, moved)?;
+    options.derive(&flags::JOBS, repetition.jobs.0);
     let asks_for_finding = repetition.time.is_some() || repetition.anomaly.is_some();
     let stored = match SmallestRun::itself(&args.dir, repetition.anomaly.as_deref()) {
         Ok(stored) => stored,

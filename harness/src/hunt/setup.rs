@@ -6,7 +6,6 @@ use harness_base::flag::{AnyFlag as _, Definition, InHunts, Scope, Settings};
 use harness_base::invocation::program_name;
 use harness_base::program::quoted;
 use harness_base::seed;
-use harness_cluster::runtime::namespaces;
 use harness_hunt::hunt::survey::{self, Choices};
 use harness_hunt::hunt::{Limits, Setup, application, client_library};
 use harness_hunt::ledger::Ledger;
@@ -55,11 +54,8 @@ pub(super) fn of(
     let shard = crate::runs::shard_of(&job).map_err(usage)?;
     let accepted = args.accepted.as_deref().map(Accepted::read).transpose();
     let accepted = accepted.map_err(|why| (Exit::BadInput, why))?;
-    // The program has printed these before it started again inside namespaces.
-    if !namespaces::inside() {
-        for warning in accepted.iter().flat_map(|accepted| &accepted.warnings) {
-            warning!(NeedlessSetting, "{warning}");
-        }
+    for warning in accepted.iter().flat_map(|accepted| &accepted.warnings) {
+        warning!(NeedlessSetting, "{warning}");
     }
     let ledger = args.ledger.as_deref().map(Ledger::read).transpose();
     let ledger = ledger.map_err(|why| (Exit::BadInput, why))?;
@@ -68,7 +64,8 @@ pub(super) fn of(
         shared.set(&flags::FAST_AGING, true);
     }
 
-    let (subject, kinds) = open(&job, shared, origins)?;
+    let (mut subject, kinds) = open(&job, shared, origins)?;
+    subject.set_jobs(job.get(&flags::JOBS))?;
     if origins.stored(flags::NEMESIS.name).is_some() {
         let list = NemesisList(kinds.clone(), Choice::Named).to_string();
         given.insert(flags::NEMESIS.setting(&list).map_err(usage)?);

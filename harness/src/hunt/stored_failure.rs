@@ -146,6 +146,7 @@ pub(crate) fn smallest_failure(args: &OnRunArgs) -> Result<Failure, Refusal> {
     args.sparing.apply(&mut options);
     let mut failure = Failure::new(run, &options, args.dry_run.form.is_some())?;
     failure.is_edited = is_edited;
+    failure.subject.set_jobs(args.jobs.0)?;
     Ok(failure)
 }
 

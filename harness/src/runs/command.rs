@@ -53,6 +53,9 @@ fn results_of(
     let usage = |why| (Exit::Usage, why);
     harness_options::learn_client_features(&mut args)?;
     args.validate().map_err(usage)?;
+    if args.get(&flags::SEEDS) > 1 {
+        runner::check_jobs(&args).map_err(usage)?;
+    }
     args.read_secrets().map_err(usage)?;
     args.resolve(0).check_broker_config().map_err(usage)?;
     let shard = shard_of(&args).map_err(usage)?;

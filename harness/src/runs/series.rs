@@ -26,8 +26,7 @@ use serde_json::{Value as Json, json};
 use super::console::{self, print_next_steps, print_not_checked, print_verdict};
 use super::publish;
 use super::record::Record;
-use harness_base::in_order::cores;
-use harness_hunt::runner::{Finished, Job, Runner};
+use harness_hunt::runner::{Finished, Job, Runner, pool_for};
 use harness_options::store::{self, Stored};
 use harness_options::{RunOptions, RuntimeName, flags, schedule_of};
 
@@ -64,19 +63,18 @@ pub fn run(
         Ok(Job { args, schedule })
     });
     let mut results = Results::none();
-    // Real clusters would disturb each other.
-    let parallelism = if simulated_broker.is_some() {
-        cores()
-    } else {
-        1
-    };
-    let runner = Runner::new(parallelism, false, console::brief());
+    let runner = Runner::new(pool_for(args), false, console::brief());
+    let mut first_failure = None;
     let ran = runner.run_all(jobs, |_, mut finished| {
         let run = if simulated_broker.is_some() {
             let summary = &mut finished.outcome.summary;
             summary.broker.clone_from(&simulated_broker);
             tally.add_simulated(args, &finished)
         } else {
+            if let Some(output) = &finished.output {
+                to_stderr!("{}", String::from_utf8_lossy(&output.stderr).trim_end());
+                to_stdout_raw!("{}", String::from_utf8_lossy(&output.stdout));
+            }
             tally.add(finished.exit, finished.schedule.seed);
             let folder = finished.outcome.folder.as_ref().map(Folder::path);
             let run = folder.and_then(|dir| Run::read(dir, &mut Setups::default()));
@@ -91,8 +89,13 @@ pub fn run(
         }
         let goes_on = record.as_mut().map_or(Ok(true), |record| record.add(&run));
         results.runs.push(run);
+        if matches!(goes_on, Ok(false)) && first_failure.is_none() {
+            first_failure = finished.outcome.folder;
+        }
         goes_on
     });
+    // Runs beside it may have begun later.
+    let ran = ran.and_then(|()| Ok(first_failure.iter().try_for_each(Folder::make_latest)?));
     if let Err(error) = ran {
         if record.is_none() {
             return Err(error);

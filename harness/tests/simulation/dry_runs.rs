@@ -10,7 +10,7 @@ use serde_json::Value as Json;
 
 /// These only read stored runs, print, or serve a run. `list` and `config` look at a cluster's
 /// flags no further than a dry run does.
-const WITHOUT_CLUSTER: [&str; 13] = [
+const WITHOUT_CLUSTER: [&str; 14] = [
     "image",
     "explain",
     "bundle",
@@ -22,6 +22,7 @@ const WITHOUT_CLUSTER: [&str; 13] = [
     "config",
     "completions",
     "client",
+    "job",
     "pod",
     "list",
 ];

@@ -60,7 +60,7 @@ impl MatrixArgs {
     /// Number of concurrent runs. Real clusters run one at a time, or they would interfere.
     pub fn jobs(&self) -> usize {
         match self.runtime {
-            RuntimeName::Sim => self.jobs.unwrap_or_else(harness_base::in_order::cores),
+            RuntimeName::Sim => self.jobs.unwrap_or_else(harness_base::pool::cores),
             _ => 1,
         }
     }

@@ -23,6 +23,7 @@ use anyhow::Context as _;
 use clap::ValueEnum as _;
 
 use harness_base::exit::Exit;
+use harness_base::pool::Pool;
 use harness_cluster::runtime::sim::Ambush;
 use harness_hunt::runner::{Job, Runner};
 use harness_kafka::wire::odd::Oddity;
@@ -154,7 +155,7 @@ fn run_all(args: &MatrixArgs, all: &[Experiment]) -> anyhow::Result<Vec<Row>> {
         })
     });
     let mut rows: Vec<Row> = all.iter().map(empty_row).collect();
-    let runner = Runner::new(args.jobs(), true, harness::brief_observer());
+    let runner = Runner::new(Pool::of(args.jobs()), true, harness::brief_observer());
     runner.run_all(jobs, |index, finished| {
         let (one, row) = (&all[index / args.seeds], &mut rows[index / args.seeds]);
         // A run without a setup never had a cluster, and no later one will fare better.

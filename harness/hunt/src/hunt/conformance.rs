@@ -77,7 +77,7 @@ pub(super) struct Suspect {
 
 impl Hunt {
     /// Runs all cases, as one run without faults.
-    pub(super) fn run_cases(&mut self, executor: &mut Executor) -> anyhow::Result<Vec<CaseResult>> {
+    pub(super) fn run_cases(&mut self, executor: &Executor) -> anyhow::Result<Vec<CaseResult>> {
         self.are_cases_due = false;
         self.setup.subject.args.accepted_cases = self.setup.accepted.cases();
         let mut plan = Plan {

@@ -1,7 +1,7 @@
 //! The hunt: it runs drawn plans until its time is up, and stores and shrinks what fails.
 //!
 //! [`Hunt::search`] is the loop. `survey` finds out what may be drawn, `conformance` and
-//! `unsupported` narrow that down, `overlap` runs plans on a real cluster, `results` takes in each
+//! `unsupported` narrow that down, `plans` chooses them for real clusters, `results` takes in each
 //! run, and `record` and `summary` keep the accounts. `interrupted` keeps the run that was stopped
 //! when the time was up. [`divided`] spreads a hunt over workers.
 
@@ -12,7 +12,7 @@ mod conformance;
 pub mod divided;
 mod interrupted;
 mod known;
-mod overlap;
+mod plans;
 mod record;
 mod results;
 mod summary;
@@ -25,6 +25,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use checker_report::digest::Excused;
+use harness_base::flag::Settings;
 use harness_options::flags;
 use harness_run::results::ci::Shard;
 use harness_run::results::stored::Run;
@@ -32,12 +33,14 @@ use harness_run::results::stored::Run;
 use crate::draw::{Capabilities, Exclusion, draw_trial};
 use crate::executor::Executor;
 use crate::investigation::{self, Failure};
+use crate::testbed::Testbed;
 use crate::timetable::Timetable;
 use crate::{Accepted, Event, Observer, Refusal, Subject, infrastructure};
 pub use clients::Clients;
 use conformance::Suspect;
 use divided::{Report, Worker};
 pub use interrupted::InterruptedRun;
+use plans::Seeds;
 use record::Record;
 pub use summary::{Group, Summary};
 use survey::Choices;
@@ -110,16 +113,17 @@ impl Setup {
 pub fn run(mut setup: Setup, observer: Observer, on_record: OnRecord) -> Result<Outcome, Refusal> {
     let began = Instant::now();
     let kinds = setup.choices.kinds.clone();
-    let mut executor = Executor::new(&setup.subject, kinds, &observer).map_err(infrastructure)?;
-    let features = executor.features(&setup.subject).map_err(infrastructure)?;
+    let executor = Executor::new(&setup.subject, kinds, &observer).map_err(infrastructure)?;
+    let features = executor.features(&setup.subject, &Settings::default());
+    let features = features.map_err(infrastructure)?;
     let capabilities = setup.choices.capabilities(&mut setup.subject, features);
     let mut hunt =
         Hunt::new(setup, capabilities, began, observer, on_record).map_err(infrastructure)?;
 
-    let searched = hunt.search(&mut executor);
+    let searched = hunt.search(&executor);
 
-    let was_interrupted = executor.is_interrupted() && !executor.is_out_of_time();
-    // This removes the cluster, which counts towards the time of the hunt.
+    let was_interrupted = harness_base::interrupt::is_interrupted();
+    // This removes the clusters, which counts towards the time of the hunt.
     drop(executor);
     hunt.end(searched, was_interrupted).map_err(infrastructure)
 }
@@ -138,13 +142,15 @@ struct Hunt {
     timetable: Timetable,
     /// The number of seeds whose runs have ended.
     seeds_used: u64,
-    /// The number of seeds that were passed over, since their plans would have ended too late.
-    seeds_passed_over: u64,
+    /// Those that no real cluster has had yet.
+    seeds: Seeds,
+    /// No seed is left whose plan would end in time.
+    has_run_out_of_plans: bool,
     are_cases_due: bool,
     /// The anomalies that are true of the `--odd` brokers, or that a failed case explains.
     explained_anomalies: Vec<&'static str>,
     suspects: Vec<Suspect>,
-    testbed_failures_in_a_row: u32,
+    testbed: Testbed,
     /// Whether an HTTP fault has ever taken effect.
     has_seen_http: bool,
     /// Whether a request between brokers has ever been held.
@@ -172,6 +178,11 @@ impl Hunt {
         if setup.requires_kinds {
             summary.required_kinds.clone_from(&setup.choices.kinds);
         }
+        let plans = setup
+            .limits
+            .plans
+            .map_or(usize::MAX, |plans| plans as usize);
+        let seeds = setup.shard.seeds(first_seed, u64::MAX).take(plans);
         Ok(Self {
             record: Record::begin(&setup)?,
             summary,
@@ -179,11 +190,12 @@ impl Hunt {
             deadline,
             timetable,
             seeds_used: 0,
-            seeds_passed_over: 0,
+            seeds: Seeds::new(seeds, capabilities.seeds_per_cluster),
+            has_run_out_of_plans: false,
             are_cases_due: setup.runs_cases(),
             explained_anomalies: true_of_oddities.copied().collect(),
             suspects: Vec::new(),
-            testbed_failures_in_a_row: 0,
+            testbed: Testbed::default(),
             has_seen_http: false,
             has_held: false,
             setup,
@@ -193,7 +205,7 @@ impl Hunt {
         })
     }
 
-    fn search(&mut self, executor: &mut Executor) -> anyhow::Result<()> {
+    fn search(&mut self, executor: &Executor) -> anyhow::Result<()> {
         self.report(Event::HuntBegan {
             first_seed: self.setup.choices.first_seed,
             capabilities: &self.capabilities,
@@ -207,12 +219,6 @@ impl Hunt {
             self.get_to_know_real_cluster(executor)?;
         }
         loop {
-            // This also applies to the runs of shrinking.
-            if self.summary.has_hunted()
-                && let Some(cluster) = executor.real_cluster()
-            {
-                cluster.stop_at(self.timetable.stop());
-            }
             match self.setup.worker {
                 Some(_) => self.follow_orders(executor)?,
                 None => self.shrink_new_groups(executor)?,
@@ -223,16 +229,16 @@ impl Hunt {
             if self.are_cases_due && self.summary.runs >= RUNS_BEFORE_CASES {
                 // Simulated plans are cheap, so they need not avoid what a case shows to be broken.
                 self.run_cases(executor)?;
-            } else if let Some(cluster) = executor.real_cluster() {
-                self.run_plans_on(cluster)?;
-            } else {
+            } else if self.capabilities.is_simulated {
                 self.simulate_plans(executor)?;
+            } else {
+                self.run_plans(executor)?;
             }
         }
     }
 
     /// Runs on a real cluster are few, so none should be spent on a known bug or on wrong timing.
-    fn get_to_know_real_cluster(&mut self, executor: &mut Executor) -> anyhow::Result<()> {
+    fn get_to_know_real_cluster(&mut self, executor: &Executor) -> anyhow::Result<()> {
         if self.are_cases_due {
             let cases = self.run_cases(executor)?;
             self.avoid_what_fails(&cases)?;
@@ -244,7 +250,7 @@ impl Hunt {
     }
 
     /// Measures how fast the cluster reacts, and scales the timing of all plans to that.
-    fn calibrate(&mut self, executor: &mut Executor) -> anyhow::Result<()> {
+    fn calibrate(&mut self, executor: &Executor) -> anyhow::Result<()> {
         let brokers = self.setup.subject.args.get(&flags::BROKERS);
         let trial = survey::calibration(&self.capabilities, brokers, self.setup.choices.first_seed);
         let Some(ran) = executor.run_one(&self.setup.subject, trial)? else {
@@ -274,7 +280,8 @@ impl Hunt {
         let is_time_up = Instant::now() >= self.deadline;
         // A hunt that has run no drawn plan has not hunted, however long its start took.
         let owes_a_plan = self.summary.drawn_plans == 0 && self.seeds_used < ATTEMPTS_AT_FIRST_PLAN;
-        self.has_failure_to_stop_at() || self.plans_left() == 0 || (is_time_up && !owes_a_plan)
+        let has_no_plan = self.plans_left() == 0 || self.has_run_out_of_plans;
+        self.has_failure_to_stop_at() || has_no_plan || (is_time_up && !owes_a_plan)
     }
 
     fn has_failure_to_stop_at(&self) -> bool {
@@ -287,20 +294,22 @@ impl Hunt {
 
     fn unused_seeds(&self) -> impl Iterator<Item = u64> + use<> {
         let all = (self.setup.shard).seeds(self.setup.choices.first_seed, u64::MAX);
-        all.skip((self.seeds_used + self.seeds_passed_over) as usize)
+        all.skip(self.seeds_used as usize)
     }
 
     fn has_failure_to_shrink(&self) -> bool {
         match &self.setup.worker {
             Some(worker) => worker.has_order(),
-            None => self.summary.groups.iter().any(Group::awaits_shrinking),
+            None => {
+                self.setup.limits.shrinks && self.summary.groups.iter().any(Group::awaits_shrinking)
+            }
         }
     }
 
     /// Simulates the plans of the next seeds, until the loop has something else to do: to shrink a
     /// new failure, to draw from less or from other points, to run the cases, or to end. It always
     /// runs one.
-    fn simulate_plans(&mut self, executor: &mut Executor) -> anyhow::Result<()> {
+    fn simulate_plans(&mut self, executor: &Executor) -> anyhow::Result<()> {
         // The runs change the hunt while further plans are drawn from these copies.
         let subject = self.setup.subject.clone();
         let capabilities = self.capabilities.clone();
@@ -315,14 +324,9 @@ impl Hunt {
             .zip(self.unused_seeds())
             .map(|(_, seed)| draw_trial(seed, &capabilities, &subject).map_err(anyhow::Error::msg));
 
-        executor.run_all(&subject, trials, |ran| {
-            self.seeds_used += 1;
-            let before = self.summary.tally();
-            let seed = ran.trial.seed;
-            let taken_in = self.take_in_trial(ran);
-            self.summary.count_drawn_plan(before);
-            taken_in.and(self.report_plan(Some(seed)))?;
-
+        self.summary.jobs = executor.jobs();
+        executor.run_in_order(&subject, trials, |ran| {
+            self.take_in_plan(ran)?;
             let draws_less = self.capabilities.excluded != capabilities.excluded;
             let has_tried_points = self.capabilities.ledger != capabilities.ledger;
             match self.has_failure_to_shrink() || draws_less || has_tried_points {
@@ -333,7 +337,7 @@ impl Hunt {
     }
 
     /// Shrinks the first failure of each new group, which tells what later ones must share with it.
-    fn shrink_new_groups(&mut self, executor: &mut Executor) -> anyhow::Result<()> {
+    fn shrink_new_groups(&mut self, executor: &Executor) -> anyhow::Result<()> {
         for position in 0..self.summary.groups.len() {
             let time = self.time_for_shrinking();
             let group = &mut self.summary.groups[position];

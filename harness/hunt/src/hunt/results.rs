@@ -25,9 +25,7 @@ use crate::groups::Symptoms;
 use crate::investigation::Finding;
 use crate::{Event, Ran, is_failure, situations};
 
-/// A hunt gives up after this many runs in a row whose test bed failed.
-const TESTBED_FAILURES_IN_A_ROW: u32 = 5;
-/// This many of such runs are stored.
+/// This many of the runs whose test bed failed are stored.
 pub(super) const TESTBED_FAILURES_STORED: u64 = 3;
 
 /// Whose faults a workload ran under.
@@ -43,19 +41,13 @@ enum Role {
 impl Hunt {
     /// Takes in a run, and the secondary workloads that shared its faults.
     pub(super) fn take_in_trial(&mut self, primary: Ran) -> anyhow::Result<()> {
-        let ledger_was_written = self.take_in_faults(&primary.outcome.summary);
+        self.exclude_unsupported_faults(&primary.outcome.summary);
+        let ledger_was_written = self.update_ledger(&primary.outcome.summary);
         self.take_in_verdicts(primary)?;
         ledger_was_written
     }
 
-    /// The part of that which needs no verdict, and decides the faults of the next plan.
-    pub(super) fn take_in_faults(&mut self, primary: &Summary) -> anyhow::Result<()> {
-        self.exclude_unsupported_faults(primary);
-        self.update_ledger(primary)
-    }
-
-    /// The rest of it.
-    pub(super) fn take_in_verdicts(&mut self, mut primary: Ran) -> anyhow::Result<()> {
+    fn take_in_verdicts(&mut self, mut primary: Ran) -> anyhow::Result<()> {
         self.summary.count_faults(&primary);
 
         let secondaries = std::mem::take(&mut primary.secondaries);
@@ -214,7 +206,7 @@ impl Hunt {
             self.summary.hopeless = Some(conclusion);
             anyhow::bail!("{sentence}");
         }
-        self.give_up_on_broken_testbed(conclusion, sentence)
+        self.testbed.note(&ran.outcome.verdict)
     }
 
     /// The anomalies of a failure that are no news: the hunt has explained them, or the user has
@@ -312,18 +304,6 @@ impl Hunt {
             stored.folder.make_latest()?;
         }
         Finding::reported(group.worst_anomaly(), &group.fingerprints).store(&stored.folder)
-    }
-
-    fn give_up_on_broken_testbed(&mut self, last: Conclusion, why: &str) -> anyhow::Result<()> {
-        match last {
-            Conclusion::Infrastructure => self.testbed_failures_in_a_row += 1,
-            _ => self.testbed_failures_in_a_row = 0,
-        }
-        anyhow::ensure!(
-            self.testbed_failures_in_a_row < TESTBED_FAILURES_IN_A_ROW,
-            "the test bed failed in {TESTBED_FAILURES_IN_A_ROW} runs in a row: {why}"
-        );
-        Ok(())
     }
 }
 

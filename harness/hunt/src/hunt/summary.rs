@@ -37,6 +37,9 @@ pub struct Summary {
     #[serde(skip)]
     has_drawn_plan_passed: bool,
     pub seconds: f64,
+    /// The most simulations or clusters at once. A divided hunt does not count them.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub jobs: usize,
     /// The total duration of the runs on their own clocks, simulated or real.
     pub run_seconds: f64,
     /// The runs by verdict, without those whose findings are all accepted.
@@ -85,6 +88,10 @@ pub struct Summary {
     pub error: Option<String>,
     /// The page that lists its runs, which the caller writes.
     pub index: PathBuf,
+}
+
+fn is_zero(number: &usize) -> bool {
+    *number == 0
 }
 
 /// The runs so far that say something about the cluster.

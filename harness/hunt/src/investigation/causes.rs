@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use harness_base::in_order::cores;
 use harness_run::IS_DETERMINISTIC;
 use nemesis_core::FaultKind;
 use serde::Serialize;
@@ -69,7 +68,7 @@ pub fn find_cause(
     time: Option<Duration>,
     observer: &Observer,
 ) -> Result<CauseFile, Refusal> {
-    let mut executor = failure.executor(observer)?;
+    let executor = failure.executor(observer)?;
     let is_simulated = failure.subject.is_simulated();
     let time = time.unwrap_or(usual_time(is_simulated).max(SIMULATED_TIME));
     let replayed = match is_simulated && IS_DETERMINISTIC {
@@ -81,7 +80,10 @@ pub fn find_cause(
     let changed_plans = cause::changes(&failure.trial.plan).len() as u32;
     let plans = changed_plans + 1;
     let runs_per_plan = match &replayed {
-        Some(replayed) => simulated_runs_per_plan(failure, time, replayed.took * plans),
+        Some(replayed) => {
+            let time_of_all_jobs = time * executor.jobs() as u32;
+            simulated_runs_per_plan(failure, time_of_all_jobs, replayed.took * plans)
+        }
         None => real_runs_per_plan(time, failure.took.max(Duration::from_millis(50)) * plans),
     };
     if !is_simulated {
@@ -94,7 +96,7 @@ pub fn find_cause(
         }));
     }
 
-    let mut investigation = Investigation::new(&mut executor, failure, time, observer);
+    let mut investigation = Investigation::new(&executor, failure, time, observer);
     investigation.skip_seeds();
     let plan = failure.trial.at_full_length();
     let conditions = cause::conditions(&plan, runs_per_plan, &mut investigation);
@@ -128,7 +130,7 @@ fn real_runs_per_plan(time: Duration, round: Duration) -> u64 {
 
 /// The conditions get a quarter of the time, and the search for the moment the rest.
 fn simulated_runs_per_plan(failure: &Failure, time: Duration, round: Duration) -> u64 {
-    let rounds = (time * cores() as u32 / 4).div_duration_f64(round) as u64;
+    let rounds = (time / 4).div_duration_f64(round) as u64;
     // A plan that fails rarely needs more runs, or not even "never" differs from it significantly.
     let shrunk = ShrinkFile::read(&failure.run_folder).unwrap_or_default();
     let rate = shrunk.map(|shrunk| shrunk.rate);

@@ -186,7 +186,7 @@ impl Failure {
     /// Starts or joins a cluster like the one that the failure had.
     pub(super) fn executor(&self, observer: &Observer) -> Result<Executor, Refusal> {
         let prepared = self.subject.prepare_with_secrets(&self.trial);
-        let (mut args, schedule) = prepared.map_err(usage)?;
+        let (_, schedule) = prepared.map_err(usage)?;
         let mut kinds = self.trial.plan.kinds();
         // That kind gives a cluster the proxies between its brokers.
         kinds.extend(schedule.needs_peer_proxy().then_some(FaultKind::Reset));
@@ -194,21 +194,14 @@ impl Failure {
         kinds.sort_unstable();
         kinds.dedup();
 
-        let mut executor = Executor::new(&self.subject, kinds, observer).map_err(infrastructure)?;
+        let executor = Executor::new(&self.subject, kinds, observer).map_err(infrastructure)?;
         executor.set_warm_up(self.warm_up());
         let circumstances = self.trial.circumstances.as_ref();
         let min_isr = circumstances.and_then(|stored| stored.cluster.min_insync_replicas);
-        if let Some((cluster, min_isr)) = executor.real_cluster().zip(min_isr) {
-            cluster.set_min_isr(min_isr);
-        }
+        executor.set_min_isr(min_isr);
         // A cluster with other settings than the trial's would be replaced at once.
-        args.chains.clear();
-        let of_trial = Subject {
-            args,
-            ..self.subject.clone()
-        };
-        // Entering namespaces starts the program again, so it comes before any event.
-        executor.features(&of_trial).map_err(infrastructure)?;
+        let started = executor.features(&self.subject, &self.trial.plan.settings);
+        started.map_err(infrastructure)?;
         Ok(executor)
     }
 

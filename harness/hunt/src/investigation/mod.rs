@@ -19,6 +19,7 @@ use checker_verdict::Conclusion;
 
 use crate::draw::Validator as _;
 use crate::executor::Executor;
+use crate::testbed::Testbed;
 use crate::{Event, Experiments, Observer, Plan, Ran, Subject, Trial};
 pub use broker_logs::Line;
 pub use causes::{CauseFile, find_cause};
@@ -52,7 +53,7 @@ type OnAccept<'a> = &'a mut dyn FnMut(Ran) -> anyhow::Result<()>;
 
 /// Looks for one finding.
 struct Investigation<'a> {
-    executor: &'a mut Executor,
+    executor: &'a Executor,
     subject: &'a Subject,
     finding: Finding,
     observer: &'a Observer,
@@ -64,6 +65,7 @@ struct Investigation<'a> {
     is_punctual: bool,
     last_seed: u64,
     runs: u64,
+    testbed: Testbed,
     last_failure: Option<Ran>,
     on_accept: Option<OnAccept<'a>>,
     /// The first error, after which nothing is run.
@@ -72,7 +74,7 @@ struct Investigation<'a> {
 
 impl<'a> Investigation<'a> {
     fn new(
-        executor: &'a mut Executor,
+        executor: &'a Executor,
         failure: &'a Failure,
         time: Duration,
         observer: &'a Observer,
@@ -90,6 +92,7 @@ impl<'a> Investigation<'a> {
             is_punctual: false,
             last_seed: first_fresh_seed(failure.trial.seed),
             runs: 0,
+            testbed: Testbed::default(),
             last_failure: None,
             on_accept: None,
             error: None,
@@ -133,7 +136,7 @@ impl Experiments for Investigation<'_> {
         let in_time = numbered.map_while(|(runs, trial)| is_in_time(runs).then_some(trial));
         let ended = self
             .executor
-            .run_all(self.subject, in_time.cloned().map(Ok), |ran| {
+            .run_in_order(self.subject, in_time.cloned().map(Ok), |ran| {
                 let result = shows(&ran, &self.finding);
                 let fails = result == Some(true);
                 results.push(result);
@@ -146,6 +149,7 @@ impl Experiments for Investigation<'_> {
                     first_incident: finding::first_incident(&ran.outcome.verdict),
                     is_simulated: self.subject.is_simulated(),
                 });
+                self.testbed.note(&ran.outcome.verdict)?;
                 if fails {
                     self.last_failure = Some(ran);
                 }
@@ -177,11 +181,7 @@ impl Experiments for Investigation<'_> {
     }
 
     fn use_new_clusters(&mut self) -> bool {
-        let is_change = self.executor.renew_cluster_after_each_run(self.subject);
-        if is_change && let Some(cluster) = self.executor.real_cluster() {
-            cluster.replace();
-        }
-        is_change
+        self.executor.renew_cluster_for_each_run()
     }
 
     fn fresh_seed(&mut self) -> u64 {

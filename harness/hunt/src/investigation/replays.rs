@@ -75,6 +75,7 @@ impl Replay {
         };
         let is_dry_run = args.get(&flags::DRY_RUN).is_some();
         let mut failure = Failure::open(run, args, &args.get(&flags::OUT), is_dry_run)?;
+        failure.subject.set_jobs(args.get(&flags::JOBS))?;
         let own = failure.trial.clone();
         let Some(circumstances) = circumstances else {
             return Ok(Self {
@@ -139,17 +140,17 @@ impl Replay {
     ) -> Result<Option<Closest>, Refusal> {
         let began = Instant::now();
         let subject = self.subject();
-        let mut executor = self.failure.executor(observer)?;
+        let executor = self.failure.executor(observer)?;
         // The finding had a new cluster.
         if self.failure.warm_up().is_none() {
-            executor.renew_cluster_after_each_run(subject);
+            executor.renew_cluster_for_each_run();
         }
         let trials = (0..)
             .take_while(|&runs| is_time_for_another_run(began.elapsed(), runs, time))
             .map(|runs| Ok(self.trial_after(runs)));
 
         let mut closest: Option<Closest> = None;
-        let ended = executor.run_all(subject, trials, |all| {
+        let ended = executor.run_in_order(subject, trials, |all| {
             let ran = self.workload_to_judge(all, &reproduction.finding);
             let recurrence = reproduction.finding.recurrence_in(&ran.outcome.verdict);
             let has_shown = recurrence == Recurrence::SameFinding;

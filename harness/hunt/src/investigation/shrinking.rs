@@ -40,10 +40,10 @@ pub fn shrink(
     time: Option<Duration>,
     observer: &Observer,
 ) -> Result<Shrunk, Refusal> {
-    let mut executor = failure.executor(observer)?;
+    let executor = failure.executor(observer)?;
     let is_simulated = failure.subject.is_simulated();
     let time = time.unwrap_or(usual_time(is_simulated));
-    if let Some(cluster) = executor.real_cluster() {
+    if !is_simulated {
         let plan = &failure.trial.plan;
         let (runs, time_per_run) = match is_of_application(failure) {
             true => (effort(failure).runs_for(plan), failure.took),
@@ -55,16 +55,16 @@ pub fn shrink(
             limit: time,
         }));
         let time_until_stop = time.max(time_per_run * RUNS_BEFORE_STOP);
-        cluster.stop_at(Timetable::new(Instant::now(), time_until_stop).stop());
+        executor.stop_at(Timetable::new(Instant::now(), time_until_stop).stop());
     }
-    let mut shrunk = shrink_with(&mut executor, failure, time, observer).map_err(infrastructure)?;
-    shrunk.file.interrupted &= !executor.is_out_of_time();
+    let mut shrunk = shrink_with(&executor, failure, time, observer).map_err(infrastructure)?;
+    shrunk.file.interrupted &= harness_base::interrupt::is_interrupted();
     Ok(shrunk)
 }
 
 /// The same on a cluster that is up already.
 pub(crate) fn shrink_with(
-    executor: &mut Executor,
+    executor: &Executor,
     failure: &Failure,
     time: Duration,
     observer: &Observer,
@@ -96,7 +96,7 @@ pub(crate) fn shrink_with(
         runs, began, error, ..
     } = investigation;
     let seconds = began.elapsed().as_secs_f64();
-    executor.reuse_cluster();
+    executor.reuse_clusters();
 
     if let Some(ran) = unstored {
         results.store(ran)?;

@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use checker_verdict::{Conclusion, Verdict};
-use harness_base::in_order::{self, cores};
+use harness_base::pool::{Pool, cores};
 use harness_base::rng::Rng;
 use harness_base::seed::plan_stream;
 
@@ -74,15 +74,16 @@ fn number_in_environment(name: &str, default: u64) -> u64 {
 fn plant_in(seeds: impl Iterator<Item = u64> + Send, rounds: u64) -> Table {
     let plans = Plans::of_simulated_hunt().expect("a simulated cluster");
     let mut table = Table::default();
-    let try_seed = |seed: u64| {
+    let try_seed = |_, seed: u64| {
         let tried = plans.run(seed).and_then(|run| try_run(&run, rounds));
         tried.map(Some).with_context(|| format!("seed {seed}"))
     };
-    let add = |_: usize, of_run: Table| {
+    let add = |of_run: Table| {
         table.add(of_run);
         Ok(ControlFlow::Continue(()))
     };
-    in_order::run(cores(), seeds, try_seed, add).expect("every plan runs");
+    let ran = Pool::of(cores()).run_in_order(seeds, try_seed, add);
+    ran.expect("every plan runs");
     table
 }
 

@@ -20,6 +20,12 @@ harness_base::flags! {
         .brief("Number of runs, with consecutive seeds")
         .of_invocation();
 
+    /// The most simulations or clusters at once. Fewer run if the machine's cores or memory do not
+    /// carry so many [default: as many as it carries; one for an application].
+    JOBS: Optional<usize> = Flag::number("jobs", "N", 1, 4_096)
+        .of_invocation()
+        .in_hunts(InHunts::Anywhere);
+
     /// Stop at the first alarm during the run: heal the faults, check the history, report, and exit
     /// with 1.
     FAIL_FAST: Flag<bool> = Flag::switch("fail-fast")

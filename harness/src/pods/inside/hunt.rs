@@ -8,6 +8,7 @@ use harness_hunt::Refusal;
 use harness_hunt::hunt::Setup;
 use harness_hunt::hunt::divided::{Launcher, Report, Worker};
 use harness_hunt::investigation::Failure;
+use harness_options::flags;
 use harness_run::results::ci::Shard;
 
 use super::state;
@@ -32,6 +33,10 @@ fn join(setup: &mut Setup) -> anyhow::Result<()> {
     let shard = Shard::try_from((state::index()? + 1, hunt.pods)).map_err(anyhow::Error::msg)?;
     setup.choices.ledger = state::setting(LEDGER)?;
     setup.choices.ledger.divide(shard);
+    // The cores of a node are not the pod's to fill.
+    let args = &mut setup.subject.args;
+    let jobs = args.get(&flags::JOBS).unwrap_or(1);
+    args.derive(&flags::JOBS, Some(jobs));
     setup.limits.time = assignment.time_left();
     setup.worker = Some(Worker::new(Box::new(ThroughFiles {
         assignment,

@@ -11,7 +11,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use harness_base::exit::Exit;
-use harness_base::{in_order, interrupt};
+use harness_base::interrupt;
+use harness_base::pool::Pool;
 use harness_hunt::Refusal;
 
 use super::source::Reading;
@@ -259,9 +260,9 @@ impl Rounds<'_> {
             }
             job.read(visit.pod, visit.position)
         };
-        let call = |visit| Ok(Some(read(visit)));
-        in_order::run(CALLS_AT_ONCE, visits.iter(), call, |number, reading| {
-            self.conclude_visit(&visits[number], reading)?;
+        let call = |_, visit| Ok(Some((visit, read(visit))));
+        Pool::of(CALLS_AT_ONCE).run_in_order(visits.iter(), call, |(visit, reading)| {
+            self.conclude_visit(visit, reading)?;
             Ok(ControlFlow::Continue(()))
         })
     }

@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 
 pub(super) use cases::{CASES, Case};
 use defects::Gross;
+use harness_base::pool::Pool;
 use harness_base::program::quoted;
 use harness_hunt::runner::{Job, Runner};
 use harness_kafka::wire::KafkaProxy;
@@ -68,7 +69,7 @@ pub(super) fn run_all(cases: &[&'static Case], seed: u64, out: &Path) -> anyhow:
     let tokio = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();
-    let runner = &Arc::new(Runner::new(1, true, harness::brief_observer()));
+    let runner = &Arc::new(Runner::new(Pool::of(1), true, harness::brief_observer()));
     let rows = stream::iter(cases).map(|case| async move {
         let row = run(case, seed, &out.join(case.name), runner.clone()).await;
         let row = row.with_context(|| format!("gross failure {}", case.name))?;

@@ -108,7 +108,7 @@ impl Hunt {
     }
 
     /// Shrinks the failures that the launcher has given to this worker.
-    pub(in crate::hunt) fn follow_orders(&mut self, executor: &mut Executor) -> anyhow::Result<()> {
+    pub(in crate::hunt) fn follow_orders(&mut self, executor: &Executor) -> anyhow::Result<()> {
         while Instant::now() < self.deadline && !executor.is_interrupted() {
             let is_last_chance = self.is_over() && !self.summary.groups.is_empty();
             let time = self.time_for_shrinking();
