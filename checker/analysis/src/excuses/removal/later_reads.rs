@@ -274,10 +274,11 @@ fn restorations(excuses: &Excuses, key: KeyId, broker: Option<i64>) -> Vec<(u32,
     }
     // A fault may be recorded as lasting long after its broker has returned.
     for election in risks.elections.of_key(key) {
-        if election.old.is_some_and(|leader| leader.broker == broker)
-            && let Some(steady) = excuses.steady_span(key, election)
-            && !steady.is_empty()
-        {
+        let leader = election.old.filter(|leader| leader.broker == broker);
+        let steady = leader.zip(excuses.steady_span(key, election));
+        // A leader that crashes after its last response keeps its epoch until the election.
+        let steady = steady.map(|(leader, span)| span.start..span.end.min(leader.last.invoked));
+        if let Some(steady) = steady.filter(|span| !span.is_empty()) {
             let outside = |&(began, ended): &(u32, u32)| {
                 [
                     (began, ended.min(steady.start)),
