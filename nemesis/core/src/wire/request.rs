@@ -10,8 +10,8 @@ use crate::node::Listener;
 
 macro_rules! requests {
     ($($variant:ident = $key:literal, $name:literal, $listener:ident;)+) => {
-        /// The type of request that a fault affects. Where both clients and followers use an API,
-        /// the followers' requests have the prefix `Replica`.
+        /// The type of request that a fault affects. Where both clients and brokers use an API, the
+        /// brokers' requests have the prefix `Replica` or `Controller`, after their receiver.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         pub enum Request {
             $(#[doc = concat!("`", $name, "` requests.")] $variant,)+
@@ -139,6 +139,9 @@ requests! {
     DeleteShareGroupOffsets = 92, "delete-share-group-offsets", Client;
     ReplicaFetch = 1, "replica-fetch", Replication;
     ReplicaOffsetForLeaderEpoch = 23, "replica-offset-for-leader-epoch", Replication;
+    ReplicaAddPartitionsToTxn = 24, "replica-add-partitions-to-txn", Replication;
+    ControllerFetch = 1, "controller-fetch", Controller;
+    ControllerCreateTopics = 19, "controller-create-topics", Controller;
 }
 
 impl Request {
