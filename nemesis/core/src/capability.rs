@@ -15,7 +15,7 @@ pub enum Capability {
     Agent,
     /// Links can be cut in both directions, by agents or by a [`Firewall`](crate::Firewall).
     Cuts,
-    /// There are links between nodes: two brokers, or a broker and a supporting service.
+    /// The links of a node, to other nodes or to the clients, can fail.
     Links,
     /// There are at least two brokers.
     TwoBrokers,

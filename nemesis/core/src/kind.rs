@@ -276,7 +276,12 @@ impl FaultKind {
 
     /// Whether it needs at least two brokers.
     pub fn needs_two_brokers(self) -> bool {
-        self.is_of_links() || self.needs(Capability::TwoBrokers)
+        self.is_between_nodes() || self.needs(Capability::TwoBrokers)
+    }
+
+    /// Whether it acts on links between nodes alone, and not on those of clients.
+    pub(crate) fn is_between_nodes(self) -> bool {
+        matches!(self, Self::Partition | Self::OneWay)
     }
 }
 

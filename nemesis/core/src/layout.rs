@@ -74,17 +74,18 @@ impl Layout {
     /// Returns the reason why no fault of this kind makes sense in the cluster, if there is one. It
     /// continues a sentence that begins with the kind's name.
     pub fn rules_out(&self, kind: FaultKind) -> Option<&'static str> {
-        kind.why_not(|capability| self.lacks(capability))
+        kind.why_not(|capability| self.lacks(kind, capability))
     }
 
-    fn lacks(&self, capability: Capability) -> Option<&'static str> {
+    fn lacks(&self, kind: FaultKind, capability: Capability) -> Option<&'static str> {
         const ONE_BROKER: &str = "needs at least two brokers, and there is one (--brokers)";
-        // A link to a service can be cut or impaired, and a service can measure a broker's link.
         let has_services = !self.services.is_empty();
         let has_one_port = self.ports.is_some_and(|it| it.controller == it.replication);
         match capability {
             Capability::TwoBrokers if self.brokers < 2 => Some(ONE_BROKER),
-            Capability::Links if self.brokers < 2 && !has_services => Some(ONE_BROKER),
+            Capability::Links if self.brokers < 2 && !has_services && kind.is_between_nodes() => {
+                Some(ONE_BROKER)
+            }
             Capability::SeparatePorts if has_one_port && !has_services => Some(
                 "needs separate ports for replication and the controller, and these brokers use \
                  one port for both; use partition",

@@ -120,8 +120,8 @@ impl Context {
     }
 
     /// Returns the node from which to measure this one: a broker if possible, or else a service.
-    pub fn neighbor(&self, node: NodeId) -> Result<NodeId, Failure> {
-        let none = || Failure::NoTarget(format!("there is no other node to probe {node:#} from"));
-        self.others(node).next().ok_or_else(none)
+    /// A node without one is measured from the clients' side.
+    pub fn neighbor(&self, node: NodeId) -> Option<NodeId> {
+        self.others(node).next()
     }
 }

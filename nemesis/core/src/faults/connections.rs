@@ -131,12 +131,11 @@ impl Ports {
 
     /// Connects to each listener as an affected peer. Returns each connect time or error.
     async fn connects(&self, context: &Context) -> Result<Vec<Result<u64, String>>, Failure> {
-        if !self.of_nodes {
+        let Some(peer) = context.neighbor(self.node).filter(|_| self.of_nodes) else {
             let took = context.reach(self.node).await?;
             let took = took.map(|took| took.as_micros() as u64);
             return Ok(vec![took.ok_or_else(|| "refused".to_owned())]);
-        }
-        let peer = context.neighbor(self.node)?;
+        };
         let to: Vec<_> = self.listeners.iter().map(|l| (self.node, *l)).collect();
         let probes = context.probe(peer, &to, PROBE_TIMEOUT, None).await?;
         let results = |probe: crate::agent::ProbeResult| {

@@ -90,7 +90,8 @@ impl PortDelay {
 
     /// Time to connect to the port from another node.
     async fn round_trip(&self, context: &Context) -> Result<Duration, Failure> {
-        let peer = context.neighbor(self.node)?;
+        let none = || Failure::NoTarget("there is no other broker".to_owned());
+        let peer = context.neighbor(self.node).ok_or_else(none)?;
         let to = [(self.node, self.listener)];
         let probe = &context.probe(peer, &to, self.both() + MARGIN, None).await?[0];
         let failed = || {

@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures_util::future::try_join_all;
 use rand::Rng;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -224,36 +225,41 @@ impl Link {
 
     /// Returns the node that measures the link, and the broker that it connects to. A service may
     /// have no port, or may reject what a measurement sends, so it measures its own link.
-    fn ends(&self, context: &Context) -> Result<(NodeId, NodeId), Failure> {
+    fn ends(&self, context: &Context) -> Option<(NodeId, NodeId)> {
         let neighbor = context.neighbor(self.node)?;
-        Ok(if context.is_service(self.node) {
+        Some(if context.is_service(self.node) {
             (self.node, neighbor)
         } else {
             (neighbor, self.node)
         })
     }
 
-    /// Returns the sorted times of many connects, in microseconds. A failed one counts as the
-    /// timeout.
+    /// The times of many connections in µs, in ascending order.
     async fn connects(&self, context: &Context) -> Result<Vec<u64>, Failure> {
-        let (from, to) = self.ends(context)?;
-        let to = [(to, Listener::Replication); CONNECTIONS];
-        let probes = context.probe(from, &to, CONNECT_TIMEOUT, None).await?;
+        let times: Vec<Option<u64>> = match self.ends(context) {
+            Some((from, to)) => {
+                let to = [(to, Listener::Replication); CONNECTIONS];
+                let probes = context.probe(from, &to, CONNECT_TIMEOUT, None).await?;
+                probes.iter().map(|probe| probe.connect_us).collect()
+            }
+            None => {
+                let reach = |_| (context.cluster).reach(self.node, Listener::Client, CONNECT_TIMEOUT);
+                let times = try_join_all((0..CONNECTIONS).map(reach)).await?;
+                let micros = |time: Duration| time.as_micros() as u64;
+                times.into_iter().map(|time| time.map(micros)).collect()
+            }
+        };
         let whole = CONNECT_TIMEOUT.as_micros() as u64;
-        let mut took: Vec<u64> = probes
-            .iter()
-            .map(|probe| probe.connect_us.unwrap_or(whole))
-            .collect();
+        let mut took = Vec::from_iter(times.into_iter().map(|time| time.unwrap_or(whole)));
         took.sort_unstable();
         Ok(took)
     }
 
     /// Measures the throughput to the node in bytes per second. The result is an upper bound if the
     /// transfer times out, which can happen because the brokers also fill the link.
-    async fn rate(&self, context: &Context, kib: u32) -> Result<u64, Failure> {
+    async fn rate(&self, context: &Context, (from, to): (NodeId, NodeId), kib: u32) -> Result<u64, Failure> {
         let bytes = u64::from(kib) * 1024 * FLOOD_MS / 1_000;
         let bytes = bytes.clamp(MIN_FLOOD_BYTES, MAX_FLOOD_BYTES);
-        let (from, to) = self.ends(context)?;
         let command = AgentCommand::Flood(Flood {
             to: context.endpoint(to, Listener::Replication)?,
             bytes: bytes as u32,
@@ -314,8 +320,10 @@ impl Effect for Link {
     }
 
     async fn verify_active(&self, context: &Context) -> Measured {
-        if let Impairment::Rate { kib_per_second } = self.impairment {
-            let rate = self.rate(context, kib_per_second).await?;
+        if let Impairment::Rate { kib_per_second } = self.impairment
+            && let Some(ends) = self.ends(context)
+        {
+            let rate = self.rate(context, ends, kib_per_second).await?;
             let most = u64::from(kib_per_second) * 1024;
             // The margin allows for bytes that are still in socket buffers.
             return if rate <= most * 3 / 2 {
@@ -340,7 +348,11 @@ impl Effect for Link {
                 (some, format!("some took {late} us and were overtaken"))
             }
             Impairment::Loss { .. } => (lost > 0, "some packets were lost".to_owned()),
-            Impairment::Rate { .. } => unreachable!("a rate is measured above"),
+            Impairment::Rate { .. } => {
+                // Only an agent can measure a rate, and no other node has one.
+                let packets = context.packets(self.node, &self.tag).await?;
+                (packets > 0, "packets passed the limit".to_owned())
+            }
         };
         let mut details = summary(&took);
         details["lost"] = json!(lost);
@@ -360,8 +372,10 @@ impl Effect for Link {
 
     async fn verify_healed(&self, context: &Context) -> Measured {
         no_rule_left(context, self.node, &self.tag).await?;
-        if let Impairment::Rate { kib_per_second } = self.impairment {
-            let rate = self.rate(context, kib_per_second).await?;
+        if let Impairment::Rate { kib_per_second } = self.impairment
+            && let Some(ends) = self.ends(context)
+        {
+            let rate = self.rate(context, ends, kib_per_second).await?;
             let most = u64::from(kib_per_second) * 1024;
             return if rate > most * 2 {
                 Ok(json!({"rules": 0, "bytes-per-second": rate}))
