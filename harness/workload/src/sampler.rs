@@ -310,7 +310,7 @@ pub fn spawn_metrics(
                 if let Some(metrics) = metrics {
                     let line = json!({"time": at, "broker": broker, "metrics": metrics});
                     // Metrics only illustrate the report, and are never evidence.
-                    let _ = writeln!(file, "{line}");
+                    let _ = file.write_all(format!("{line}\n").as_bytes());
                 }
             }
             let waited = tokio::time::timeout_at(next, stop.wait_for(|stop| *stop));
