@@ -31,7 +31,7 @@ pub type Slot = usize;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Order {
     OfJobs,
-    /// No result waits for a slow job.
+    /// No result waits for a slow job, and neither does a measured pool's growth.
     OfResults,
 }
 
@@ -52,7 +52,7 @@ impl Pool {
         Self(Size::Measured(Mutex::new(Capacity::new(most))))
     }
 
-    /// The number of jobs that may run now. It changes only when a job has ended.
+    /// The number of jobs that may run now.
     pub fn size(&self) -> usize {
         match &self.0 {
             Size::Fixed(jobs) => *jobs,
@@ -60,13 +60,13 @@ impl Pool {
         }
     }
 
-    fn measure(&self, running: usize, has_job_ended: bool) {
+    fn measure(&self, running: usize, may_change: bool) {
         if let Size::Measured(capacity) = &self.0
             && let Some(sample) = machine::Sample::now()
         {
             let mut capacity = lock(capacity);
             capacity.observe(sample, running);
-            if has_job_ended && let Some(news) = capacity.adjust() {
+            if may_change && let Some(news) = capacity.adjust() {
                 notice!("{news}");
             }
         }
@@ -109,7 +109,7 @@ impl Pool {
                     return flow.map(drop);
                 }
                 let result = ended.recv_timeout(SAMPLE_INTERVAL);
-                self.measure(busy.len(), result.is_ok());
+                self.measure(busy.len(), result.is_ok() || order == Order::OfResults);
                 let Ok((slot, number, output)) = result else {
                     continue;
                 };

@@ -60,6 +60,11 @@ pub trait Experiments {
     /// either way. The results end early when time is up, or `until_failure` after a failure.
     fn run(&mut self, trials: &[Trial], until_failure: bool) -> Vec<Option<bool>>;
 
+    /// The number of trials that run at once.
+    fn jobs(&self) -> usize {
+        1
+    }
+
     /// The share of the time that is left, from 1 down to 0. It is 0 after an interrupt.
     fn time_left(&self) -> f64;
 

@@ -113,9 +113,9 @@ pub struct Config {
     pub accepted_cases: Vec<AcceptedCases>,
     /// The conformance cases of the run of `--baseline`.
     pub baseline: Vec<conformance::CaseResult>,
-    /// Whether the faults end once the cluster has stalled, so that the next run begins sooner. The
-    /// cluster still gets its whole recovery limit afterwards.
-    pub(crate) ends_faults_at_stall: bool,
+    /// Whether the run ends soon after the cluster has stalled, so that the next one begins sooner.
+    /// The cluster still gets its whole recovery limit once, and each topic is read once.
+    pub(crate) ends_at_stall: bool,
     /// Which of `brokers`, `partitions`, `replication-factor`, `min-insync-replicas` and
     /// `durability` the user set. A default adapts to an external cluster, and an explicit value
     /// does not.

@@ -55,6 +55,7 @@ use crate::source::ClusterSource;
 use crate::testbed::{self, Testbed, Topic};
 use crate::{footprint, setup, suspicions};
 
+pub const METRICS: &str = "metrics.jsonl";
 const REMOVED_WITHIN: Duration = Duration::from_secs(10);
 
 pub fn run(config: &Config, schedule: &Schedule, observer: Observer) -> anyhow::Result<Outcome> {
@@ -564,8 +565,11 @@ impl Backend for RealRun<'_> {
     }
 
     fn spawn_background(&self, recorder: &Recorder, mut stop: Stop) -> JoinHandle<()> {
-        let (admin, path) = (&self.testbed.admin, self.folder.file("metrics.jsonl"));
-        let metrics = sampler::spawn_metrics(admin.clone(), recorder.clone(), &path, stop.clone());
+        // The runs that share its cluster get a copy.
+        let metrics = OptionFuture::from(self.sharing.is_primary().then(|| {
+            let (admin, path) = (self.testbed.admin.clone(), self.folder.file(METRICS));
+            sampler::spawn_metrics(admin, recorder.clone(), &path, stop.clone())
+        }));
         let recorder = recorder.clone();
         let driven = self.testbed.driven.clone();
         tokio::spawn(async move {
@@ -575,9 +579,8 @@ impl Backend for RealRun<'_> {
                 _ = stop.wait_for(|is_stopped| *is_stopped) => {}
                 never = history::record_starvation(&recorder) => match never {},
             }
-            metrics
-                .await
-                .expect("the sampler of metrics does not panic");
+            let ended = metrics.await.transpose();
+            ended.expect("the sampler of metrics does not panic");
         })
     }
 

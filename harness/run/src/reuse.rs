@@ -194,7 +194,7 @@ impl ReusedCluster {
         let mut all = all.to_vec();
         for (config, _) in &mut all {
             config.folder = Some(Folder::create(runs, config.seed)?.path().to_owned());
-            config.ends_faults_at_stall = true;
+            config.ends_at_stall = true;
         }
         let mut logs = log_lengths(&running.folder);
         running.cluster.testbed.renew_claim(&config.clients())?;
@@ -232,11 +232,16 @@ impl ReusedCluster {
                 logs.entry(path).or_insert(earlier.len() as u64);
             }
         }
-        for (position, run) in outcomes.iter_mut().enumerate() {
+        let mut metrics = None;
+        for run in &mut outcomes {
             let folder = run.folder.as_ref().context("a real run has a folder")?;
             copy_logs(&running.folder, &logs, folder).context("the brokers' logs")?;
-            // All these runs have the same logs.
-            if position == 0 {
+            // All these runs have the same logs and metrics.
+            if let Some(of_primary) = &metrics {
+                // A run that could not begin has none.
+                let _ = std::fs::copy(of_primary, folder.file(real::METRICS));
+            } else {
+                metrics = Some(folder.file(real::METRICS));
                 let none = suspicions::EarlierLines::default();
                 let found = suspicions::in_logs(config, folder.path(), &none);
                 run.summary.suspicions.extend(found);

@@ -79,9 +79,12 @@ fn write_gaps(f: &mut Formatter<'_>, clients: &Clients) -> fmt::Result {
             counted(settings, "topic setting", "topic settings"),
         )?;
     }
-    if !clients.refused.is_empty() {
-        let refused = counted(clients.refused.len(), "setting", "settings");
-        writeln!(f, "Not drawn again: {refused}.")?;
+    let mut by_reason: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (setting, why) in &clients.refused {
+        by_reason.entry(why).or_default().push(setting);
+    }
+    for (why, settings) in by_reason {
+        writeln!(f, "Not drawn again: {} ({why}).", settings.join(", "))?;
     }
     Ok(())
 }

@@ -91,6 +91,8 @@ pub(super) fn of(
         job.get(&flags::NEMESIS),
         Some(NemesisList(_, Choice::Named))
     );
+    let has_several_jobs =
+        job.runtime() != RuntimeName::External && job.get(&flags::JOBS) != Some(1);
     let optional = job.get(&flags::OPTIONAL).unwrap_or_default();
     Ok(Setup {
         requires_kinds: is_named
@@ -107,6 +109,7 @@ pub(super) fn of(
             kinds,
             turned_off,
             workloads_per_run,
+            may_unshare: args.workloads_per_run.is_none() && has_several_jobs,
             application: application::of(&job),
         },
         limits: Limits {

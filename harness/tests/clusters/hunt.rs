@@ -7,8 +7,8 @@ use crate::support::run;
 #[test]
 fn a_hunt_measures_failover_reuses_its_cluster_and_cleans_up() {
     let out = tempfile::tempdir().expect("temp dir");
-    let flags =
-        "hunt --runtime local --for 1h --runs 1 --seed 1 --nemesis kill --json --no-conform";
+    let flags = "hunt --runtime local --for 1h --runs 1 --seed 1 --nemesis kill --json --no-conform \
+         --workloads-per-run 3";
     let output = run(flags, out.path());
     let progress = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(0), "{progress}");

@@ -24,6 +24,7 @@ mod hunt;
 mod image;
 mod input_limits;
 mod interrupts;
+mod jobs;
 mod kernel;
 mod leaderless;
 mod libraries;

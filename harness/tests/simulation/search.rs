@@ -142,6 +142,33 @@ fn a_hunt_groups_its_failures_and_passes_once_they_are_accepted() {
 }
 
 #[test]
+fn a_simulated_hunt_has_the_same_runs_with_any_number_of_jobs() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let hunt = format!("{HUNT} {SMALL} --runs 4 --nemesis kill --no-conform");
+    let (_, mut one, _) = step(dir.path(), &format!("{hunt} --jobs 1"));
+    let (_, mut many, errors) = step(dir.path(), &format!("{hunt} --jobs 4000"));
+    assert!(errors.contains("--jobs 4000 is lowered to"), "{errors}");
+    for summary in [&mut one, &mut many] {
+        summary["jobs"].take();
+        summary["seconds"].take();
+    }
+    assert_eq!(one["drawn-plans"], 4);
+    assert_eq!(one, many);
+}
+
+#[test]
+fn an_external_cluster_is_one_job() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let series = "--bootstrap 127.0.0.1:1 --nemesis none --seeds 2 --jobs 2 --dry-run";
+    let (exit, _, errors) = step(dir.path(), series);
+    assert_eq!(exit, 64, "{errors}");
+    assert!(
+        errors.contains("an external cluster is one job"),
+        "{errors}"
+    );
+}
+
+#[test]
 fn the_shards_of_a_hunt_have_different_seeds_and_one_index() {
     let dir = tempfile::tempdir().expect("a folder");
     let dir = dir.path();

@@ -4,6 +4,7 @@
 //! that of the clusters. A machine that is busy with other work therefore gets fewer clusters.
 
 use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
 
 use checker_base::text::plural;
 
@@ -17,7 +18,9 @@ const MOST_BUSY: f64 = 0.95;
 const MOST_CORES_OF_CLUSTER: f64 = 4.0;
 const LEAST_BYTES_OF_CLUSTER: f64 = 128e6;
 /// A plan's load comes in bursts, so a sample loses two thirds of its weight only after this time.
-const MEMORY_SECONDS: f64 = 20.0;
+const MEMORY_SECONDS: f64 = 30.0;
+/// A new cluster has shown its needs after this time.
+const SETTLES_WITHIN: Duration = Duration::from_secs(5);
 
 pub(super) struct Capacity {
     jobs: usize,
@@ -29,6 +32,7 @@ pub(super) struct Capacity {
     seconds: f64,
     cpu_seconds: f64,
     job_seconds: f64,
+    adjusted_at: Option<Instant>,
     announced: BTreeSet<usize>,
 }
 
@@ -42,6 +46,7 @@ impl Capacity {
             seconds: 0.0,
             cpu_seconds: 0.0,
             job_seconds: 0.0,
+            adjusted_at: None,
             announced: BTreeSet::new(),
         }
     }
@@ -67,6 +72,10 @@ impl Capacity {
     /// told yet.
     pub fn adjust(&mut self) -> Option<String> {
         let (first, last) = self.first.zip(self.last).filter(|_| self.seconds > 0.0)?;
+        if (self.adjusted_at).is_some_and(|earlier| last.at < earlier + SETTLES_WITHIN) {
+            return None;
+        }
+        self.adjusted_at = Some(last.at);
         let busy = self.cpu_seconds / self.seconds;
         let running = self.job_seconds / self.seconds;
         let cores_each = (busy / running).clamp(f64::EPSILON, MOST_CORES_OF_CLUSTER);
@@ -100,8 +109,6 @@ impl Capacity {
 
 #[cfg(test)]
 mod tests {
-    use std::time::{Duration, Instant};
-
     use super::*;
 
     /// A machine on which a job ends every five seconds.

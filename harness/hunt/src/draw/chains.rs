@@ -19,6 +19,7 @@ mod replication;
 mod requests;
 mod scripts;
 mod stale_leader;
+mod variants;
 
 pub(super) use outages::{pause_of_all_brokers, refusal_of};
 pub(super) use points::{CHAINS_WITH_CRASHES, ROUNDS};
@@ -158,6 +159,12 @@ impl<'a> Chains<'a> {
         let roles = [(2, Replica::FirstFollower), (1, Replica::LastFollower)];
         let which = self.rng.weighted(&roles);
         Target::Replica { which }
+    }
+
+    /// A time between two that suit a cluster of the usual speed.
+    fn paced_ms(&mut self, least_ms: u64, most_ms: u64) -> u64 {
+        let usual_ms = self.rng.log_uniform(least_ms, most_ms);
+        self.capabilities.at_its_pace(usual_ms)
     }
 
     /// A wait that is usually much shorter than a failover.

@@ -198,7 +198,7 @@ impl<'a> Draft<'a> {
         let Some(all_kinds) = self.chains.withhold_restarts() else {
             return self.add_chains_of_any_theme(CHAINS_WITHOUT_RESTART / 2);
         };
-        self.add_chains_of_any_theme(CHAINS_WITHOUT_RESTART);
+        self.add_chains_of_any_theme(self.capabilities.chains_at_its_pace(CHAINS_WITHOUT_RESTART));
         self.chains.restore(all_kinds);
         self.add_chains_of_any_theme(1);
     }
@@ -224,7 +224,7 @@ impl<'a> Draft<'a> {
         let Some(all_kinds) = self.chains.withhold_restarts() else {
             return;
         };
-        for _ in 0..CHAINS_WITHOUT_RESTART {
+        for _ in 0..self.capabilities.chains_at_its_pace(CHAINS_WITHOUT_RESTART) {
             let steps = draw_chain(&mut self.chains);
             self.add_chain(steps);
         }
@@ -236,7 +236,7 @@ impl<'a> Draft<'a> {
             // A simulation has no threads to park.
             return self.add_crashes_at_points();
         }
-        for _ in 0..ROUNDS {
+        for _ in 0..self.capabilities.chains_at_its_pace(ROUNDS) {
             let steps = self.chains.parked_threads();
             self.add_chain(steps);
             self.add_crashes_at_points();
@@ -255,7 +255,7 @@ impl<'a> Draft<'a> {
         let count = if is_simulated {
             CHAINS_WITH_HOLDS / 2
         } else {
-            CHAINS_WITH_HOLDS
+            self.capabilities.chains_at_its_pace(CHAINS_WITH_HOLDS)
         };
         for number in 1..=count {
             let may_restart = number == count || is_simulated;
@@ -277,7 +277,10 @@ impl<'a> Draft<'a> {
         let first = steps.first().cloned();
         self.add_chain(steps);
         if !self.capabilities.is_simulated {
-            for _ in 1..REAL_CHAINS_WITH_REQUESTS {
+            for _ in 1..self
+                .capabilities
+                .chains_at_its_pace(REAL_CHAINS_WITH_REQUESTS)
+            {
                 let steps = self.chains.request_faults(|_| true);
                 self.add_chain(steps);
             }
@@ -348,7 +351,7 @@ impl<'a> Draft<'a> {
         let for_ms = self
             .chains
             .rng
-            .log_uniform(1_000, self.speed.failover_ms * 2);
+            .log_uniform(1_000, self.speed.failover_ms.max(500) * 2);
         let mut longer = self.plan.clone();
         longer.push(at_ms, for_ms, action);
         if self.chains.facts.promises(&longer) {
@@ -374,7 +377,7 @@ impl<'a> Draft<'a> {
         if self.plan.faults.is_empty() {
             self.plan.time_ms = match self.capabilities.is_simulated {
                 true => 30_000,
-                false => 8_000,
+                false => self.capabilities.at_its_pace(8_000),
             };
         }
         self.plan

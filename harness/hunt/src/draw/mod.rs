@@ -16,6 +16,8 @@ mod style;
 mod style_test;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod values_test;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -79,6 +81,18 @@ pub struct Capabilities {
 }
 
 impl Capabilities {
+    /// Shortens a time that suits a cluster of the usual speed, if this one is faster. Clients
+    /// need the rest of it to meet a fault.
+    fn at_its_pace(&self, usual_ms: u64) -> u64 {
+        let scaled_ms = usual_ms * self.speed.failover_ms / Speed::default().failover_ms;
+        scaled_ms.clamp(usual_ms * 2 / 5, usual_ms)
+    }
+
+    /// Fewer chains than usual if it is fast: a run then costs little, and a finding shows sooner.
+    fn chains_at_its_pace(&self, usual: usize) -> usize {
+        self.at_its_pace(usual as u64 * 1_000).div_ceil(1_000) as usize
+    }
+
     /// Whether the brokers replicate partitions from a leader.
     pub(crate) fn has_followers(&self) -> bool {
         !self.is_leaderless && !self.has_shared_storage

@@ -5,62 +5,52 @@ use std::collections::BTreeMap;
 
 use checker_history::conformance::{CaseResult, Defect, Status};
 use checker_verdict::Conclusion;
-use harness_base::flag::{AnyFlag, Definition, Setting};
+use harness_base::flag::{AnyFlag, Setting};
 use harness_kafka::kafka::Requirement;
 use harness_options::flags::*;
 
 use super::Hunt;
 use crate::draw::Exclusion;
 use crate::executor::Executor;
-use crate::{Event, Plan, Ran, Trial, is_failure};
+use crate::{Event, Plan, Trial};
 
-/// The cases whose names begin alike, and the flags that would meet their bugs.
-struct Area {
-    prefix: &'static str,
-    flags: &'static [&'static dyn AnyFlag],
-    reach: Reach,
-}
-
-/// How much an area's flags test beyond what one of its cases does.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Reach {
-    /// Hardly anything, so they are left out at once.
-    Narrow,
-    /// Much more, so they are drawn until a run with them fails.
-    Wide,
-}
-
-const fn area(prefix: &'static str, reach: Reach, flags: &'static [&'static dyn AnyFlag]) -> Area {
-    Area {
-        prefix,
-        flags,
-        reach,
-    }
-}
-
+/// The cases, and the flags whose every run would meet their bugs. A final `*` stands for any
+/// rest of a name. Any other case leaves most of its feature working, which later plans must test.
 #[rustfmt::skip]
-static AREAS: [Area; 20] = [
-    area("records/", Reach::Narrow, &[&RANDOM_RECORDS]),
-    area("compression/", Reach::Narrow, &[&COMPRESSION]),
-    area("list-offsets/time", Reach::Narrow, &[&RANDOM_READS, &SEEK_BY_TIME]),
-    area("metadata/end-of", Reach::Narrow, &[&RANDOM_READS]),
-    area("fetch-sessions/", Reach::Narrow, &[&RANDOM_VERSIONS]),
-    area("delete-records/", Reach::Narrow, &[&DELETE_RECORDS]),
-    area("topics/", Reach::Narrow, &[&ADMINISTER, &CHANGE_TOPICS]),
-    area("configs/change", Reach::Narrow, &[&CHANGE_SETTINGS]),
-    area("groups/static-", Reach::Narrow, &[&STATIC_MEMBERS]),
-    area("offsets/metadata", Reach::Narrow, &[&RANDOM_ARGUMENTS]),
-    area("offsets/leader-epoch", Reach::Narrow, &[&RANDOM_ARGUMENTS]),
-    area("offsets/all-of-a-group", Reach::Narrow, &[&RANDOM_ARGUMENTS]),
-    area("connection/pipelined", Reach::Narrow, &[&PIPELINE]),
-    area("fetch/", Reach::Wide, &[&RANDOM_READS]),
-    area("mixed-log/", Reach::Wide, &[&RANDOM_READS]),
-    area("idempotence/", Reach::Wide, &[&ZOMBIES, &PIPELINE]),
-    area("transactions/", Reach::Wide, &[&TRANSACTIONS]),
-    area("consumer-groups/", Reach::Wide, &[&GROUP_PROTOCOL]),
-    area("groups/", Reach::Wide, &[&MEMBERS, &SUB_VIA, &PROCESSORS]),
-    area("offsets/", Reach::Wide, &[&MEMBERS, &SUB_VIA, &PROCESSORS, &IDLE_CLIENTS, &ADMINISTER]),
+static BROKEN_BY: &[(&[&str], &[&dyn AnyFlag])] = &[
+    (&["records/*"], &[&RANDOM_RECORDS]),
+    (&["compression/*"], &[&COMPRESSION]),
+    (&["list-offsets/time*"], &[&RANDOM_READS, &SEEK_BY_TIME]),
+    (&["metadata/end-of*", "fetch/returns-records", "fetch/whole-log"], &[&RANDOM_READS]),
+    (&["fetch-sessions/*"], &[&RANDOM_VERSIONS]),
+    (&["delete-records/*"], &[&DELETE_RECORDS]),
+    (&["topics/*"], &[&ADMINISTER, &CHANGE_TOPICS]),
+    (&["configs/change*"], &[&CHANGE_SETTINGS]),
+    (&["connection/pipelined*"], &[&PIPELINE]),
+    (&["idempotence/producer-id"], &[&ZOMBIES, &PIPELINE]),
+    (&["groups/static-*"], &[&STATIC_MEMBERS]),
+    (&["offsets/metadata*", "offsets/leader-epoch*", "offsets/all-of-a-group*"],
+        &[&RANDOM_ARGUMENTS]),
+    (&["offsets/delete", "groups/delete", "groups/describe", "groups/list"], &[&ADMINISTER]),
+    (&["offsets/commit", "offsets/fetch", "groups/find-coordinator"],
+        &[&MEMBERS, &SUB_VIA, &PROCESSORS, &IDLE_CLIENTS, &ADMINISTER]),
+    (&["groups/join", "groups/sync", "groups/heartbeat", "groups/leave"],
+        &[&MEMBERS, &SUB_VIA, &PROCESSORS]),
+    (&["consumer-groups/join"], &[&GROUP_PROTOCOL]),
+    (&["transactions/commit", "transactions/add-partition", "transactions/next-epoch"],
+        &[&TRANSACTIONS]),
+    (&["transactions/add-offsets", "transactions/commit-offset"], &[&PROCESSORS]),
 ];
+
+fn flags_broken_by(case: &str) -> impl Iterator<Item = &'static dyn AnyFlag> {
+    let matches = move |pattern: &&str| match pattern.strip_suffix('*') {
+        Some(start) => case.starts_with(start),
+        None => case == *pattern,
+    };
+    let rows = BROKEN_BY.iter();
+    let rows = rows.filter(move |(cases, _)| cases.iter().any(matches));
+    rows.flat_map(|(_, flags)| flags.iter().copied())
+}
 
 /// What a wrong latest offset looks like in every run.
 const OF_LATEST_OFFSET: [&str; 3] = [
@@ -68,12 +58,6 @@ const OF_LATEST_OFFSET: [&str; 3] = [
     "visible-above-watermark",
     "read-past-lso",
 ];
-
-/// A flag whose area has a failed case, and which is still drawn.
-pub(super) struct Suspect {
-    flag: &'static Definition,
-    why: String,
-}
 
 impl Hunt {
     /// Runs all cases, as one run without faults.
@@ -117,7 +101,9 @@ impl Hunt {
             if works_in_another_version {
                 self.avoid_version(failed, &newest_versions, &why);
             } else {
-                self.avoid_area(failed, &why);
+                for flag in flags_broken_by(failed.case()) {
+                    self.exclude(Exclusion::of_flag(flag), &why);
+                }
                 self.work_around(failed, &why);
             }
         }
@@ -181,22 +167,6 @@ impl Hunt {
         }
     }
 
-    /// `failed` works in no version.
-    fn avoid_area(&mut self, failed: &CaseResult, why: &str) {
-        let fails_in_every_version = failed.version.is_some();
-        for area in (AREAS.iter()).filter(|area| failed.name.starts_with(area.prefix)) {
-            for flag in area.flags {
-                let flag: &'static Definition = flag;
-                if area.reach == Reach::Narrow || fails_in_every_version {
-                    self.exclude(Exclusion::of_flag(flag), why);
-                } else {
-                    let why = why.to_owned();
-                    self.suspects.push(Suspect { flag, why });
-                }
-            }
-        }
-    }
-
     /// Handles the few bugs that every workload would meet, whatever its flags.
     fn work_around(&mut self, failed: &CaseResult, why: &str) {
         let wants_transactions = self.setup.subject.given.get(&TRANSACTIONS);
@@ -235,22 +205,6 @@ impl Hunt {
             self.explained_anomalies.extend(anomalies);
         }
     }
-
-    /// After a failed run, stops drawing those of its flags whose area has a failed case.
-    pub(super) fn exclude_suspects(&mut self, ran: &Ran) {
-        if !is_failure(ran.outcome.verdict.verdict) {
-            return;
-        }
-        let was_on = |suspect: &mut Suspect| {
-            let mut drawn = ran.trial.plan.settings.iter();
-            drawn.any(|setting| setting.is(suspect.flag) && setting.text != "0")
-        };
-        let confirmed = Vec::from_iter(self.suspects.extract_if(.., was_on));
-        for suspect in confirmed {
-            let why = format!("{}, and so did a run with it", suspect.why);
-            self.exclude(Exclusion::of_flag(suspect.flag), &why);
-        }
-    }
 }
 
 fn works(case: &CaseResult) -> bool {
@@ -283,4 +237,21 @@ fn newest_working_versions(cases: &[CaseResult]) -> BTreeMap<&str, i16> {
         }
     }
     limits
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_case_removes_only_the_flags_whose_every_run_would_meet_it() {
+        let removed = |case| Vec::from_iter(flags_broken_by(case).map(|flag| flag.name));
+        assert_eq!(removed("offsets/recreated-topic"), [""; 0]);
+        assert_eq!(removed("transactions/list"), [""; 0]);
+        assert_eq!(removed("transactions/commit"), [TRANSACTIONS.name]);
+        assert_eq!(removed("transactions/commit-offset"), [PROCESSORS.name]);
+        for pattern in BROKEN_BY.iter().flat_map(|(cases, _)| *cases) {
+            assert_eq!(harness_conform::check_pattern(pattern), Ok(()));
+        }
+    }
 }

@@ -37,7 +37,6 @@ use crate::testbed::Testbed;
 use crate::timetable::Timetable;
 use crate::{Accepted, Event, Observer, Refusal, Subject, infrastructure};
 pub use clients::Clients;
-use conformance::Suspect;
 use divided::{Report, Worker};
 pub use interrupted::InterruptedRun;
 use plans::Seeds;
@@ -149,7 +148,6 @@ struct Hunt {
     are_cases_due: bool,
     /// The anomalies that are true of the `--odd` brokers, or that a failed case explains.
     explained_anomalies: Vec<&'static str>,
-    suspects: Vec<Suspect>,
     testbed: Testbed,
     /// Whether an HTTP fault has ever taken effect.
     has_seen_http: bool,
@@ -194,7 +192,6 @@ impl Hunt {
             has_run_out_of_plans: false,
             are_cases_due: setup.runs_cases(),
             explained_anomalies: true_of_oddities.copied().collect(),
-            suspects: Vec::new(),
             testbed: Testbed::default(),
             has_seen_http: false,
             has_held: false,
@@ -267,6 +264,7 @@ impl Hunt {
                        tell how long writes may wait; give the flag to have it checked";
             self.report(Event::Excluded { what, why });
         }
+        survey::adopt_sharing(&self.setup.choices, &mut self.capabilities);
         survey::adopt_replicas(&ran, &mut self.setup.subject, &mut self.capabilities);
         self.take_in_trial(ran)?;
         self.report_plan(None)?;

@@ -112,7 +112,6 @@ impl Hunt {
 
     fn learn_from_workload(&mut self, ran: Ran, role: Role) -> anyhow::Result<()> {
         self.summary.clients.count(&ran);
-        self.exclude_suspects(&ran);
 
         let refusal = unsupported::settings(&ran);
         let was_refused = refusal.is_some();

@@ -25,6 +25,10 @@ const MEASURE_WITHIN_MS: u64 = 60_000;
 /// Below this, the harness's own delays decide the timing.
 const SHORTEST_MEASURE_MS: u64 = 500;
 
+/// A cluster that fails over or restarts within this time makes faults cheaper than traffic. More
+/// clusters then use the machine better than more workloads do.
+const FAST_FAILOVER_MS: u64 = 1_200;
+
 /// What the user's flags leave to the search.
 pub struct Choices {
     pub first_seed: u64,
@@ -33,6 +37,8 @@ pub struct Choices {
     pub turned_off: Vec<&'static str>,
     /// `None` if workloads cannot share a run.
     pub workloads_per_run: Option<u64>,
+    /// Whether a fast cluster gets one workload instead.
+    pub may_unshare: bool,
     pub application: Option<Application>,
     /// What earlier hunts have tried.
     pub ledger: Ledger,
@@ -100,8 +106,8 @@ fn reference_timers(is_simulated: bool) -> Vec<Timer> {
         ],
         // A busy machine must not cause elections.
         false => vec![
-            Timer::new("broker-session-timeout-ms", 1_500..=5_000),
-            Timer::new("replica-lag-time-max-ms", 1_000..=5_000),
+            Timer::new("broker-session-timeout-ms", 1_200..=2_500),
+            Timer::new("replica-lag-time-max-ms", 1_000..=2_500),
         ],
     });
     timers.push(Timer::new("producer-id-expiration-ms", 100..=2_000));
@@ -281,7 +287,7 @@ fn is_met(need: Need, args: &RunOptions, features: Option<Features>) -> bool {
 }
 
 /// A plan that kills a leader until there is another, and cuts a follower off until the ISR has
-/// shrunk, as far as the cluster has these faults. Chains do not measure their faults, so it ends
+/// shrunk, as far as the cluster has these faults. A single broker is restarted instead. Chains do not measure their faults, so it ends
 /// with a partition that is measured. An HTTP fault shows whether any service speaks that protocol.
 pub fn calibration(cluster: &Capabilities, brokers: u32, seed: u64) -> Trial {
     let mut plan = Plan::default();
@@ -332,6 +338,11 @@ pub fn calibration(cluster: &Capabilities, brokers: u32, seed: u64) -> Trial {
             measure(&mut plan, Action::Pause { target }, failover);
         }
     }
+    if brokers == 1 && has(FaultKind::Kill) {
+        let target = Target::Leader { partition: 0 };
+        let restart = vec![Step::new(Action::Kill { target }, 1)];
+        plan.push_chain(500, Chain::new(0, MEASURE_WITHIN_MS), restart);
+    }
     if brokers >= 2 && has(FaultKind::Partition) {
         let target = match cluster.has_followers() {
             true => Target::Follower { partition: 0 },
@@ -359,6 +370,14 @@ fn isolation(target: Target, only: Vec<Listener>) -> Action {
 
 /// Adopts the speed that a [`calibration`] has shown, and returns it if it has shown any.
 pub(super) fn adopt_speed(ran: &Ran, cluster: &mut Capabilities) -> Option<Speed> {
+    if ran.args.get(&flags::BROKERS) == 1 {
+        cluster.fixed.push(flags::FAILOVER_LIMIT.name);
+        // No fault waits for an election, so a slow restart needs no longer faults.
+        let restart_ms = restart_ms(ran)?.min(cluster.speed.failover_ms);
+        cluster.speed.failover_ms = restart_ms;
+        cluster.speed.isr_shrink_ms = restart_ms;
+        return Some(cluster.speed);
+    }
     let failover = reaction_ms(ran, FaultKind::stops_brokers);
     let isr_shrink = reaction_ms(ran, FaultKind::is_of_links);
     cluster.speed.failover_ms = failover.unwrap_or(cluster.speed.failover_ms);
@@ -386,6 +405,20 @@ pub(super) fn adopt_replicas(ran: &Ran, subject: &mut Subject, cluster: &mut Cap
         cluster.fixed.push(flags::REPLICATION_FACTOR.name);
         cluster.fixed.push(flags::MIN_INSYNC_REPLICAS.name);
     }
+}
+
+/// Gives each plan one workload if the cluster is fast, and the user has not chosen a number.
+pub(super) fn adopt_sharing(choices: &Choices, cluster: &mut Capabilities) {
+    if choices.may_unshare && cluster.speed.failover_ms <= FAST_FAILOVER_MS {
+        cluster.secondaries = 0;
+    }
+}
+
+/// The time from a kill until its broker responded again.
+fn restart_ms(ran: &Ran) -> Option<u64> {
+    let mut faults = ran.outcome.summary.executed.iter().flatten();
+    let kill = faults.find(|executed| executed.fault.action.kind() == FaultKind::Kill)?;
+    Some((kill.verified_ms? - kill.effective_ms?).max(SHORTEST_MEASURE_MS))
 }
 
 /// The time from the first chained fault of some kinds until its partition changed.

@@ -2,8 +2,8 @@
 
 use checker_verdict::Conclusion;
 use harness_base::flag::Settings;
-use harness_options::flags::{COMPACTION, COMPRESSION, TOPIC_CONFIG};
-use harness_run::Summary;
+use harness_options::flags::{COMPACTION, COMPRESSION, MIN_INSYNC_REPLICAS, TOPIC_CONFIG};
+use harness_run::{MIN_ISR, Summary};
 use nemesis_core::executor::ExecutedFault;
 use nemesis_core::{Capability, FaultKind};
 
@@ -57,9 +57,13 @@ fn blamed_topic_settings(drawn: &Settings, brokers_error: &str) -> Vec<Exclusion
     let words = brokers_error.split(is_separator);
     let words = Vec::from_iter(words.map(|word| word.trim_end_matches('.')));
 
-    let all = Vec::from_iter(drawn.get(&TOPIC_CONFIG).into_iter().map(|(name, _)| name));
+    let mut all = Vec::from_iter(drawn.get(&TOPIC_CONFIG).into_iter().map(|(name, _)| name));
+    all.extend(drawn.get(&MIN_INSYNC_REPLICAS).map(|_| MIN_ISR.to_owned()));
     let named = Vec::from_iter(all.iter().filter(|name| words.contains(&name.as_str())));
-    let exclusion = |name: &String| Exclusion::of_values(&TOPIC_CONFIG, name);
+    let exclusion = |name: &String| match name == MIN_ISR {
+        true => Exclusion::of_flag(&MIN_INSYNC_REPLICAS),
+        false => Exclusion::of_values(&TOPIC_CONFIG, name),
+    };
     if !named.is_empty() {
         named.into_iter().map(exclusion).collect()
     } else if drawn.get(&COMPACTION) {
@@ -143,6 +147,17 @@ mod tests {
         let (is_given_up, _) = admin_faults(&run).unwrap();
         let kinds = FaultKind::every().filter(|kind| is_given_up(*kind));
         kinds.collect()
+    }
+
+    #[test]
+    fn a_refused_minimum_of_in_sync_replicas_is_not_drawn_again() {
+        let mut drawn = Settings::default();
+        drawn.set(&MIN_INSYNC_REPLICAS, 1);
+        let minimum = [Exclusion::of_flag(&MIN_INSYNC_REPLICAS)];
+        assert_eq!(blamed_topic_settings(&drawn, "INVALID_CONFIG"), minimum);
+        drawn.set(&TOPIC_CONFIG, ("segment.ms".to_owned(), "1".to_owned()));
+        let error = "unknown config: min.insync.replicas.";
+        assert_eq!(blamed_topic_settings(&drawn, error), minimum);
     }
 
     #[test]

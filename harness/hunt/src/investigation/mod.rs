@@ -162,6 +162,10 @@ impl Experiments for Investigation<'_> {
         results
     }
 
+    fn jobs(&self) -> usize {
+        self.executor.jobs()
+    }
+
     fn time_left(&self) -> f64 {
         let is_too_late = self.is_punctual
             && !is_time_for_another_run(self.began.elapsed(), self.runs, self.time);

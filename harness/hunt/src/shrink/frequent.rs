@@ -22,6 +22,8 @@ use super::story::Story;
 use super::{Effort, Shrunk, candidates, clients, rounds};
 use crate::{Experiments, Plan, Trial};
 
+/// No decision about a candidate takes more runs than these.
+const RUNS_AT_ONCE: usize = 4;
 /// The rounds of a run take about this long together.
 const USUAL_MS: u64 = 45_000;
 /// The time of such a run, with its start and its final reads.
@@ -315,6 +317,7 @@ impl Shrinker<'_> {
             }
             if let Some(failure) = self.run(candidate)
                 && candidate.results.failed >= bar.failures
+                && candidate.results.clean_runs() <= bar.most_clean_runs
             {
                 self.accept(failure);
                 return true;
@@ -323,31 +326,33 @@ impl Shrinker<'_> {
         false
     }
 
-    /// Runs a candidate once, and returns the trial if it has failed.
+    /// Runs a candidate once on each of a few clusters, and returns the last trial that has failed.
     fn run(&mut self, candidate: &mut Candidate) -> Option<Trial> {
-        let seed = match candidate.results.runs {
-            0 => self.best.seed,
-            _ => self.experiments.fresh_seed(),
-        };
-        let mut trial = Trial::new(candidate.plan(), seed);
-        trial.rounds = candidate.rounds;
-        let trials = std::slice::from_ref(&trial);
-        let mut results = self.experiments.run(trials, true);
+        let mut trials = Vec::new();
+        for ahead in 0..self.experiments.jobs().min(RUNS_AT_ONCE) {
+            let seed = match candidate.results.runs + ahead as u64 {
+                0 => self.best.seed,
+                _ => self.experiments.fresh_seed(),
+            };
+            let mut trial = Trial::new(candidate.plan(), seed);
+            trial.rounds = candidate.rounds;
+            trials.push(trial);
+        }
+        let mut results = self.experiments.run(&trials, false);
         // Earlier faults may have left the cluster in a state in which any plan fails.
-        let has_failed_unprovoked = results == [Some(true)] && trial.plan.faults.is_empty();
+        let has_failed_unprovoked =
+            results.contains(&Some(true)) && trials[0].plan.faults.is_empty();
         if has_failed_unprovoked && self.experiments.use_new_clusters() {
-            results = self.experiments.run(trials, true);
+            results = self.experiments.run(&trials, false);
         }
-        let result = results.first().copied().flatten();
-        let was_cut_short = result.is_none() && self.experiments.time_left() == 0.0;
-        if results.is_empty() || was_cut_short {
-            self.is_out_of_time = true;
-            return None;
-        }
-        let has_failed = result == Some(true);
-        candidate.results.runs += 1;
-        candidate.results.failed += u64::from(has_failed);
-        has_failed.then_some(trial)
+        let was_cut_short = self.experiments.time_left() == 0.0;
+        let mut counted = Vec::from_iter(trials.into_iter().zip(results));
+        counted.retain(|(_, result)| result.is_some() || !was_cut_short);
+        self.is_out_of_time |= counted.is_empty();
+        candidate.results.runs += counted.len() as u64;
+        counted.retain(|(_, result)| *result == Some(true));
+        candidate.results.failed += counted.len() as u64;
+        counted.pop().map(|(trial, _)| trial)
     }
 
     fn accept(&mut self, failure: Trial) {

@@ -40,6 +40,7 @@ impl Plans {
             kinds: survey::kinds(&subject).map_err(|(_, why)| anyhow!(why))?,
             turned_off: Vec::new(),
             workloads_per_run: None,
+            may_unshare: false,
             application: None,
             ledger: Ledger::default(),
         };

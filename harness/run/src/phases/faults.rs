@@ -258,7 +258,7 @@ impl Run<'_> {
             limits: self.limits().clone(),
         };
         let mut executor = self.executor(clients, of_others, Arc::new(steps));
-        if self.config.ends_faults_at_stall {
+        if self.config.ends_at_stall {
             let half_of_limit = self.limits().recovery().time() / 2;
             let longest = half_of_limit.max(self.longest_wait_for_a_trigger());
             executor = executor.with_longest_wait_for_isrs(longest);

@@ -61,7 +61,15 @@ impl<'a> Run<'a> {
     }
 
     pub(super) fn is_healthy(&self) -> bool {
-        !self.is_interrupted() && !self.unavailable && !self.nothing_to_read
+        let has_failed = self.unavailable || self.nothing_to_read || self.is_ended_by_stall();
+        !self.is_interrupted() && !has_failed
+    }
+
+    /// Whether a limit has expired that makes the run fail, and it only collects its evidence.
+    fn is_ended_by_stall(&self) -> bool {
+        let mut violations = self.summary.violations.iter();
+        let has_stalled = self.has_short_read || violations.any(|it| it.name == NOT_RECOVERED);
+        self.config.ends_at_stall && has_stalled
     }
 
     fn has_reassignments(&self) -> bool {
@@ -85,7 +93,7 @@ impl<'a> Run<'a> {
     /// The same, within a limit that has begun already.
     pub(super) async fn recover_when(&mut self, topic: usize, due: Due<'a>) -> bool {
         // The recovery limit has passed already.
-        if self.unavailable {
+        if self.unavailable || self.is_ended_by_stall() {
             return false;
         }
         let checked = self.check_recovery(topic, due).await;
@@ -151,12 +159,14 @@ impl<'a> Run<'a> {
         }
         self.enter(phase)?;
         let began = Instant::now();
-        let named = match self.is_interrupted() {
-            true => SHORT_TIMEOUT,
-            false => self.limits().silence().time(),
-        };
         let (mut records, mut bytes) = (0, 0);
         for topic in 0..self.topics.len() {
+            // While an earlier topic was awaited in vain, this one has had the whole limit too.
+            let has_had_limit = self.config.ends_at_stall && self.has_short_read;
+            let named = match self.is_interrupted() || has_had_limit {
+                true => SHORT_TIMEOUT,
+                false => self.limits().silence().time(),
+            };
             let (sampler, clients) = (self.sampler(topic), self.topics[topic].group());
             let ranges = sampler.ranges(self.time_for_offsets()).await;
             self.emit(Event::Clients(&clients, &self.high_watermarks));
@@ -196,6 +206,7 @@ impl<'a> Run<'a> {
                 {
                     self.recover(topic).await;
                 }
+                self.has_short_read = true;
             }
             if self.is_aborted() {
                 break;

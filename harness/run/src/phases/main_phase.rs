@@ -238,9 +238,8 @@ impl<'a> Run<'a> {
             self.config.has_only_scheduled_faults() && !self.config.keeps_short_timeouts();
         // The outages of a library or an application may be longer than the recovery limit.
         let has_own_clients = !spec.has_client_library() && application.is_none();
-        let may_end_faults = self.config.ends_faults_at_stall
-            && self.session.sharing.is_primary()
-            && has_own_clients;
+        let may_end_faults =
+            self.config.ends_at_stall && self.session.sharing.is_primary() && has_own_clients;
         // No trigger, planned outage or check of a failover may be cut short.
         let failover = self.limits().failover().map(|limit| limit.time());
         let planned_ms = self.session.schedule.faults.iter().map(|it| it.for_ms);

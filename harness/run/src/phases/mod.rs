@@ -129,6 +129,7 @@ impl Session<'_> {
             cases: BTreeSet::new(),
             unavailable: false,
             nothing_to_read: false,
+            has_short_read: false,
             socket: None,
             returns: faults::Returns::default(),
             exits: exits::ExitWatch::default(),
@@ -140,6 +141,7 @@ impl Session<'_> {
             let is_up = run.summary.notes.contains_key("ready-seconds");
             let may_be_a_defect = is_up
                 && run.topics.is_empty()
+                && run.summary.settings_refused.is_none()
                 && !self.config.is_reference_broker()
                 && !run.is_interrupted()
                 && self.config.workload.existing_topic().is_none()
@@ -209,6 +211,8 @@ struct Run<'a> {
     unavailable: bool,
     /// Final reads are pointless: no message was acknowledged, or no broker serves them.
     nothing_to_read: bool,
+    /// A final read has not reached the end of a partition.
+    has_short_read: bool,
     /// Where `harness fault` waits for the main phase.
     socket: Option<manual::Socket>,
     upgrades: UpgradeReminders,

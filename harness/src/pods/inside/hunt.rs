@@ -37,6 +37,7 @@ fn join(setup: &mut Setup) -> anyhow::Result<()> {
     let args = &mut setup.subject.args;
     let jobs = args.get(&flags::JOBS).unwrap_or(1);
     args.derive(&flags::JOBS, Some(jobs));
+    setup.choices.may_unshare &= jobs > 1;
     setup.limits.time = assignment.time_left();
     setup.worker = Some(Worker::new(Box::new(ThroughFiles {
         assignment,

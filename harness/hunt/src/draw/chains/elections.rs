@@ -61,7 +61,7 @@ impl Chains<'_> {
     pub fn only_elections(&mut self) -> Vec<Step> {
         let mut steps = Vec::new();
         for _ in 0..if self.can_elect() { 3 } else { 0 } {
-            let for_ms = self.rng.log_uniform(3_000, 7_000);
+            let for_ms = self.paced_ms(3_000, 7_000);
             steps.push(Step::new(self.elections(None), for_ms).when(PreviousHealed, 0));
         }
         steps

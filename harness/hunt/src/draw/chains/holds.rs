@@ -12,11 +12,20 @@ use crate::Step;
 
 impl Chains<'_> {
     pub fn around_hold(&mut self, may_restart: bool) -> Vec<Step> {
-        let mut requests = vec![(4, Request::ReplicaFetch)];
-        for rare in [Request::AlterPartition, Request::WriteTxnMarkers] {
-            requests.push((3 * u32::from(self.facts.requests.contains(&rare)), rare));
-        }
-        let request = self.rng.weighted(&requests);
+        let is_sent = |request| u32::from(self.facts.requests.contains(&request));
+        let has_transactions = is_sent(Request::WriteTxnMarkers);
+        let has_kafkas_controller = is_sent(Request::BrokerHeartbeat);
+        let request = self.rng.weighted(&[
+            (4, Request::ReplicaFetch),
+            (
+                3 * is_sent(Request::AlterPartition),
+                Request::AlterPartition,
+            ),
+            (3 * has_transactions, Request::WriteTxnMarkers),
+            (2 * has_transactions, Request::ReplicaAddPartitionsToTxn),
+            (has_kafkas_controller, Request::BrokerHeartbeat),
+            (has_kafkas_controller, Request::ControllerFetch),
+        ]);
         let follower = self.follower();
         let Some(hold) = self.hold(request, &follower) else {
             return Vec::new();

@@ -12,6 +12,8 @@ use crate::Step;
 
 /// A mutation is drawn up to this often, until the cluster must survive its result.
 const ATTEMPTS: u32 = 4;
+/// The share of a mutated chain's faults that get another name or list as an argument.
+const VARIED_PERCENT: u32 = 20;
 /// The nemesis cannot tell a shorter delay from the latency of a link.
 const SHORTEST_MS: u64 = 10;
 /// A schedule may park a thread no longer than this.
@@ -61,6 +63,11 @@ impl Chains<'_> {
                 Mutation::Argument => self.redraw_argument(&mut mutant, position),
                 Mutation::Target => self.redraw_target(&mut mutant, position),
                 Mutation::Fault => self.redraw_fault(&mut mutant, position),
+            }
+            for step in &mut mutant {
+                if self.rng.percent(VARIED_PERCENT) {
+                    self.vary(&mut step.action);
+                }
             }
             if self.is_legal(&mutant) {
                 return mutant;

@@ -33,7 +33,12 @@ const SIMULATED_POINTS: [&[&str]; 7] = [
 impl Chains<'_> {
     /// The longest wait for a point. A broker whose failover is slow is slow to roll and clean too.
     fn wait_for_point_ms(&self) -> u32 {
-        (self.speed.failover_ms * 3).clamp(2_000, 8_000) as u32
+        // The drawn timers of a real cluster do not change how often it reaches a point.
+        let (failover_ms, least_ms) = match self.capabilities.is_simulated {
+            true => (self.speed.failover_ms, 2_000),
+            false => (self.capabilities.speed.failover_ms, 1_000),
+        };
+        (failover_ms * 3).clamp(least_ms, 8_000) as u32
     }
 
     /// Some of the least tried points that no other fault of the plan has.
@@ -121,9 +126,10 @@ impl Chains<'_> {
     pub fn parked_threads(&mut self) -> Vec<Step> {
         let mut steps = Vec::new();
         for _ in 0..PARKS_OF_A_CHAIN {
-            let park_ms = self.rng.log_uniform(300, 2_500);
+            let park_ms = self.paced_ms(300, 2_500);
             let park = self.at_points(FaultKind::ParkAtPoint, None, park_ms as u32);
-            let step = park.map(|park| Step::new(park, park_ms + 1_000));
+            let step =
+                park.map(|park| Step::new(park, park_ms + self.capabilities.at_its_pace(1_000)));
             steps.extend(step.map(|step| step.when(PreviousHealed, 0)));
         }
         steps
@@ -169,7 +175,7 @@ impl Chains<'_> {
             if let Some(crash) = self.at_points(kind, Some(node), wait_ms) {
                 // A broker that has got an error needs time to do something wrong.
                 let for_ms = match kind {
-                    FaultKind::IoErrorAtPoint => self.rng.log_uniform(500, 2_500),
+                    FaultKind::IoErrorAtPoint => self.paced_ms(500, 2_500),
                     _ => self.short_delay_ms(),
                 };
                 return Some(Step::new(crash, for_ms));

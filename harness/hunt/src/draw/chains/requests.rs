@@ -46,6 +46,7 @@ impl Chains<'_> {
         for action in actions {
             let for_ms = self.rng.0.random_range(1_500..=3_500);
             let wait_ms = self.rng.0.random_range(800..=1_600);
+            let [for_ms, wait_ms] = [for_ms, wait_ms].map(|ms| self.capabilities.at_its_pace(ms));
             // A broker has room for one fault of its peers' requests, and would skip a second one.
             let previous = steps.last().map(|step| &step.action);
             let step = Step::new(action, for_ms);
