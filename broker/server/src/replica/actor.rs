@@ -31,7 +31,6 @@ use tracing::{info, warn};
 
 use crate::replica::changes::Counter;
 use crate::replica::cleaned::Reports;
-use crate::replica::partition::transactions::TransactionalAppend;
 use crate::replica::partition::{FollowOutcome, Message, ProduceFailure, ProduceOutcome, Produced};
 use crate::replica::publication::Publication;
 use crate::replica::publish::{facts_of, trace_view, view_of};
@@ -85,7 +84,7 @@ pub(super) struct Actor {
     /// Batches appended but not yet folded; only with the seeded bug check-then-act-sequences.
     unfolded: Vec<(SequencedBatch, Offset)>,
     /// Each producer's batches that wait for its transaction to be verified.
-    verifying: BTreeMap<ProducerId, Vec<TransactionalAppend>>,
+    verifying: BTreeMap<ProducerId, transactions::Verifying>,
     /// The epoch and sequence number of each producer's batch whose verification failed.
     unverified: BTreeMap<ProducerId, (ProducerEpoch, i32)>,
     mailbox: mpsc::UnboundedReceiver<Message>,

@@ -121,6 +121,7 @@ impl Actor {
     pub(super) fn expire_producers(&mut self, after: Duration) {
         let (hw, start) = (self.core.hw(), self.log.log_start());
         let old = self.producer_arrivals.older_than(after, self.now(), hw);
+        let old = (self.verifying.values()).fold(old, |old, it| old.min(it.since));
         let is_intact = !self.log.is_damaged();
         let Some(producers) = self
             .producers

@@ -20,6 +20,14 @@ use crate::replica::sequences::unreadable;
 /// Producers whose failed verification is remembered.
 const UNVERIFIED_MAX: usize = 1024;
 
+/// A verification in flight.
+pub(super) struct Verifying {
+    /// The high watermark when it began. Only the markers from there on show whether its response
+    /// is late, so they must not expire.
+    pub since: Offset,
+    pub parked: Vec<TransactionalAppend>,
+}
+
 impl Actor {
     pub(super) fn handle_transaction(&mut self, TransactionRequest(request): TransactionRequest) {
         match request {
@@ -43,14 +51,15 @@ impl Actor {
         {
             return self.append_verified(append, Some(Err(ResponseError::NotEnoughReplicas)));
         }
-        if let Some(parked) = self.verifying.get_mut(&header.producer_id) {
-            return parked.push(append);
+        if let Some(verifying) = self.verifying.get_mut(&header.producer_id) {
+            return verifying.parked.push(append);
         }
         if is_first
             && let Some(mailbox) = self.own_mailbox.upgrade()
             && let Some(verification) = append.verification.take()
         {
-            self.verifying.insert(header.producer_id, vec![append]);
+            let (since, parked) = (self.core.hw(), vec![append]);
+            (self.verifying).insert(header.producer_id, Verifying { since, parked });
             exec::spawn("verify-transaction", async move {
                 let verified = Request::Verified(header.producer_id, verification.await);
                 // The actor may have exited.
@@ -78,7 +87,8 @@ impl Actor {
 
     /// Appends or refuses the parked batches. The verification holds for the epoch of the first.
     fn resume(&mut self, producer: ProducerId, verified: Outcome<TransactionNumber>) {
-        let parked = self.verifying.remove(&producer).unwrap_or_default();
+        let parked = self.verifying.remove(&producer);
+        let parked = parked.map_or(Vec::new(), |it| it.parked);
         let epoch_of = |append: &TransactionalAppend| append.batch.header().producer_epoch;
         let epoch = parked.first().map(epoch_of);
         for append in parked {

@@ -5,7 +5,8 @@ use broker_base::records::marker::Marker;
 use broker_base::types::ProducerIdAndEpoch;
 
 use super::*;
-use crate::replica::partition::transactions::{Request, TransactionRequest};
+use crate::replica::actor::transactions::Verifying;
+use crate::replica::partition::transactions::{Request, TransactionRequest, TransactionalAppend};
 use crate::replica::view::Isolation::ReadCommitted;
 
 impl Bench {
@@ -20,7 +21,9 @@ impl Bench {
         let crc = crc32c::crc32c(&bytes[21..]);
         bytes[17..21].copy_from_slice(&crc.to_be_bytes());
         let (reply, response) = oneshot::channel();
-        self.actor.verifying.entry(ProducerId(7)).or_default();
+        let (since, parked) = (self.actor.core.hw(), Vec::new());
+        let verifying = self.actor.verifying.entry(ProducerId(7));
+        verifying.or_insert(Verifying { since, parked });
         self.request(Request::Append(Box::new(TransactionalAppend {
             batch: ProducedBatch::validate(bytes.into(), 1 << 20).unwrap(),
             verification: None,
@@ -109,6 +112,22 @@ fn parked_batches_keep_their_order_and_a_marker_voids_a_verification() {
     bench.replicate();
     assert_eq!([&mut marker, &mut retry].map(outcome_of), [Some(Ok(4)); 2]);
     assert_eq!(bench.stable(), (5, vec![]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_marker_does_not_expire_while_it_may_void_a_verification() {
+    let mut bench = leading(BugSet::NONE);
+    let mut late = bench.park(0);
+    bench.marker(1, false);
+    bench.replicate();
+    for _ in 0..2 {
+        bench.turn(vec![Message::ExpireProducers(A_MINUTE)]);
+        tokio::time::advance(A_MINUTE * 2).await;
+    }
+    bench.verified(Ok(1));
+    let refused = Some(Err(ResponseError::NotEnoughReplicas));
+    assert_eq!(outcome_of(&mut late), refused);
+    assert_eq!(bench.end(), 1);
 }
 
 #[test]
