@@ -5,7 +5,8 @@
 //! A consumer that seeks by time now and then withholds the last record batch of a response, and
 //! looks up the offset of that batch's timestamp, like consumers that checkpoint timestamps instead
 //! of offsets. It skips records that it has already delivered, and misses records if the broker
-//! returns too high an offset.
+//! returns too high an offset. That offset is right if the batch has been removed meanwhile, so the
+//! consumer first fetches once more, and goes there only if the same broker still has the batch.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -39,6 +40,13 @@ const INTERRUPTED_LOOKUPS_MAX: u32 = 12;
 const BACKOFF: Duration = Duration::from_millis(50);
 const PARTITION_BYTES: i32 = 1 << 20;
 
+/// A broker has found an offset beyond the withheld record, for that record's timestamp.
+#[derive(Clone, Copy)]
+struct Overshoot {
+    broker: i32,
+    offset: i64,
+}
+
 /// The fetch state of one partition.
 struct Position {
     /// The next offset to be delivered.
@@ -47,6 +55,9 @@ struct Position {
     at: i64,
     /// An offset to look up before the next fetch.
     lookup: Option<OffsetSpec>,
+    /// The offset of the record whose timestamp was last looked up.
+    withheld: i64,
+    overshoot: Option<Overshoot>,
     /// The leader to which the last fetch went.
     fetched_from: Option<Leader>,
     /// Responses with several batches so far.
@@ -111,6 +122,8 @@ impl OwnReader {
             at: next,
             // librdkafka's logical offset for the log start is negative.
             lookup: (next < 0).then_some(OffsetSpec::Earliest),
+            withheld: next,
+            overshoot: None,
             fetched_from: None,
             deliveries: 0,
             epoch: -1,
@@ -241,6 +254,11 @@ impl OwnReader {
             };
             if let Some(position) = self.positions.get_mut(&partition) {
                 position.lookup = None;
+                if matches!(lookup, OffsetSpec::Time(_)) && offset > position.withheld {
+                    let broker = leader.id;
+                    position.overshoot = Some(Overshoot { broker, offset });
+                    continue;
+                }
                 position.at = offset;
                 if offset > position.next {
                     // Skipped offsets of a later epoch would look like a truncation.
@@ -400,6 +418,15 @@ impl OwnReader {
             return;
         };
         position.last_success = (Instant::now(), None);
+        let overshoot = position.overshoot.take();
+        if let Some(overshoot) = overshoot.filter(|it| it.broker == broker)
+            && has_record_at(&data, position.withheld)
+        {
+            (position.at, position.next) = (overshoot.offset, overshoot.offset);
+            position.epoch = -1;
+            self.has_reset = true;
+            return;
+        }
         let before = position.next;
         let seeks = self.options.seeks_by_time;
         let delivered_before = received.records.len();
@@ -443,6 +470,14 @@ impl OwnReader {
     }
 }
 
+fn has_record_at(data: &PartitionData, offset: i64) -> bool {
+    let records = data.records.clone().unwrap_or_default();
+    let aborted = data.aborted_transactions.clone().unwrap_or_default();
+    let batches = aborted::committed(records, aborted).unwrap_or_default();
+    let mut records = batches.iter().flat_map(|batch| &batch.records);
+    records.any(|record| record.offset == offset)
+}
+
 /// Delivers the records from the position on, and returns whether the batches could be decoded. A
 /// consumer that seeks by time may withhold the last batch.
 fn deliver(
@@ -466,10 +501,11 @@ fn deliver(
         position.deliveries += 1;
         let kept = batches.last().and_then(|batch| batch.records.first());
         let new = kept.filter(|record| record.offset >= position.next);
-        if let Some(time) = new.map(|record| record.timestamp)
+        if let Some(record) = new
             && position.deliveries.is_multiple_of(SEEK_EVERY)
         {
-            position.lookup = Some(OffsetSpec::Time(time));
+            position.lookup = Some(OffsetSpec::Time(record.timestamp));
+            position.withheld = record.offset;
             batches.pop();
             last = None;
         }
