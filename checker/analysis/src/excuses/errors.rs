@@ -364,11 +364,14 @@ impl<'h> Causes<'h> {
             let state = history.topic_state(change);
             let topic = state.map(|state| state.topic.as_str());
             let is_of_topic = |key| topic.is_none_or(|topic| topic == topic_of(history, key));
-            let only_creates = change.outcome == Outcome::Ok
-                && state
-                    .is_some_and(|state| state.exists == Some(true) && state.settings.is_empty());
+            let validates =
+                |name: &String| name == "cleanup.policy" || name.starts_with("message.");
+            let refuses_nothing = change.outcome == Outcome::Ok
+                && state.is_some_and(|state| {
+                    state.exists != Some(false) && !state.settings.keys().any(validates)
+                });
             let known_by = (change.completed.time).saturating_add(self.excuses.recovery_limit());
-            let is_over = only_creates && known_by < history.op(error.op).invoked.time;
+            let is_over = refuses_nothing && known_by < history.op(error.op).invoked.time;
             change.invoked.seq < self.seen(error)
                 && !is_over
                 && self.may_concern(error, is_of_topic)

@@ -91,12 +91,12 @@ pub(super) const MODELS: &[Model] = &[
         check: Check::ImpliedBy("snapshot-isolation"),
         ..BASE
     },
-    // Adya.
+    // Adya, whose transactions see their own writes. Any other `internal` is a cycle.
     Model {
         name: "consistent-view",
         aliases: &["PL-2+"],
         includes: &["cursor-stability", "monotonic-view"],
-        forbids: &["G-single"],
+        forbids: &["G-single", "internal"],
         ..BASE
     },
     // Adya.
@@ -158,7 +158,7 @@ pub(super) const MODELS: &[Model] = &[
         name: "repeatable-read",
         aliases: &["PL-2.99"],
         includes: &["cursor-stability", "monotonic-atomic-view"],
-        forbids: &["G2-item"],
+        forbids: &["G2-item", "internal"],
         cycle_type: Some(Kind::ExistsPl299),
         ..BASE
     },

@@ -260,7 +260,8 @@ const CHANGED_TOPIC: Definition = Definition {
     name: "changed-topic",
     only_if: "A `change-topic` operation had begun, and did not fail.",
     refuted_if: "It changed another topic than those to which the refused operation sent. A \
-                 creation without settings counts only for the recovery limit.",
+                 successful one counts only for the recovery limit, unless it deleted the topic, \
+                 or set `cleanup.policy` or a setting `message.*`.",
     source: "Kafka protocol guide, error codes",
     because: "the topic had been deleted, or its settings changed",
     events: &["{} changed it"],
