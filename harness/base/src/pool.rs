@@ -60,6 +60,16 @@ impl Pool {
         }
     }
 
+    /// The cluster of a slot has failed, perhaps because the machine does not carry so many.
+    pub fn note_failure(&self, slot: Slot) {
+        if let Size::Measured(capacity) = &self.0
+            && (1..self.size()).contains(&slot)
+        {
+            lock(capacity).note_failure(slot);
+            notice!("a further cluster has failed, so at most {slot} run for the next minutes");
+        }
+    }
+
     fn measure(&self, running: usize, may_change: bool) {
         if let Size::Measured(capacity) = &self.0
             && let Some(sample) = machine::Sample::now()

@@ -9,7 +9,9 @@ pub mod job;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::fs::DirEntry;
 use std::ops::ControlFlow;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -243,8 +245,13 @@ impl Executor {
             let Some(clusters) = clusters else {
                 return subject.execute(job.trial?, simulate).map(Some);
             };
-            let run =
-                |terms, trial| clusters.with(slot, subject, |it| it.run(subject, terms, trial));
+            let run = |terms, trial| {
+                let ran = clusters.with(slot, subject, |it| it.run(subject, terms, trial));
+                if ran.is_err() && !interrupt::is_interrupted() {
+                    pool.note_failure(slot);
+                }
+                ran
+            };
             let ran = run_on_cluster(subject, job, run);
             // The machine does not carry these clusters any longer.
             let surplus = lock(&clusters.idle).split_off(&pool.size());
@@ -273,15 +280,25 @@ fn run_on_cluster(
         Err(_) if interrupt::is_interrupted() => Ok(Vec::new()),
         Err(error) => {
             let mut config = runs[0].0.clone();
-            config.folder = Some(
-                Folder::create(folder.path(), config.seed)?
-                    .path()
-                    .to_owned(),
-            );
+            config.folder = Some(folder_of_failure(folder.path(), config.seed)?);
             Ok(vec![Outcome::failed(&config, &format!("{error:#}"))?])
         }
     })?;
     Ok(ran.map(|ran| ran.in_temporary_folder(folder)))
+}
+
+/// A new folder in `runs`. What the failed runs had recorded there is moved into it.
+fn folder_of_failure(runs: &Path, seed: u64) -> anyhow::Result<PathBuf> {
+    let entries = std::fs::read_dir(runs).into_iter().flatten().flatten();
+    let is_folder = |entry: &DirEntry| entry.file_type().is_ok_and(|kind| kind.is_dir());
+    let unfinished = Vec::from_iter(entries.filter(is_folder));
+    let folder = Folder::create(runs, seed)?;
+    let parent = folder.file("unfinished");
+    for run in unfinished {
+        std::fs::create_dir_all(&parent)?;
+        std::fs::rename(run.path(), parent.join(run.file_name()))?;
+    }
+    Ok(folder.path().to_owned())
 }
 
 impl Clusters {

@@ -53,15 +53,20 @@ pub fn pool_for(args: &RunOptions) -> Pool {
         }
         return Pool::of(asked.unwrap_or(cores).min(cores));
     }
+    match may_have_several_clusters(args) {
+        true => Pool::measured(asked),
+        false => Pool::of(1),
+    }
+}
+
+pub fn may_have_several_clusters(args: &RunOptions) -> bool {
     // Only the user knows whether two runs would share a database, a port or a bucket.
     let may_share_something = args.is_given(&flags::EXEC)
         || args.is_given(&flags::APPLICATION)
         || args.get(&flags::ALLOW_OUTSIDE_ACCESS)
         || args.get(&flags::KEEP);
-    match why_one_job(args).is_some() || may_share_something && asked.is_none() {
-        true => Pool::of(1),
-        false => Pool::measured(asked),
-    }
+    let asked = args.get(&flags::JOBS);
+    why_one_job(args).is_none() && asked.map_or(!may_share_something, |jobs| jobs > 1)
 }
 
 /// One run. A real run regenerates its schedule from the flags.

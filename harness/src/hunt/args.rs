@@ -32,8 +32,8 @@ pub struct HuntArgs {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub runs: Option<u64>,
     /// How many topics, each with its own drawn settings and clients, share the faults of a run on
-    /// a real cluster. A run with faults at disk points has one topic [default: 3; 1 on clusters that
-    /// fail over in about a second and can run side by side].
+    /// a real cluster. A run with faults at disk points has one topic [default: 3; 1 on clusters
+    /// that fail over in about a second and can run side by side].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=16),
         hide_short_help = true)]
     pub workloads_per_run: Option<u64>,

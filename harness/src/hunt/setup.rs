@@ -91,8 +91,7 @@ pub(super) fn of(
         job.get(&flags::NEMESIS),
         Some(NemesisList(_, Choice::Named))
     );
-    let has_several_jobs =
-        job.runtime() != RuntimeName::External && job.get(&flags::JOBS) != Some(1);
+    let has_several_jobs = harness_hunt::runner::may_have_several_clusters(&job);
     let optional = job.get(&flags::OPTIONAL).unwrap_or_default();
     Ok(Setup {
         requires_kinds: is_named

@@ -35,7 +35,7 @@ fn a_hunt_that_spends_its_time_on_starting_still_runs_a_drawn_plan() {
 }
 
 #[test]
-fn plans_that_are_checked_during_the_next_are_all_counted_and_leave_no_folder() {
+fn the_plans_of_all_clusters_are_counted_and_leave_no_folder() {
     let out = tempfile::tempdir().expect("temp dir");
     let flags = "hunt --runtime local --brokers 1 --for 1h --runs 3 --seed 1 --nemesis none --json \
                  --no-conform --no-shrink --workloads-per-run 1 --time 2s --no-restart \

@@ -21,6 +21,8 @@ const LEAST_BYTES_OF_CLUSTER: f64 = 128e6;
 const MEMORY_SECONDS: f64 = 30.0;
 /// A new cluster has shown its needs after this time.
 const SETTLES_WITHIN: Duration = Duration::from_secs(5);
+/// A cluster may have failed on a limit that is not measured, such as that of processes.
+const FAILURE_LIMITS_FOR: Duration = Duration::from_mins(5);
 
 pub(super) struct Capacity {
     jobs: usize,
@@ -33,6 +35,7 @@ pub(super) struct Capacity {
     cpu_seconds: f64,
     job_seconds: f64,
     adjusted_at: Option<Instant>,
+    failed_at: Option<Instant>,
     announced: BTreeSet<usize>,
 }
 
@@ -47,12 +50,19 @@ impl Capacity {
             cpu_seconds: 0.0,
             job_seconds: 0.0,
             adjusted_at: None,
+            failed_at: None,
             announced: BTreeSet::new(),
         }
     }
 
     pub fn jobs(&self) -> usize {
         self.jobs
+    }
+
+    /// A cluster has failed beside so many others.
+    pub fn note_failure(&mut self, others: usize) {
+        self.jobs = self.jobs.min(others);
+        self.failed_at = self.last.map(|sample| sample.at);
     }
 
     /// So many jobs have been `running` since the last sample.
@@ -64,7 +74,7 @@ impl Capacity {
         let seconds = (sample.at - last.at).as_secs_f64();
         let weight = (-seconds / MEMORY_SECONDS).exp();
         self.seconds = self.seconds * weight + seconds;
-        self.cpu_seconds = self.cpu_seconds * weight + sample.cpu_seconds - last.cpu_seconds;
+        self.cpu_seconds = self.cpu_seconds * weight + sample.cpu_seconds_since(&last);
         self.job_seconds = self.job_seconds * weight + seconds * running as f64;
     }
 
@@ -89,7 +99,9 @@ impl Capacity {
         let carried = (self.jobs).clamp(by_cpu(BUSY_AFTER_GROWTH), by_cpu(MOST_BUSY));
         let carried = carried.min(by_memory).max(1);
         let wanted = self.most.unwrap_or(usize::MAX);
-        self.jobs = carried.min(wanted).min(self.jobs * 2);
+        let may_grow = (self.failed_at).is_none_or(|failed| failed + FAILURE_LIMITS_FOR <= last.at);
+        let most_growth = if may_grow { self.jobs } else { 0 };
+        self.jobs = carried.min(wanted).min(self.jobs + most_growth);
 
         let is_lowered = self.most.is_some() && carried < wanted && self.jobs == carried;
         let is_news = is_lowered || self.most.is_none() && self.jobs > 1;
@@ -125,6 +137,7 @@ mod tests {
                 at: Instant::now(),
                 cores,
                 cpu_seconds: 0.0,
+                cpu_seconds_of_cgroup: 0.0,
                 free_bytes: gigabytes * 1e9,
             };
             let mut capacity = Capacity::new(most);
@@ -158,7 +171,7 @@ mod tests {
         assert_eq!(Machine::new(2.0, 24.0, None).settle((1.6, 3.0), 0.0), 1);
         assert_eq!(Machine::new(2.0, 24.0, None).settle((0.3, 0.3), 0.0), 5);
         assert_eq!(Machine::new(32.0, 128.0, None).settle((0.3, 0.3), 0.0), 93);
-        assert_eq!(Machine::new(64.0, 128.0, None).settle((1.0, 0.3), 32.0), 24);
+        assert_eq!(Machine::new(64.0, 128.0, None).settle((1.0, 0.3), 32.0), 22);
     }
 
     #[test]
@@ -171,6 +184,18 @@ mod tests {
         let mut machine = Machine::new(2.0, 24.0, None);
         assert_eq!(machine.settle((0.3, 0.3), 0.0), 5);
         assert_eq!(machine.settle((0.3, 0.3), 4.0), 1);
+        assert_eq!(machine.settle((0.3, 0.3), 0.0), 5);
+    }
+
+    #[test]
+    fn it_stays_below_a_cluster_that_has_failed_for_some_minutes() {
+        let mut machine = Machine::new(2.0, 24.0, None);
+        assert_eq!(machine.settle((0.3, 0.3), 0.0), 5);
+        machine.capacity.note_failure(3);
+        machine.sample.at += Duration::from_mins(4);
+        machine.capacity.observe(machine.sample, 3);
+        machine.capacity.adjust();
+        assert_eq!(machine.capacity.jobs(), 3);
         assert_eq!(machine.settle((0.3, 0.3), 0.0), 5);
     }
 

@@ -12,8 +12,10 @@ const TICKS_PER_SECOND: f64 = 100.0;
 pub(super) struct Sample {
     pub at: Instant,
     pub cores: f64,
-    /// Since some earlier time, of all programs that compete for these cores.
+    /// These cores' share of the whole machine's CPU time, since some earlier time.
     pub cpu_seconds: f64,
+    /// It counts against a quota, if there is one. Containers of the host's Docker are not in it.
+    pub cpu_seconds_of_cgroup: f64,
     pub free_bytes: f64,
 }
 
@@ -23,19 +25,23 @@ impl Sample {
         let (at, cores) = (Instant::now(), cores());
         let stat = read_to_string("/proc/stat").ok()?;
         let of_cores = stat.lines().skip(1);
-        let has_quota = cores < of_cores.filter(|line| line.starts_with("cpu")).count();
-        let of_cgroup = number_after("/sys/fs/cgroup/cpu.stat", "usage_usec");
-        let cpu_seconds = match of_cgroup.filter(|_| has_quota) {
-            Some(microseconds) => microseconds / 1e6,
-            None => busy_ticks(stat.lines().next()?)? / TICKS_PER_SECOND,
-        };
+        let all_cores = of_cores.filter(|line| line.starts_with("cpu")).count();
+        let of_machine = busy_ticks(stat.lines().next()?)? / TICKS_PER_SECOND;
+        let microseconds = number_after("/sys/fs/cgroup/cpu.stat", "usage_usec");
         let free_bytes = number_after("/proc/meminfo", "MemAvailable:")? * 1024.0;
         Some(Self {
             at,
             cores: cores as f64,
-            cpu_seconds,
+            cpu_seconds: of_machine * cores as f64 / all_cores as f64,
+            cpu_seconds_of_cgroup: microseconds.unwrap_or(0.0) / 1e6,
             free_bytes: free_in_cgroup().map_or(free_bytes, |own| own.min(free_bytes)),
         })
+    }
+
+    /// Whichever is fuller, the machine or the quota.
+    pub fn cpu_seconds_since(&self, earlier: &Self) -> f64 {
+        let of_cgroup = self.cpu_seconds_of_cgroup - earlier.cpu_seconds_of_cgroup;
+        of_cgroup.max(self.cpu_seconds - earlier.cpu_seconds)
     }
 }
 

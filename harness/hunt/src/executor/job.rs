@@ -163,6 +163,11 @@ impl JobProcess {
         if self.has_started {
             self.socket.get_mut().write_all(order)?;
         }
+        self.await_reply(order)
+    }
+
+    /// A process that starts meanwhile gets the `order`.
+    fn await_reply(&mut self, order: &[u8]) -> io::Result<Message> {
         loop {
             let mut line = String::new();
             if self.socket.read_line(&mut line)? == 0 {
@@ -191,8 +196,9 @@ const NO_ORDER: &[u8] = b"null\n";
 
 impl Drop for JobProcess {
     fn drop(&mut self) {
+        self.dismiss();
         // Its last notices say what it has left behind. This fails when it has ended.
-        let _ = self.exchange(NO_ORDER);
+        let _ = self.await_reply(NO_ORDER);
         let _ = self.process.wait();
         if let Some(registration) = self.registration.take() {
             registration.has_exited();

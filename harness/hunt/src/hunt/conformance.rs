@@ -42,13 +42,16 @@ static BROKEN_BY: &[(&[&str], &[&dyn AnyFlag])] = &[
     (&["transactions/add-offsets", "transactions/commit-offset"], &[&PROCESSORS]),
 ];
 
-fn flags_broken_by(case: &str) -> impl Iterator<Item = &'static dyn AnyFlag> {
-    let matches = move |pattern: &&str| match pattern.strip_suffix('*') {
+fn fits(case: &str, pattern: &str) -> bool {
+    match pattern.strip_suffix('*') {
         Some(start) => case.starts_with(start),
-        None => case == *pattern,
-    };
+        None => case == pattern,
+    }
+}
+
+fn flags_broken_by(case: &str) -> impl Iterator<Item = &'static dyn AnyFlag> {
     let rows = BROKEN_BY.iter();
-    let rows = rows.filter(move |(cases, _)| cases.iter().any(matches));
+    let rows = rows.filter(move |(cases, _)| cases.iter().any(|it| fits(case, it)));
     rows.flat_map(|(_, flags)| flags.iter().copied())
 }
 
@@ -77,6 +80,7 @@ impl Hunt {
         };
         let verdict = &ran.outcome.verdict;
         let cases = verdict.cases.clone();
+        self.are_cases_due = cases.is_empty() && verdict.verdict == Conclusion::Infrastructure;
         self.report(Event::CasesEnded(verdict));
         self.summary.conformance = Some(verdict.sentence.clone());
 
@@ -251,7 +255,8 @@ mod tests {
         assert_eq!(removed("transactions/commit"), [TRANSACTIONS.name]);
         assert_eq!(removed("transactions/commit-offset"), [PROCESSORS.name]);
         for pattern in BROKEN_BY.iter().flat_map(|(cases, _)| *cases) {
-            assert_eq!(harness_conform::check_pattern(pattern), Ok(()));
+            let mut cases = harness_conform::all();
+            assert!(cases.any(|case| fits(&case.name(), pattern)), "{pattern}");
         }
     }
 }

@@ -236,7 +236,7 @@ impl Hunt {
 
     /// Runs on a real cluster are few, so none should be spent on a known bug or on wrong timing.
     fn get_to_know_real_cluster(&mut self, executor: &Executor) -> anyhow::Result<()> {
-        if self.are_cases_due {
+        while self.are_cases_due {
             let cases = self.run_cases(executor)?;
             self.avoid_what_fails(&cases)?;
         }

@@ -52,6 +52,9 @@ impl Hunt {
         let mut is_first = true;
         let next = |slot| {
             let mut hunt = hunt.borrow_mut();
+            if slot > 0 {
+                executor.stop_at(hunt.timetable.stop());
+            }
             // The first one may be owed although the time is up.
             let is_due = std::mem::take(&mut is_first) || hunt.has_next_plan();
             is_due.then(|| hunt.choose_trial(slot))?
@@ -76,7 +79,7 @@ impl Hunt {
         let draw = |seed| draw_trial(seed, &self.capabilities, &self.setup.subject);
         let seeds = std::iter::from_fn(|| self.seeds.next(slot));
         let mut trials = seeds.map(|seed| draw(seed).map_err(anyhow::Error::msg));
-        let chosen = match self.summary.has_hunted() {
+        let chosen = match self.summary.has_hunted() || slot > 0 {
             // An error takes no time, so it is not passed over.
             true => self.timetable.choose(Instant::now(), trials, |trial| {
                 trial.as_ref().map_or(Duration::ZERO, planned_time)

@@ -205,7 +205,7 @@ impl Hunt {
             self.summary.hopeless = Some(conclusion);
             anyhow::bail!("{sentence}");
         }
-        self.testbed.note(&ran.outcome.verdict)
+        self.testbed.note(&ran)
     }
 
     /// The anomalies of a failure that are no news: the hunt has explained them, or the user has

@@ -287,8 +287,9 @@ fn is_met(need: Need, args: &RunOptions, features: Option<Features>) -> bool {
 }
 
 /// A plan that kills a leader until there is another, and cuts a follower off until the ISR has
-/// shrunk, as far as the cluster has these faults. A single broker is restarted instead. Chains do not measure their faults, so it ends
-/// with a partition that is measured. An HTTP fault shows whether any service speaks that protocol.
+/// shrunk, as far as the cluster has these faults. A single broker is restarted instead. Chains do
+/// not measure their faults, so it ends with a partition that is measured. An HTTP fault shows
+/// whether any service speaks that protocol.
 pub fn calibration(cluster: &Capabilities, brokers: u32, seed: u64) -> Trial {
     let mut plan = Plan::default();
     // A library gets at least as many partitions in every plan.

@@ -149,7 +149,7 @@ impl Experiments for Investigation<'_> {
                     first_incident: finding::first_incident(&ran.outcome.verdict),
                     is_simulated: self.subject.is_simulated(),
                 });
-                self.testbed.note(&ran.outcome.verdict)?;
+                self.testbed.note(&ran)?;
                 if fails {
                     self.last_failure = Some(ran);
                 }

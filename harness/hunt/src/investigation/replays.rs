@@ -17,6 +17,7 @@ use super::finding::{Finding, Recurrence};
 use super::reproduction::Reproduction;
 use super::{first_fresh_seed, is_time_for_another_run};
 use crate::circumstances::{Circumstances, Workload};
+use crate::testbed::Testbed;
 use crate::{
     Event, Observer, Plan, Ran, Refusal, Subject, Trial, bad_input, infrastructure, usage,
 };
@@ -145,12 +146,15 @@ impl Replay {
         if self.failure.warm_up().is_none() {
             executor.renew_cluster_for_each_run();
         }
+        let rounds = |runs: u64| runs.div_ceil(executor.jobs() as u64);
         let trials = (0..)
-            .take_while(|&runs| is_time_for_another_run(began.elapsed(), runs, time))
+            .take_while(|&runs| is_time_for_another_run(began.elapsed(), rounds(runs), time))
             .map(|runs| Ok(self.trial_after(runs)));
 
         let mut closest: Option<Closest> = None;
+        let mut testbed = Testbed::default();
         let ended = executor.run_in_order(subject, trials, |all| {
+            testbed.note(&all)?;
             let ran = self.workload_to_judge(all, &reproduction.finding);
             let recurrence = reproduction.finding.recurrence_in(&ran.outcome.verdict);
             let has_shown = recurrence == Recurrence::SameFinding;

@@ -225,7 +225,7 @@ impl Shrinker<'_> {
             let by_promise = |a: &usize, b: &usize| all[*a].compare_promise(&all[*b]);
             let running = (0..all.len()).filter(|position| !all[*position].is_replaced);
             let next = running.rev().max_by(by_promise)?;
-            if let Some(failure) = self.run(&mut all[next]) {
+            if let Some(failure) = self.run(&mut all[next], RUNS_AT_ONCE) {
                 let is_no_better = |best: usize| all[best].promise() <= all[next].promise();
                 if all[next].is_frequent() || best.is_none_or(is_no_better) {
                     self.accept(failure);
@@ -315,9 +315,10 @@ impl Shrinker<'_> {
             if self.is_out_of_time {
                 break;
             }
-            if let Some(failure) = self.run(candidate)
+            // One run after another could miss the bar only after so many.
+            let certain_runs = bar.most_clean_runs - candidate.results.clean_runs() + 1;
+            if let Some(failure) = self.run(candidate, RUNS_AT_ONCE.min(certain_runs as usize))
                 && candidate.results.failed >= bar.failures
-                && candidate.results.clean_runs() <= bar.most_clean_runs
             {
                 self.accept(failure);
                 return true;
@@ -327,9 +328,9 @@ impl Shrinker<'_> {
     }
 
     /// Runs a candidate once on each of a few clusters, and returns the last trial that has failed.
-    fn run(&mut self, candidate: &mut Candidate) -> Option<Trial> {
+    fn run(&mut self, candidate: &mut Candidate, most_runs: usize) -> Option<Trial> {
         let mut trials = Vec::new();
-        for ahead in 0..self.experiments.jobs().min(RUNS_AT_ONCE) {
+        for ahead in 0..self.experiments.jobs().min(most_runs) {
             let seed = match candidate.results.runs + ahead as u64 {
                 0 => self.best.seed,
                 _ => self.experiments.fresh_seed(),

@@ -86,7 +86,13 @@ fn every_request_with_an_error_code_gets_a_valid_response() {
     ]);
     for request in Request::ALL {
         let has_code = request.error_code(InjectedError::NotLeader).is_some();
-        assert_eq!(has_code, keys.contains(&request.api_key()), "{request}");
+        // These have the key of a client's request, but other versions or another receiver.
+        let gets_none = matches!(
+            request,
+            Request::ReplicaAddPartitionsToTxn | Request::ControllerFetch
+        );
+        let has_response = keys.contains(&request.api_key()) && !gets_none;
+        assert_eq!(has_code, has_response, "{request}");
     }
 }
 

@@ -68,7 +68,7 @@ impl<'a> Run<'a> {
     /// Whether a limit has expired that makes the run fail, and it only collects its evidence.
     fn is_ended_by_stall(&self) -> bool {
         let mut violations = self.summary.violations.iter();
-        let has_stalled = self.has_short_read || violations.any(|it| it.name == NOT_RECOVERED);
+        let has_stalled = self.has_read_in_vain || violations.any(|it| it.name == NOT_RECOVERED);
         self.config.ends_at_stall && has_stalled
     }
 
@@ -162,7 +162,7 @@ impl<'a> Run<'a> {
         let (mut records, mut bytes) = (0, 0);
         for topic in 0..self.topics.len() {
             // While an earlier topic was awaited in vain, this one has had the whole limit too.
-            let has_had_limit = self.config.ends_at_stall && self.has_short_read;
+            let has_had_limit = self.config.ends_at_stall && self.has_read_in_vain;
             let named = match self.is_interrupted() || has_had_limit {
                 true => SHORT_TIMEOUT,
                 false => self.limits().silence().time(),
@@ -180,6 +180,7 @@ impl<'a> Run<'a> {
                 acknowledged,
             };
             let consumers = workload.spec.get(&flags::CONSUMERS);
+            let limit_ends = Instant::now() + named;
             let read = drain_sampled(&clients, &ranges, consumers, waits, Some(&sampler));
             let abandon = async {
                 self.await_reason_to_stop(&clients).await;
@@ -201,12 +202,13 @@ impl<'a> Run<'a> {
                 let short = Vec::from_iter(drained.short.keys());
                 let what = format!("the final read did not reach the end of partitions {short:?}");
                 self.emit(Event::Irregular(&what));
+                // A read that is refused ends at once.
+                self.has_read_in_vain |= Instant::now() >= limit_ends;
                 if !self.is_interrupted()
                     && recovery::lacks_partitions(&clients, self.testbed).await
                 {
                     self.recover(topic).await;
                 }
-                self.has_short_read = true;
             }
             if self.is_aborted() {
                 break;

@@ -129,7 +129,7 @@ impl Session<'_> {
             cases: BTreeSet::new(),
             unavailable: false,
             nothing_to_read: false,
-            has_short_read: false,
+            has_read_in_vain: false,
             socket: None,
             returns: faults::Returns::default(),
             exits: exits::ExitWatch::default(),
@@ -211,8 +211,8 @@ struct Run<'a> {
     unavailable: bool,
     /// Final reads are pointless: no message was acknowledged, or no broker serves them.
     nothing_to_read: bool,
-    /// A final read has not reached the end of a partition.
-    has_short_read: bool,
+    /// A final read has waited for the whole limit, without reaching the end of a partition.
+    has_read_in_vain: bool,
     /// Where `harness fault` waits for the main phase.
     socket: Option<manual::Socket>,
     upgrades: UpgradeReminders,

@@ -243,7 +243,8 @@ impl Link {
                 probes.iter().map(|probe| probe.connect_us).collect()
             }
             None => {
-                let reach = |_| (context.cluster).reach(self.node, Listener::Client, CONNECT_TIMEOUT);
+                let reach =
+                    |_| (context.cluster).reach(self.node, Listener::Client, CONNECT_TIMEOUT);
                 let times = try_join_all((0..CONNECTIONS).map(reach)).await?;
                 let micros = |time: Duration| time.as_micros() as u64;
                 times.into_iter().map(|time| time.map(micros)).collect()
@@ -257,7 +258,12 @@ impl Link {
 
     /// Measures the throughput to the node in bytes per second. The result is an upper bound if the
     /// transfer times out, which can happen because the brokers also fill the link.
-    async fn rate(&self, context: &Context, (from, to): (NodeId, NodeId), kib: u32) -> Result<u64, Failure> {
+    async fn rate(
+        &self,
+        context: &Context,
+        (from, to): (NodeId, NodeId),
+        kib: u32,
+    ) -> Result<u64, Failure> {
         let bytes = u64::from(kib) * 1024 * FLOOD_MS / 1_000;
         let bytes = bytes.clamp(MIN_FLOOD_BYTES, MAX_FLOOD_BYTES);
         let command = AgentCommand::Flood(Flood {
