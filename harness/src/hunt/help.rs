@@ -11,7 +11,6 @@ Examples:
   harness hunt --target my.toml --for 20m           # search your broker
   harness hunt --compose compose.yaml --no-restart  # search a running cluster
   harness hunt --runtime sim --for 30s              # search the reference broker, simulated
-  harness hunt --target kafka --transactions        # a flag fixes what would be drawn
   harness hunt --application app.toml -- ./app      # search for faults that break an application";
 
 pub const FOOTER: &str = "\

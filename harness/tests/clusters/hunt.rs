@@ -39,7 +39,7 @@ fn the_plans_of_all_clusters_are_counted_and_leave_no_folder() {
     let out = tempfile::tempdir().expect("temp dir");
     let flags = "hunt --runtime local --brokers 1 --for 1h --runs 3 --seed 1 --nemesis none --json \
                  --no-conform --no-shrink --workloads-per-run 1 --time 2s --no-restart \
-                 --seeded-bug hw-sync-5s";
+                 --seeded-bug hw-sync-5s --members 0";
     let output = run(flags, out.path());
     let progress = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{progress}");

@@ -131,6 +131,16 @@ impl Layout {
                            spares them all";
                 Err(why.to_owned())
             }
+            Action::Reset { listeners, .. } | Action::HalfOpen { listeners, .. }
+                if self.brokers < 2 && self.services.is_empty() =>
+            {
+                match listeners.is_empty() || listeners.contains(&Listener::Client) {
+                    true => Ok(()),
+                    false => Err(format!(
+                        "{kind} without the client port needs at least two brokers (--brokers)"
+                    )),
+                }
+            }
             _ => Ok(()),
         }
     }

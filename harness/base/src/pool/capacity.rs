@@ -193,6 +193,7 @@ mod tests {
         assert_eq!(machine.settle((0.3, 0.3), 0.0), 5);
         machine.capacity.note_failure(3);
         machine.sample.at += Duration::from_mins(4);
+        machine.sample.cpu_seconds += 3.0 * 0.3 * 240.0;
         machine.capacity.observe(machine.sample, 3);
         machine.capacity.adjust();
         assert_eq!(machine.capacity.jobs(), 3);

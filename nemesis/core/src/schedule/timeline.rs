@@ -132,9 +132,10 @@ impl<'a> Timeline<'a> {
     fn action(&mut self, kind: FaultKind) -> Action {
         let layout = self.spec.layout();
         let mut action = (kind.definition().draw)(&mut self.draw);
-        // Not every draw suits a service, or a single broker beside services. Without services
-        // nothing is drawn again, so that existing seeds keep their schedules.
-        for _ in (0..REDRAWS).take_while(|_| !layout.services.is_empty()) {
+        // Not every draw suits a service, or a single broker's links. Nothing else is drawn again,
+        // so that existing seeds keep their schedules.
+        let may_not_suit = !layout.services.is_empty() || layout.brokers < 2 && kind.is_of_links();
+        for _ in (0..REDRAWS).take_while(|_| may_not_suit) {
             let lacks_follower =
                 layout.brokers < 2 && matches!(action.target(), Some(Target::Follower { .. }));
             if !lacks_follower && layout.check(&action, self.spec.partitions).is_ok() {
