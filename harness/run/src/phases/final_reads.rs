@@ -161,9 +161,7 @@ impl<'a> Run<'a> {
         let began = Instant::now();
         let (mut records, mut bytes) = (0, 0);
         for topic in 0..self.topics.len() {
-            // While an earlier topic was awaited in vain, this one has had the whole limit too.
-            let has_had_limit = self.config.ends_at_stall && self.has_read_in_vain;
-            let named = match self.is_interrupted() || has_had_limit {
+            let named = match self.is_interrupted() {
                 true => SHORT_TIMEOUT,
                 false => self.limits().silence().time(),
             };
