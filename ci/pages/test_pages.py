@@ -15,6 +15,8 @@ from pathlib import Path
 from playwright.sync_api import expect, sync_playwright
 
 HERE = Path(__file__).resolve().parent
+# 37 faults, which overlap or are skipped. A message is lost.
+DENSE_HISTORY = HERE / "../../checker/tests/trials/causes/seeded-no-truncate.jsonl.zst"
 HARNESS = str(Path(os.environ.get("HARNESS", "target/debug/harness")).resolve())
 WIDTHS = (1280, 400)
 SCREEN = 800
@@ -31,9 +33,11 @@ def harness(folder, line, code):
 
 def write_pages(folder):
     """Returns the path of each page, by name."""
-    shutil.copy(HERE / "dense.toml", folder)
+    (folder / "dense").mkdir()
+    shutil.copy(DENSE_HISTORY, folder / "dense/history.jsonl.zst")
+    (folder / "dense/run.json").write_text('{"command": "harness replay dense"}')
     harness(folder, "--runtime sim --nemesis partition --time 20 --seed 1 --out valid", 0)
-    harness(folder, "--schedule dense.toml --optional nemesis --out dense", 1)
+    harness(folder, "report dense", 0)
     hunt = "hunt --runtime sim --seeded-bug hw-sync-5s --runs 1 --no-shrink"
     for night in (1, 2, 3):
         harness(folder, f"{hunt} --seed {night} --out nights/{night}", 1)
@@ -46,7 +50,7 @@ def write_pages(folder):
     harness(folder, "index nights", 1)
     return {
         "valid": folder / "valid/latest/report.html",
-        "dense": folder / "dense/latest/report.html",
+        "dense": folder / "dense/report.html",
         "shrunk": (folder / "nights/4/latest").resolve() / "shrunk/report.html",
         "index": folder / "nights/index.html",
     }

@@ -6,7 +6,7 @@ use checker_analysis::timeline::fault_label;
 use checker_base::text::{count, plural};
 use checker_verdict::Verdict;
 
-use crate::binary::run;
+use crate::binary::{run, run_in};
 use crate::ci::read;
 
 /// A page's text, in which each run of tags and spaces is one space.
@@ -106,10 +106,13 @@ fn the_pages_of_drawn_plans_have_the_figures_of_their_verdicts() {
 #[test]
 fn so_has_the_page_of_a_dense_plan_with_both_allowed_and_forbidden_skips() {
     let out = tempfile::tempdir().expect("a folder");
-    let plan = concat!(env!("CARGO_MANIFEST_DIR"), "/../ci/pages/dense.toml");
-    std::fs::copy(plan, out.path().join("dense.toml")).expect("the plan");
-    crate::binary::run_in(out.path(), "--schedule dense.toml --optional nemesis");
-    let folder = out.path().join("results/latest");
-    assert!(read(&folder, "verdict.json").contains("allowed-totals"));
-    assert_page_agrees(&folder);
+    // A simulation of the same plan changes with the broker's timing.
+    let history = "/../checker/tests/trials/causes/seeded-no-truncate.jsonl.zst";
+    let history = format!("{}{history}", env!("CARGO_MANIFEST_DIR"));
+    std::fs::copy(history, out.path().join("history.jsonl.zst")).expect("the history");
+    let verdict = run_in(out.path(), "check --json history.jsonl.zst").stdout;
+    std::fs::write(out.path().join("verdict.json"), verdict).expect("a verdict");
+    assert!(read(out.path(), "verdict.json").contains("allowed-totals"));
+    assert!(run_in(out.path(), "report .").status.success());
+    assert_page_agrees(out.path());
 }
