@@ -15,6 +15,7 @@ use checker_history::{Acks, Detail, FaultStage, Function, History, Op, Outcome, 
 use serde_json::{Value as Json, json};
 
 use crate::anomalies;
+use crate::evidence::received_errors::has_unreadable_observation;
 use crate::evidence::retention::Retention;
 use crate::evidence::timeouts;
 use crate::facts::{Dialect, Facts, Message};
@@ -176,6 +177,8 @@ pub fn not_checked(facts: &Facts, findings: &Findings) -> BTreeMap<String, Strin
             Some("this history is an excerpt that shows another anomaly")
         } else if facts.dialect == Dialect::Jepsen && kind.is_ours() {
             Some("the profile `jepsen` does not include it")
+        } else if kind == Kind::FatalError && has_unreadable_observation(facts.history) {
+            Some("an `error-response` lacks Kafka's name of its `api` or its `code`")
         } else {
             let unmet = logs.needs.iter().find(|&&need| {
                 let entry = met.entry(need);

@@ -153,7 +153,14 @@ fn excused_errors(groups: &[ExcusedErrors]) -> String {
     let mut text = String::new();
     for group in groups.iter().take(EXCUSED_SHOWN) {
         let times = plural(group.operations.len() as u64, "time", "times");
-        let line = format!("{}, {times}. {}", group.error, group.reason.says);
+        let api = match &group.apis[..] {
+            [api] => format!(" from {api}"),
+            _ => String::new(),
+        };
+        let broker = group.broker.map(|broker| format!(" on broker {broker}"));
+        let broker = broker.unwrap_or_default();
+        let (error, reason) = (&group.error, &group.reason.says);
+        let line = format!("{error}{api}{broker}, {times}. {reason}");
         write_line(&mut text, &format!("  {}", plain(&line)));
     }
     if groups.len() > EXCUSED_SHOWN {

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use checker::api::{Options, check, read_path};
+use checker::api::{Options, check, read_from, read_path};
 use checker_analysis::Kind;
 use checker_analysis::excuses::Excuse;
 use checker_history::fatal_errors::{Api, Cause, Codes, Judgement, Row, TABLE};
@@ -95,7 +95,8 @@ fn the_verdict_lists_an_excused_error_with_its_fault() {
     let verdict = check(&read_path(&path).expect("a history"), &Options::default());
     let verdict = verdict.expect("a verdict");
     let printed = checker::command_line::print::verdict(&verdict, |_| None);
-    assert!(printed.contains("CORRUPT_MESSAGE, 1 time."), "{printed}");
+    let line = "CORRUPT_MESSAGE from Fetch on broker 1, 1 time.";
+    assert!(printed.contains(line), "{printed}");
     let [errors] = &verdict.excused_errors[..] else {
         panic!("it has one error");
     };
@@ -106,4 +107,18 @@ fn the_verdict_lists_an_excused_error_with_its_fault() {
     assert_eq!(errors.operations, [13]);
     assert_eq!(errors.reason.excuse.as_deref(), Some("broken-disk"));
     assert_eq!(errors.reason.faults, ["1"]);
+}
+
+#[test]
+fn an_error_with_a_misspelt_name_is_listed_as_not_checked() {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/hard-cases");
+    let path = folder.join("fatal-corrupt-batch-long-after-a-flipped-bit.jsonl");
+    let text = std::fs::read_to_string(path).expect("a history");
+    let is_checked = |text: String| {
+        let history = read_from(text.as_bytes(), "history.jsonl").expect("a history");
+        let verdict = check(&history, &Options::default()).expect("a verdict");
+        !verdict.not_checked.contains_key("fatal-error")
+    };
+    assert!(!is_checked(text.replace("\"Fetch\"", "\"fetch\"")));
+    assert!(is_checked(text));
 }

@@ -55,6 +55,14 @@ pub(crate) fn errors(history: &History) -> Vec<ReceivedError<'_>> {
     errors
 }
 
+/// Whether an observation lacks Kafka's name of its API or of its code, and so cannot be judged.
+pub(crate) fn has_unreadable_observation(history: &History) -> bool {
+    history.observed(ERROR_RESPONSE).any(|seen| {
+        let error = of_observation(seen.id, seen.value);
+        error.is_none_or(|error| kafka_name(error.code).is_none())
+    })
+}
+
 fn of_observation(op: OpId, value: &Json) -> Option<ReceivedError<'_>> {
     let producer = &value["producer"];
     Some(ReceivedError {
