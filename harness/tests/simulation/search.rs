@@ -50,6 +50,14 @@ fn a_consumer_is_not_reset_to_the_lower_log_start_of_the_next_leader() {
 }
 
 #[test]
+fn a_consumer_skips_nothing_when_the_record_that_it_seeks_is_compacted() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let plan = include_str!("plans/seek-to-a-compacted-record.toml");
+    std::fs::write(dir.path().join("plan.toml"), plan).expect("a schedule file");
+    ok(dir.path(), "--schedule plan.toml --optional nemesis", 0);
+}
+
+#[test]
 fn a_wrong_log_start_in_a_final_read_is_not_taken_for_unseen_records() {
     let dir = tempfile::tempdir().expect("a folder");
     let hunt = "hunt --runtime sim --odd all --seed 6001827 --runs 1 --no-shrink";

@@ -3,6 +3,10 @@
 //! Replicas delete and compact independently, so another leader may still have the record. So may
 //! the same broker after a crash that undid the removal, or after it has copied the log anew.
 //! Otherwise a removed record stays removed.
+//!
+//! A crash can undo a compaction in Kafka too. `LocalLog.replaceSegments` renames the cleaner's
+//! files to `.swap`, and serves them before it syncs the directory. `LogLoader` deletes those that
+//! are still named `.cleaned` after a crash.
 
 use std::collections::BTreeMap;
 
