@@ -246,7 +246,8 @@ impl Executor {
                 return subject.execute(job.trial?, simulate).map(Some);
             };
             let run = |terms, trial| {
-                let ran = clusters.with(slot, subject, |it| it.run(subject, terms, trial));
+                let ran =
+                    clusters.with(slot, subject, |cluster| cluster.run(subject, terms, trial));
                 if ran.is_err() && !interrupt::is_interrupted() {
                     pool.note_failure(slot);
                 }

@@ -114,7 +114,11 @@ pub mod by_name {
     use serde::{Deserialize as _, Deserializer, Serializer};
 
     pub fn serialize<S: Serializer>(settings: &Settings, to: S) -> Result<S::Ok, S::Error> {
-        to.collect_seq(settings.iter().map(|it| (it.flag.name, &it.text)))
+        to.collect_seq(
+            settings
+                .iter()
+                .map(|setting| (setting.flag.name, &setting.text)),
+        )
     }
 
     pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Settings, D::Error> {

@@ -116,7 +116,7 @@ impl Disturbance {
 
     /// Whether it had given that broker an empty disk before an event.
     pub fn has_replaced_disk(&self, broker: i64, event: u32) -> bool {
-        let is_hit = self.brokers.as_ref().is_some_and(|it| it.contains(&broker));
+        let is_hit = self.brokers.iter().flatten().any(|hit| *hit == broker);
         is_hit && self.emptied_at.is_some_and(|emptied| emptied < event)
     }
 

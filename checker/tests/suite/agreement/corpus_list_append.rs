@@ -70,7 +70,10 @@ fn differences(file: &Path) -> Vec<String> {
     if ours.contains("internal") {
         theirs.insert("internal".to_owned());
         let all = BTreeSet::from_iter(verdict.not.iter().chain(&verdict.also_not));
-        let mut lacking = ruled_out.iter().flatten().filter(|it| !all.contains(it));
+        let mut lacking = ruled_out
+            .iter()
+            .flatten()
+            .filter(|model| !all.contains(model));
         differs("ruled out", format!("{:?}", lacking.next()), "None".into());
         differs("types", format!("{ours:?}"), format!("{theirs:?}"));
         return differences;

@@ -22,7 +22,7 @@ const MEMORY_SECONDS: f64 = 30.0;
 /// A new cluster has shown its needs after this time.
 const SETTLES_WITHIN: Duration = Duration::from_secs(5);
 /// A cluster may have failed on a limit that is not measured, such as that of processes.
-const FAILURE_LIMITS_FOR: Duration = Duration::from_mins(5);
+const FAILURE_LIMITS_FOR: Duration = Duration::from_secs(300);
 
 pub(super) struct Capacity {
     jobs: usize,
@@ -192,7 +192,7 @@ mod tests {
         let mut machine = Machine::new(2.0, 24.0, None);
         assert_eq!(machine.settle((0.3, 0.3), 0.0), 5);
         machine.capacity.note_failure(3);
-        machine.sample.at += Duration::from_mins(4);
+        machine.sample.at += Duration::from_secs(240);
         machine.sample.cpu_seconds += 3.0 * 0.3 * 240.0;
         machine.capacity.observe(machine.sample, 3);
         machine.capacity.adjust();

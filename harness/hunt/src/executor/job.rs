@@ -84,7 +84,11 @@ impl JobProcess {
         command
             .stdin(OwnedFd::from(other_end))
             .stdout(Stdio::null());
-        let started = interrupt::spawn(ChildKind::Harness, || command.spawn(), |it| Some(it.id()));
+        let started = interrupt::spawn(
+            ChildKind::Harness,
+            || command.spawn(),
+            |child| Some(child.id()),
+        );
         let (process, registration) = started.context("a cluster's process cannot be started")?;
         Ok(Self {
             process,

@@ -51,7 +51,7 @@ fn fits(case: &str, pattern: &str) -> bool {
 
 fn flags_broken_by(case: &str) -> impl Iterator<Item = &'static dyn AnyFlag> {
     let rows = BROKEN_BY.iter();
-    let rows = rows.filter(move |(cases, _)| cases.iter().any(|it| fits(case, it)));
+    let rows = rows.filter(move |(cases, _)| cases.iter().any(|pattern| fits(case, pattern)));
     rows.flat_map(|(_, flags)| flags.iter().copied())
 }
 

@@ -68,7 +68,8 @@ impl<'a> Run<'a> {
     /// Whether a limit has expired that makes the run fail, and it only collects its evidence.
     fn is_ended_by_stall(&self) -> bool {
         let mut violations = self.summary.violations.iter();
-        let has_stalled = self.has_read_in_vain || violations.any(|it| it.name == NOT_RECOVERED);
+        let has_stalled =
+            self.has_read_in_vain || violations.any(|violation| violation.name == NOT_RECOVERED);
         self.config.ends_at_stall && has_stalled
     }
 

@@ -121,7 +121,8 @@ impl Actor {
     pub(super) fn expire_producers(&mut self, after: Duration) {
         let (hw, start) = (self.core.hw(), self.log.log_start());
         let old = self.producer_arrivals.older_than(after, self.now(), hw);
-        let old = (self.verifying.values()).fold(old, |old, it| old.min(it.since));
+        let verifications = self.verifying.values().map(|verifying| verifying.since);
+        let old = verifications.fold(old, Ord::min);
         let is_intact = !self.log.is_damaged();
         let Some(producers) = self
             .producers

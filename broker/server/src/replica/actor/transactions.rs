@@ -88,7 +88,7 @@ impl Actor {
     /// Appends or refuses the parked batches. The verification holds for the epoch of the first.
     fn resume(&mut self, producer: ProducerId, verified: Outcome<TransactionNumber>) {
         let parked = self.verifying.remove(&producer);
-        let parked = parked.map_or(Vec::new(), |it| it.parked);
+        let parked = parked.map_or(Vec::new(), |verifying| verifying.parked);
         let epoch_of = |append: &TransactionalAppend| append.batch.header().producer_epoch;
         let epoch = parked.first().map(epoch_of);
         for append in parked {

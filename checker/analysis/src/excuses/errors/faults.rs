@@ -12,8 +12,8 @@ impl Excuses<'_> {
     pub(crate) fn damage_before(&self, broker: Option<i64>, event: u32) -> Option<Event> {
         let faults = || self.facts.timeline.disturbances.iter();
         let is_replaced = |damage: &Disturbance, broker: i64| {
-            let mut replacements = faults().filter(|it| it.has_replaced_disk(broker, event));
-            replacements.any(|it| damage.last_step < it.began.seq)
+            let mut replacements = faults().filter(|fault| fault.has_replaced_disk(broker, event));
+            replacements.any(|replacement| damage.last_step < replacement.began.seq)
         };
         let lasts = |damage: &Disturbance| {
             let mut damaged = match broker {
@@ -22,8 +22,9 @@ impl Excuses<'_> {
             };
             damaged.any(|broker| broker.is_none_or(|broker| !is_replaced(damage, broker)))
         };
-        let fault = faults()
-            .rfind(|it| it.corrupts && it.began.seq <= event && it.may_hit(broker) && lasts(it))?;
+        let fault = faults().rfind(|fault| {
+            fault.corrupts && fault.began.seq <= event && fault.may_hit(broker) && lasts(fault)
+        })?;
         Some(fault.event)
     }
 }

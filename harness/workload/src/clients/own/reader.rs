@@ -419,7 +419,7 @@ impl OwnReader {
         };
         position.last_success = (Instant::now(), None);
         let overshoot = position.overshoot.take();
-        if let Some(overshoot) = overshoot.filter(|it| it.broker == broker)
+        if let Some(overshoot) = overshoot.filter(|overshoot| overshoot.broker == broker)
             && has_record_at(&data, position.withheld)
         {
             (position.at, position.next) = (overshoot.offset, overshoot.offset);
