@@ -154,14 +154,16 @@ class Pages(unittest.TestCase):
             expect(page.locator("#runs tbody tr:visible")).to_have_count(1)
 
     def test_the_explorer_knows_the_names_that_the_page_prints(self):
-        page = self.open("dense")
-        page.locator("#explorer").scroll_into_view_if_needed()
-        page.evaluate("() => timeline.show(16e9, 19e9)")
+        # Only the requests of a run have the names of their senders.
+        for name, known in (("shrunk", "producer-0"), ("dense", "consumer 22")):
+            page = self.open(name)
+            page.locator("#explorer").scroll_into_view_if_needed()
+            page.evaluate("() => timeline.show(0, 19e9)")
+            for client, expected in (("nobody", "0"), (known, r"[1-9]\d*")):
+                page.locator("#client").fill(client)
+                in_view = re.compile(f"^{expected} operations? in view")
+                expect(page.locator("#in-view")).to_have_text(in_view)
         counts = []
-        for client in ("nobody", "consumer 22", "nobody", "producer-0"):
-            page.locator("#client").fill(client)
-            expected = r"^0 operations" if client == "nobody" else r"^[1-9]\d* operations? in view"
-            expect(page.locator("#in-view")).to_have_text(re.compile(expected))
         page.locator("#find").fill("40")
         for partition in ("1", "partition 1"):
             page.locator("#find-key").fill(partition)

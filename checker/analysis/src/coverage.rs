@@ -177,8 +177,6 @@ pub fn not_checked(facts: &Facts, findings: &Findings) -> BTreeMap<String, Strin
             Some("this history is an excerpt that shows another anomaly")
         } else if facts.dialect == Dialect::Jepsen && kind.is_ours() {
             Some("the profile `jepsen` does not include it")
-        } else if kind == Kind::FatalError && has_unreadable_observation(facts.history) {
-            Some("an `error-response` lacks Kafka's name of its `api` or its `code`")
         } else {
             let unmet = logs.needs.iter().find(|&&need| {
                 let entry = met.entry(need);
@@ -187,6 +185,10 @@ pub fn not_checked(facts: &Facts, findings: &Findings) -> BTreeMap<String, Strin
             unmet.map(|need| need.lacking())
         };
         reasons.extend(reason.map(|reason| (anomaly.name.to_owned(), reason.to_owned())));
+    }
+    if findings.total(Kind::FatalError) == 0 && has_unreadable_observation(facts.history) {
+        let reason = "an `error-response` lacks Kafka's name of its `api` or its `code`";
+        reasons.insert(Kind::FatalError.name().to_owned(), reason.to_owned());
     }
     if facts.history.replication_factor() == Some(1) {
         let reason = Need::SeveralReplicas.lacking();

@@ -155,7 +155,7 @@ fn dispatch(command: Command, origins: &Origins) -> Result<Exit, (Exit, String)>
         Command::Check(args) => check::check(&args)?,
         Command::Report(args) => check::report(&args)?,
         Command::Client => harness_workload::clients::subprocess::serve(),
-        Command::Job => harness_hunt::serve_as_job(),
+        Command::Job => harness_hunt::serve_as_job().map(|()| Exit::Valid)?,
         Command::List {
             what,
             json,

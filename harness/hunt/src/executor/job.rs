@@ -15,7 +15,6 @@ use std::sync::{Arc, Mutex, mpsc};
 
 use anyhow::{Context as _, anyhow, bail};
 use checker_verdict::Verdict;
-use harness_base::exit::Exit;
 use harness_base::flag::Settings;
 use harness_base::folder::Folder;
 use harness_base::interrupt::{self, ChildKind};
@@ -28,7 +27,7 @@ use harness_run::{AcceptedCases, Event, Features, Observer, Outcome, ReusedClust
 use serde::{Deserialize, Serialize};
 
 use super::cluster::{self, Terms};
-use crate::{Subject, Trial};
+use crate::{Refusal, Subject, Trial, usage};
 
 /// The hidden command of the process.
 const COMMAND: &str = "job";
@@ -217,14 +216,8 @@ fn line_of(message: &impl Serialize) -> serde_json::Result<Vec<u8>> {
 }
 
 /// `harness job`.
-pub fn serve() -> Exit {
-    match try_serve() {
-        Ok(()) => Exit::Valid,
-        Err(error) => {
-            to_stderr!("error: this command is only for the harness itself: {error:#}");
-            Exit::Usage
-        }
-    }
+pub fn serve() -> Result<(), Refusal> {
+    try_serve().map_err(|error| usage(error.context("this command is only for the harness itself")))
 }
 
 fn try_serve() -> anyhow::Result<()> {
