@@ -11,6 +11,7 @@
 #[macro_use]
 extern crate harness_base;
 
+mod accepted;
 mod bench;
 mod bundle;
 mod commands;

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Hunts on releases of Apache Kafka, and tabulates the distinct bugs that the hunts find.
 
-The entries of known-bugs.toml recognise each bug by its fingerprint. A hunt that has ended is not
+The entries of known-bugs.toml recognise each bug by its evidence. A hunt that has ended is not
 run again, so the same command continues after an interruption. The machine must be idle.
 """
 
@@ -79,7 +79,7 @@ def identity(group: dict[str, Any]) -> str:
     if not group["fingerprints"]:
         return str(group["anomalies"][0])
     fingerprint = group["fingerprints"][0]
-    return f"{fingerprint['anomaly']}/{fingerprint['rule']}"
+    return "/".join([fingerprint["anomaly"], *fingerprint.get("invariants", [])])
 
 
 def read_hunt(release: str, seed: int, folder: Path) -> Hunt:

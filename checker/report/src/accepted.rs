@@ -23,6 +23,7 @@ pub(crate) fn mark(incidents: &mut [Incident], dir: &Path) {
     for incident in incidents.iter_mut().filter(|one| one.accepted.is_none()) {
         let same = stored.iter().find(|one| one.findings == incident.findings);
         incident.accepted = same.and_then(|one| one.accepted.clone());
+        incident.known_bug = same.and_then(|one| one.known_bug.clone());
     }
     incidents.sort_by_key(|incident| incident.accepted.is_some());
 }

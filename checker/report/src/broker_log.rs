@@ -139,8 +139,12 @@ pub(crate) fn is_error(line: &str) -> bool {
 
 /// Whether a line has the name of a partition, group or transaction as a word of its own.
 pub fn names(line: &str, name: &str) -> bool {
-    let is_separator = |character: char| !character.is_alphanumeric() && !"._-".contains(character);
-    line.split(is_separator).any(|word| word == name)
+    words(line).any(|word| word == name)
+}
+
+/// The parts of a line that may be such names.
+pub fn words(line: &str) -> impl Iterator<Item = &str> {
+    line.split(|character: char| !character.is_alphanumeric() && !"._-".contains(character))
 }
 
 fn skip_line(reader: &mut impl BufRead) -> io::Result<()> {

@@ -42,6 +42,8 @@ pub mod stored;
 pub mod view;
 pub mod witness;
 
+pub use log_quotes::{Logged, lines_with};
+
 use checker_analysis::timeline::Timeline;
 use std::path::{Path, PathBuf};
 

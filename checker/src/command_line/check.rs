@@ -70,7 +70,10 @@ fn to_explain(path: &Path, finding: &str) -> Option<String> {
     for (at, argument) in arguments.iter().enumerate() {
         match argument.as_str() {
             _ if at == history => words.extend([quoted(argument), finding.to_owned()]),
-            "--json" => {}
+            // These are flags of a check alone.
+            "--json" | "--accepted" => {}
+            other if other.starts_with("--accepted=") => {}
+            _ if at > 0 && arguments[at - 1] == "--accepted" => {}
             other => words.push(quoted(other)),
         }
     }

@@ -51,7 +51,7 @@ pub use conclude::{NOTE_KINDS, NoteKind, needs_whole_run};
 pub use excused_errors::ExcusedErrors;
 pub use expired_limits::ExpiredLimit;
 pub use fault_window::FaultWindow;
-pub use incident::{Exception, ExceptionReader, Fingerprint, Incident, Replica, Rule, Step};
+pub use incident::{Exception, ExceptionReader, Fingerprint, Incident, Place, Replica, Rule, Step};
 pub use messages::{Explained, Messages, Missing};
 pub use transactions::Transactions;
 

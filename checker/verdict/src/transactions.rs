@@ -35,6 +35,11 @@ pub(crate) fn is_fenced(history: &History, op: &Op) -> bool {
 }
 
 impl Transactions {
+    /// Whatever their outcome is.
+    pub fn total(&self) -> u64 {
+        self.committed + self.aborted + self.fenced + self.indeterminate
+    }
+
     /// `None` if there are none. The parts of a history share transactions, and are not counted.
     pub(crate) fn of(history: &History) -> Option<Self> {
         let mut all = Self::default();

@@ -1,206 +1,209 @@
-//! `--accepted`: the findings that a user knows, and that no longer fail a hunt.
+//! `--accepted`: the findings that a user knows, and that fail no job. The same entries describe
+//! the known bugs, which only give findings their names.
 //!
-//! Each incident is judged by itself. An anomaly is accepted if all its incidents are, perhaps by
+//! An entry names evidence that only its bug leaves. That evidence has a [`scope`], within which
+//! the entry accepts what follows. An anomaly is accepted if all its incidents are, perhaps by
 //! different entries.
 
+mod entry;
 mod file;
 #[cfg(test)]
 mod kafka_test;
 mod matching;
+mod migration;
+mod scope;
+mod stored;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::Path;
 
-use checker_verdict::{Fingerprint, Incident, Verdict};
-use harness_base::flag::Settings;
+use checker_report::digest::Digest;
+use checker_verdict::{Conclusion, Incident, Verdict};
 use harness_base::source;
+use harness_options::RunOptions;
 use harness_run::AcceptedCases;
-use harness_run::results::stored::Suspicion;
-use toml::Spanned;
+use harness_run::Outcome;
+use harness_run::results::stored::{ACCEPTED, Suspicion};
+use serde_json::Value as Json;
 
-use crate::Ran;
-use file::Entry;
+use crate::is_failure;
+use entry::Entry;
+use matching::Applicable;
+pub use scope::Exposure;
+use scope::Scope;
 
-const NONCONFORMANCE: &str = "nonconformance";
-
-/// What the entries accept of one run.
+/// What is known of a run besides its verdict.
 #[derive(Default)]
-pub(crate) struct Acceptance {
-    /// The anomalies whose incidents are all accepted.
-    pub anomalies: Vec<String>,
-    /// The other anomalies, without those that were set aside.
-    pub unexplained: Vec<String>,
-    /// For each of the verdict's incidents, its reason if it is accepted.
-    pub of_incidents: Vec<Option<String>>,
-    /// The reasons of the accepted anomalies and incidents.
-    pub reasons: BTreeSet<String>,
+struct Context<'a> {
+    args: Option<&'a RunOptions>,
+    /// The history's `config` event.
+    recorded: Option<&'a Json>,
+    /// The folder with the brokers' logs, and the time 0 of the history in ns since 1970.
+    logs: Option<(&'a Path, i128)>,
+    suspicions: &'a [Suspicion],
 }
 
+impl<'a> Context<'a> {
+    fn of(outcome: &'a Outcome, args: &'a RunOptions) -> Self {
+        let folder = outcome.folder.as_ref().map(|folder| folder.path());
+        let began = outcome.summary.began().map(|time| time.as_nanosecond());
+        Self {
+            args: Some(args),
+            recorded: Some(&outcome.summary.settings),
+            logs: folder.zip(began),
+            suspicions: &outcome.summary.suspicions,
+        }
+    }
+}
+
+/// What is no news about one run.
 #[derive(Default)]
+pub struct Acceptance {
+    /// The anomalies whose incidents are all accepted, and those that need no entry.
+    pub anomalies: Vec<String>,
+    /// The reasons of the entries that have accepted something.
+    pub reasons: BTreeSet<String>,
+    /// The run has anomalies, and all are known.
+    pub covers_all: bool,
+    /// Its suspicions, without those that were accepted.
+    pub open_suspicions: Vec<Suspicion>,
+    /// The signatures of the others.
+    accepted_suspicions: Vec<String>,
+    /// For each incident, its reason if it is accepted, and its known bug.
+    labels: Vec<(Option<String>, Option<String>)>,
+    scopes: Vec<Scope>,
+}
+
+impl Acceptance {
+    /// Labels the incidents. The headline, the report and a bundle tell the first, so known bugs
+    /// follow the others, and accepted incidents come last.
+    fn label(&self, incidents: &mut [Incident]) {
+        for (incident, (reason, known_bug)) in incidents.iter_mut().zip(self.labels.clone()) {
+            incident.accepted = reason.or(incident.accepted.take());
+            incident.known_bug = known_bug.or(incident.known_bug.take());
+        }
+        incidents.sort_by_key(|one| (one.accepted.is_some(), one.known_bug.is_some()));
+    }
+
+    /// Records it in the run's digest. A run whose findings are all known counts as valid.
+    pub(crate) fn enter_in(&self, digest: &mut Digest) {
+        let accepted = &self.accepted_suspicions;
+        digest
+            .suspicions
+            .retain(|signature| !accepted.contains(signature));
+        if is_failure(digest.verdict) {
+            digest.known.clone_from(&self.anomalies);
+        }
+        let reasons = self.reasons.iter().chain(&digest.accepted);
+        digest.accepted = Vec::from_iter(BTreeSet::from_iter(reasons.cloned()));
+        if self.covers_all && is_failure(digest.verdict) {
+            let reasons = digest.accepted.join("; ");
+            digest.sentence = format!("{ACCEPTED} ({reasons}): {}", digest.sentence);
+            digest.verdict = Conclusion::Valid;
+            digest.findings.clear();
+            digest.unmet.clear();
+        }
+    }
+}
+
+#[derive(Clone, Default)]
 pub struct Accepted {
     entries: Vec<Entry>,
+    known_bugs: Vec<Entry>,
     /// What is allowed in the file, but probably not meant. Each names its line.
     pub warnings: Vec<String>,
 }
 
-/// The entries whose faults, settings and log lines a run had, each with those lines.
-struct Applicable<'a>(Vec<(&'a Entry, Vec<String>)>);
-
-impl<'a> Applicable<'a> {
-    /// Without an incident, the reason for an anomaly whatever its incidents are.
-    fn reason(&self, anomaly: &str, incident: Option<&Incident>) -> Option<&'a str> {
-        let accepts = |(entry, logged_lines): &&(&Entry, Vec<String>)| {
-            let is_for_cases = anomaly == NONCONFORMANCE && !entry.cases.is_empty();
-            let describes = match incident {
-                Some(incident) => entry.describes(incident, logged_lines),
-                None => !entry.is_about_incidents(),
-            };
-            entry.has(anomaly) && !is_for_cases && describes
-        };
-        let (entry, _) = self.0.iter().find(accepts)?;
-        Some(entry.reason.get_ref())
-    }
-
-    fn reasons_of_anomaly(&self, anomaly: &str, verdict: &Verdict) -> Option<Vec<&'a str>> {
-        let incidents = verdict.incidents.iter().filter(|one| one.has(anomaly));
-        let reasons = incidents.map(|incident| self.reason(anomaly, Some(incident)));
-        let reasons: Option<Vec<&str>> = reasons.collect();
-        // A verdict with the most incidents may have further ones, which could differ.
-        let lists_all = verdict.incidents.len() < Incident::MAX;
-        let of_incidents = reasons.filter(|reasons| lists_all && !reasons.is_empty());
-        of_incidents.or_else(|| Some(vec![self.reason(anomaly, None)?]))
-    }
-
-    /// That of its leading anomaly, if none of its anomalies is left over.
-    fn reason_of_incident(&self, incident: &Incident, aside: &[String]) -> Option<&'a str> {
-        let is_open = |anomaly: &&str| !aside.iter().any(|name| name == anomaly);
-        let anomalies = incident.anomalies().filter(is_open);
-        let reasons = anomalies.map(|anomaly| self.reason(anomaly, Some(incident)));
-        reasons.collect::<Option<Vec<_>>>()?.first().copied()
-    }
-}
-
 impl Accepted {
-    /// Reads the file. An error names its line.
-    pub fn read(path: &Path) -> Result<Self, String> {
+    /// Accepts nothing, and names the bugs of this text. They apply to any broker but ours.
+    pub fn knowing(name: &str, text: &str) -> Result<Self, String> {
+        let (known_bugs, _) = file::parse(name, text, &[])?;
+        Ok(Self {
+            known_bugs,
+            ..Self::default()
+        })
+    }
+
+    /// Takes the entries of a file. An error names its line.
+    pub fn read(self, path: &Path) -> Result<Self, String> {
         let name = &path.display().to_string();
         let text = &source::read(path).map_err(|why| format!("{name} cannot be read: {why}"))?;
-        Self::parse(name, text)
+        self.parse(name, text)
     }
 
-    /// Like [`Accepted::read`], for the text of a file with this name.
-    pub fn parse(name: &str, text: &str) -> Result<Self, String> {
-        let (entries, warnings) = file::parse(name, text)?;
-        Ok(Self { entries, warnings })
+    fn parse(self, name: &str, text: &str) -> Result<Self, String> {
+        let (entries, warnings) = file::parse(name, text, &self.known_bugs)?;
+        Ok(Self {
+            entries,
+            warnings,
+            ..self
+        })
     }
 
-    /// Judges a run under the hunt's flags. The anomalies in `aside` need no entry.
-    pub(crate) fn judge(&self, ran: &Ran, given: &Settings, aside: &[String]) -> Acceptance {
-        let verdict = &ran.outcome.verdict;
-        let open = Vec::from_iter(verdict.anomalies.keys().filter(|one| !aside.contains(one)));
-        let entries = self.entries.iter();
-        let entries = entries.filter(|entry| open.iter().any(|anomaly| entry.has(anomaly)));
-        let with_lines = |entry| Some((entry, Entry::logged_lines_if_it_holds(entry, ran, given)?));
-        let applicable = Applicable(entries.filter_map(with_lines).collect());
+    /// Judges a run, and labels its incidents. The anomalies in `aside` need no entry.
+    pub fn judge(&self, outcome: &mut Outcome, args: &RunOptions, aside: &[String]) -> Acceptance {
+        let acceptance = self.acceptance(&outcome.verdict, &Context::of(outcome, args), aside);
+        acceptance.label(&mut outcome.verdict.incidents);
+        acceptance
+    }
 
-        let mut acceptance = Acceptance::default();
-        for anomaly in open {
-            match applicable.reasons_of_anomaly(anomaly, verdict) {
-                Some(reasons) => {
-                    acceptance.anomalies.push(anomaly.clone());
-                    let reasons = reasons.into_iter().map(str::to_owned);
-                    acceptance.reasons.extend(reasons);
+    fn acceptance(&self, verdict: &Verdict, context: &Context, aside: &[String]) -> Acceptance {
+        let applicable = Applicable::of(&self.entries, verdict, context);
+        let mut acceptance = Acceptance {
+            scopes: applicable.scopes(),
+            ..Acceptance::default()
+        };
+        for suspicion in context.suspicions {
+            match applicable.reason_of_suspicion(suspicion) {
+                Some(reason) => {
+                    acceptance.reasons.insert(reason);
+                    acceptance
+                        .accepted_suspicions
+                        .push(suspicion.signature.clone());
                 }
-                None => acceptance.unexplained.push(anomaly.clone()),
+                None => acceptance.open_suspicions.push(suspicion.clone()),
             }
         }
+        if !is_failure(verdict.verdict) {
+            return acceptance;
+        }
+
+        for anomaly in verdict.anomalies.keys() {
+            let reasons = match aside.contains(anomaly) {
+                true => Some(Vec::new()),
+                false => applicable.reasons_of_anomaly(anomaly, verdict),
+            };
+            if let Some(reasons) = reasons {
+                acceptance.anomalies.push(anomaly.clone());
+                acceptance.reasons.extend(reasons);
+            }
+        }
+        let accepted = acceptance.anomalies.len();
+        acceptance.covers_all = accepted > 0 && accepted == verdict.anomalies.len();
+
+        let is_of_other_broker = context.args.is_some_and(|args| !args.is_our_broker());
+        let known_bugs = is_of_other_broker.then_some(&self.known_bugs[..]);
+        let known_bugs = Applicable::of(known_bugs.unwrap_or_default(), verdict, context);
         for incident in &verdict.incidents {
             let reason = applicable.reason_of_incident(incident, aside);
-            let reason = reason.map(str::to_owned);
             acceptance.reasons.extend(reason.clone());
-            acceptance.of_incidents.push(reason);
+            let known_bug = known_bugs.reason_of_incident(incident, aside);
+            acceptance.labels.push((reason, known_bug));
         }
         acceptance
     }
 
-    /// For each reason, the anomalies for which alone its entry does not accept an incident of a
-    /// run. Only an entry whose rule names one cause says enough about the incident for that.
-    pub(crate) fn lacking_anomalies(
-        &self,
-        ran: &Ran,
-        given: &Settings,
-        explained: &[String],
-    ) -> BTreeMap<String, BTreeSet<String>> {
-        let incidents = ran.outcome.verdict.incidents.iter();
-        let open = incidents.filter(|incident| incident.accepted.is_none());
-        let specific = open.filter(|incident| {
-            let fingerprint = incident.fingerprint.as_ref();
-            fingerprint.is_some_and(Fingerprint::is_specific)
-        });
-        let mut by_reason: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-        for incident in specific {
-            let describes = |entry: &&Entry| {
-                let lines = entry.logged_lines_if_it_holds(ran, given);
-                lines.is_some_and(|lines| entry.describes(incident, &lines))
-            };
-            let mut with_rule = self.entries.iter().filter(|entry| entry.rule.is_some());
-            if let Some(entry) = with_rule.find(describes) {
-                let anomalies = incident.anomalies().map(str::to_owned);
-                let lacking = anomalies.filter(|one| !entry.has(one) && !explained.contains(one));
-                let reason = entry.reason.get_ref().clone();
-                by_reason.entry(reason).or_default().extend(lacking);
-            }
-        }
-        by_reason.retain(|_, anomalies| !anomalies.is_empty());
-        by_reason
-    }
-
-    /// The reason why a suspicion is accepted in this run under the hunt's flags, if it is.
-    pub(crate) fn reason_of_suspicion(
-        &self,
-        suspicion: &Suspicion,
-        ran: &Ran,
-        given: &Settings,
-    ) -> Option<&str> {
-        let holds = |entry: &&Entry| {
-            entry.describes_suspicion(suspicion)
-                && entry.logged_lines_if_it_holds(ran, given).is_some()
-        };
-        let entry = self.entries.iter().find(holds)?;
-        Some(entry.reason.get_ref())
-    }
-
     /// The entries that accept conformance cases.
     pub fn cases(&self) -> Vec<AcceptedCases> {
-        let of_entry = |entry: &Entry| {
-            let mut cases = AcceptedCases::default();
-            cases.patterns = entry.cases.iter().map(|it| it.get_ref().clone()).collect();
-            if cases.patterns.is_empty()
-                && entry.has(NONCONFORMANCE)
-                && entry.faults.is_empty()
-                && entry.settings.is_empty()
-                && entry.log.is_none()
-                && entry.facts_of_incident().next().is_none()
-                && entry.exception.is_none()
-            {
-                cases.patterns.push("all".to_owned());
-            }
-            (cases.signature, cases.reason) = (
-                entry
-                    .signature
-                    .clone()
-                    .map(Spanned::into_inner)
-                    .unwrap_or_default(),
-                entry.reason.get_ref().clone(),
-            );
-            cases
-        };
-        self.entries.iter().map(of_entry).collect()
+        self.entries.iter().map(Entry::accepted_cases).collect()
     }
 
     pub fn reasons(&self) -> impl Iterator<Item = &str> {
-        self.entries
-            .iter()
-            .map(|entry| entry.reason.get_ref().as_str())
+        self.entries.iter().map(Entry::reason)
     }
+}
+
+/// `late-marker` for the known bug `late-marker: a late marker ends the next transaction`.
+pub fn name_of_bug(reason: &str) -> &str {
+    reason.split_once(':').map_or(reason, |(name, _)| name)
 }

@@ -26,8 +26,8 @@
 //! 5. `subject.rs` turns the plan into the flags and the schedule of an ordinary run, which
 //!    `executor.rs` runs, on as many clusters at once as the machine carries.
 //! 6. `hunt/results.rs` takes in the verdict, and sets aside the incidents that are accepted or
-//!    explained. If no earlier group covers the others, the run is stored and begins a new group,
-//!    which the hunt reports as a finding. The first run with each suspicion is stored too.
+//!    explained. If the others are like no earlier failure, the run is stored as a new finding. The
+//!    first run with each further symptom, and with each suspicion, is stored too.
 //! 7. `investigation/shrinking.rs` runs the smaller plans that `shrink.rs` proposes, and
 //!    `investigation/finding.rs` decides whether a run has shown the same finding.
 //! 8. The loop returns to step 4 until its time is up and it has run at least one drawn plan.
@@ -67,7 +67,7 @@ mod timetable;
 use checker_verdict::Conclusion;
 use harness_base::exit::Exit;
 
-pub use accepted::Accepted;
+pub use accepted::{Acceptance, Accepted, Exposure, name_of_bug};
 pub use event::{Estimate, Event, Observer, Progress};
 pub use executor::job::serve as serve_as_job;
 pub use experiment::{Experiments, Trial};

@@ -6,6 +6,7 @@ use std::ops::{Deref, DerefMut};
 use std::path::PathBuf;
 
 use checker_history::conformance;
+use checker_history::conformance::CaseResult;
 use harness_base::exit::Exit;
 use harness_base::flag::{Flag, InHunts, Optional, Settings, Shrink};
 use harness_base::source::SourceError;
@@ -91,6 +92,14 @@ pub struct AcceptedCases {
     /// A text that the failure must contain.
     pub signature: String,
     pub reason: String,
+}
+
+impl AcceptedCases {
+    pub fn has(&self, case: &CaseResult) -> bool {
+        let is_named = |pattern: &String| harness_conform::matches(pattern, &case.name);
+        let text = format!("{} {}", case.name, case.explanation());
+        case.is_failure() && text.contains(&self.signature) && self.patterns.iter().any(is_named)
+    }
 }
 
 /// Everything that decides a run, apart from its faults. It dereferences to its settings, so a flag

@@ -1,10 +1,28 @@
 //! The checker's commands on a stored run. They contact no cluster.
 
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
 use checker::command_line::{Check, Explain, Report};
 use checker_base::CheckError;
+use checker_report::digest::Digest;
 use checker_report::stored::EarlierCheck;
+use checker_verdict::Verdict;
 use harness_base::exit::{Exit, exit_of};
-use harness_hunt::Refusal;
+use harness_hunt::groups::Symptoms;
+use harness_hunt::{Acceptance, Refusal};
+use serde_json::{Value as Json, json};
+
+use crate::accepted::{self, Proposal};
+
+#[derive(Debug, clap::Args)]
+pub struct CheckArgs {
+    #[command(flatten)]
+    pub check: Check,
+    /// A TOML file of findings that are known. The exit code is 0 if it accepts all anomalies.
+    #[arg(long, value_name = "FILE")]
+    accepted: Option<PathBuf>,
+}
 
 fn refusal(error: impl Into<anyhow::Error>) -> Refusal {
     let error = error.into();
@@ -15,7 +33,10 @@ fn refusal(error: impl Into<anyhow::Error>) -> Refusal {
 }
 
 /// Unlike `checker check`, it takes the options of the run's stored verdict as defaults.
-pub fn check(args: &Check) -> Result<Exit, Refusal> {
+pub fn check(args: &CheckArgs) -> Result<Exit, Refusal> {
+    let file = args.accepted.as_deref();
+    let accepted = accepted::read(file)?;
+    let args = &args.check;
     let earlier = EarlierCheck::read(&args.path).map_err(refusal)?;
     if let Some(warning) = args.by.of_the_other_model() {
         warning!(StoredSettingIgnored, "{warning}");
@@ -26,14 +47,54 @@ pub fn check(args: &Check) -> Result<Exit, Refusal> {
         Some(earlier) => earlier.options(given),
         None => given,
     };
-    let (verdict, text) = args.run(&options).map_err(refusal)?;
-    to_stdout_raw!("{text}");
+    let (mut verdict, text) = args.run(&options).map_err(refusal)?;
+    let acceptance = accepted.judge_folder(&mut verdict, &args.path, &[]);
+    let known_bugs = verdict
+        .incidents
+        .iter()
+        .filter_map(|one| one.known_bug.as_ref());
+    let known_bugs = BTreeSet::from_iter(known_bugs);
+    if args.json && (file.is_some() || !known_bugs.is_empty()) {
+        to_stdout!("{}", json!(verdict));
+    } else {
+        to_stdout_raw!("{text}");
+        for bug in known_bugs {
+            to_stdout!("It has the evidence of a known bug of Apache Kafka: {bug}");
+        }
+        if file.is_some() {
+            to_stdout_raw!("\n{}", acceptance_text(&verdict, &acceptance));
+        }
+    }
     // An earlier version may have used other rules or unrecorded facts.
     let earlier = earlier.filter(|_| is_as_stored);
     if let Some(difference) = earlier.and_then(|earlier| earlier.difference(&verdict)) {
         warning!(StoredVerdictDiffers, "{difference}");
     }
-    Ok(exit_of(verdict.verdict))
+    match acceptance.covers_all {
+        true => Ok(Exit::Valid),
+        false => Ok(exit_of(verdict.verdict)),
+    }
+}
+
+/// A line for each incident, and the entries that would accept the others.
+fn acceptance_text(verdict: &Verdict, acceptance: &Acceptance) -> String {
+    let mut text = String::new();
+    for incident in &verdict.incidents {
+        let ruling = match &incident.accepted {
+            Some(reason) => format!("Accepted ({reason})"),
+            None => "Not accepted".to_owned(),
+        };
+        text += &format!("{ruling}: {}\n", incident.headline);
+    }
+    let mut digest = Digest::of("", &Json::Null, Some(verdict), None);
+    digest.known.clone_from(&acceptance.anomalies);
+    if let Some(symptoms) = Symptoms::of(&digest) {
+        let mut proposal = Proposal::default();
+        proposal.add(&symptoms);
+        let anomalies = symptoms.anomalies.join(", ");
+        text += &format!("No entry accepts all of: {anomalies}\n{proposal}");
+    }
+    text
 }
 
 pub fn report(args: &Report) -> Result<Exit, Refusal> {

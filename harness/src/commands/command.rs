@@ -2,9 +2,10 @@
 
 use std::path::PathBuf;
 
-use checker::command_line::{Check, Explain, Report};
+use checker::command_line::{Explain, Report};
 use clap::{Arg, Parser, Subcommand};
 
+use super::check::CheckArgs;
 use super::conform::{self, ConformArgs};
 use super::diff::DiffArgs;
 use super::exec::ExecArgs;
@@ -155,7 +156,7 @@ pub(crate) enum Command {
     /// registry from which your nodes can pull, and name it with --harness-image.
     Image(ImageArgs),
     /// Check a stored run or a history again, and exit with its verdict's code.
-    Check(Check),
+    Check(CheckArgs),
     /// Render the report of a stored run again.
     Report(Report),
     /// Show every setting, and where its value comes from.

@@ -14,7 +14,6 @@ use serde_json::json;
 
 use crate::dry_run::Description;
 use crate::runs;
-use harness_hunt::Accepted;
 use harness_options::settings::{Origin, Origins};
 use harness_options::{RunOptions, RuntimeName, flags};
 
@@ -165,11 +164,7 @@ pub fn main(args: ConformArgs, origins: &Origins) -> Result<Exit, (Exit, String)
     run.set(&flags::CONFORM, args.only.join(","));
     run.drop_inapplicable(|flag| Some(origins.stored(flag).cloned().unwrap_or(Origin::Flag)))
         .map_err(|why| (Exit::Usage, why))?;
-    if let Some(path) = &args.accepted {
-        run.accepted_cases = Accepted::read(path)
-            .map_err(|why| (Exit::BadInput, why))?
-            .cases();
-    }
+    run.accepted_cases = crate::accepted::read(args.accepted.as_deref())?.cases();
     if let Some(folder) = &args.baseline {
         run.baseline = read_baseline(folder).map_err(|why| (Exit::BadInput, why))?;
     }

@@ -133,7 +133,11 @@ fn dispatch(command: Command, origins: &Origins) -> Result<Exit, (Exit, String)>
         } => hunt::replay(&args, &repetition, &moved, &sparing)?,
         Command::Bench(args) => bench::main(&args),
         Command::Confidence(args) => harness_run::results::confidence::main(&args),
-        Command::Index(args) => harness_hunt::index::main(&args),
+        Command::Index(args) => {
+            let file = args.accepted.as_deref();
+            let accepted = crate::accepted::read(file)?;
+            harness_hunt::index::main(&args, file.and(Some(&accepted)))
+        }
         Command::Image(args) => pods::build_image(&args)?,
         Command::Collect(args) => pods::collect(&args)?,
         Command::Pod(command) => pods::inside::main(command)?,

@@ -38,11 +38,8 @@ pub struct HuntArgs {
         hide_short_help = true)]
     pub workloads_per_run: Option<u64>,
 
-    /// A TOML file of findings that are known, and do not fail the hunt.
-    #[arg(long, value_name = "FILE")]
-    pub accepted: Option<PathBuf>,
     /// Store the first run with each accepted finding in `accepted-runs`, to replay or shrink it.
-    #[arg(long, requires = "accepted", hide_short_help = true)]
+    #[arg(long, hide_short_help = true)]
     pub keep_accepted: bool,
     /// Continue this ledger of the disk points that were seen and tried, or begin it [default: a
     /// new ledger in --out].

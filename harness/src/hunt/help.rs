@@ -31,7 +31,8 @@ Exit codes:
   70  internal error: a bug in the harness";
 
 /// The flags of `run` that `-h` shows.
-const COMMON: [&str; 15] = [
+const COMMON: [&str; 16] = [
+    "accepted",
     "nemesis",
     "dry-run",
     "seed",

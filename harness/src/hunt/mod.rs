@@ -3,13 +3,12 @@
 //!
 //! * `args`, `help`: their flags; `setup`: from those to a hunt; `dry_run`: what it may do
 //! * `progress`: their events on the terminal; `summary`: the result of a hunt
-//! * `entry`: what that suggests for the file of `--accepted`; `coverage`: what it has covered
+//! * `coverage`: what it has covered
 //! * `stored_failure`: `shrink` and `cause`; `replay`: whether a stored finding shows again
 
 mod args;
 mod coverage;
 mod dry_run;
-mod entry;
 pub(crate) mod help;
 mod progress;
 mod replay;

@@ -71,8 +71,11 @@ pub(crate) fn replay(
     if args.dry_run.is_some() {
         return describe(&replay, options, repetition.time);
     }
-    runs::publish::around(&options, |_| {
-        repeat(&replay, &options, repetition.time, reproduction)
+    let accepted = crate::accepted::read(args.accepted.as_deref())?;
+    runs::publish::around(&options, |publisher| {
+        let mut results = repeat(&replay, &options, repetition.time, reproduction)?;
+        runs::Record::accept_single(&options, publisher, &accepted, &mut results);
+        Ok(results)
     })
 }
 

@@ -1,6 +1,8 @@
 //! From a hunt's flags to its cluster, and to what it may draw there. Nothing is changed here, so a
 //! dry run shares all of it.
 
+use std::path::Path;
+
 use harness_base::exit::Exit;
 use harness_base::flag::{AnyFlag as _, Definition, InHunts, Scope, Settings};
 use harness_base::invocation::program_name;
@@ -9,7 +11,7 @@ use harness_base::seed;
 use harness_hunt::hunt::survey::{self, Choices};
 use harness_hunt::hunt::{Limits, Setup, application, client_library};
 use harness_hunt::ledger::Ledger;
-use harness_hunt::{Accepted, Refusal, Subject};
+use harness_hunt::{Refusal, Subject};
 use harness_kafka::secure::concealed;
 use harness_options::settings::{Origin, Origins};
 use harness_options::{
@@ -20,7 +22,6 @@ use nemesis_core::FaultKind;
 use super::args::HuntArgs;
 
 const WORKLOADS_PER_RUN: u64 = 3;
-const KNOWN_KAFKA_BUGS: &str = include_str!("../../../targets/kafka/known-bugs.toml");
 
 fn usage(why: String) -> Refusal {
     (Exit::Usage, why)
@@ -34,6 +35,10 @@ pub(super) fn of(
 ) -> Result<Setup, Refusal> {
     refuse_flags_of_single_runs(&given)?;
     let turned_off = turned_off(origins);
+    let accepted_file = given.get(&flags::ACCEPTED);
+    if args.keep_accepted && accepted_file.is_none() {
+        return Err(usage("--keep-accepted needs --accepted".to_owned()));
+    }
 
     // The flags of every run: the user's, and the defaults that an application brings.
     let mut shared = given.clone();
@@ -52,11 +57,7 @@ pub(super) fn of(
     check_ambush(&job)?;
 
     let shard = crate::runs::shard_of(&job).map_err(usage)?;
-    let accepted = args.accepted.as_deref().map(Accepted::read).transpose();
-    let accepted = accepted.map_err(|why| (Exit::BadInput, why))?;
-    for warning in accepted.iter().flat_map(|accepted| &accepted.warnings) {
-        warning!(NeedlessSetting, "{warning}");
-    }
+    let accepted = crate::accepted::read(accepted_file.as_deref())?;
     let ledger = args.ledger.as_deref().map(Ledger::read).transpose();
     let ledger = ledger.map_err(|why| (Exit::BadInput, why))?;
     let workloads_per_run = workloads_per_run(args, &job)?;
@@ -98,8 +99,7 @@ pub(super) fn of(
             && origins.stored(flags::NEMESIS.name).is_none()
             && !optional.contains(flags::NEMESIS.name),
         worker: None,
-        command: command(args, &given, &turned_off),
-        known_bugs: known_bugs(&subject),
+        command: command(&given, &turned_off, accepted_file.as_deref()),
         ledger_file: args.ledger.clone().unwrap_or_else(new_ledger),
         subject,
         choices: Choices {
@@ -119,19 +119,10 @@ pub(super) fn of(
             shrinks: !args.no_shrink,
         },
         shard,
-        accepted: accepted.unwrap_or_default(),
+        accepted,
         keeps_accepted_runs: args.keep_accepted,
         out,
     })
-}
-
-/// Any cluster but the reference broker's may be Apache Kafka, or share its code.
-fn known_bugs(subject: &Subject) -> Accepted {
-    if subject.args.is_our_broker() {
-        return Accepted::default();
-    }
-    let bugs = Accepted::parse("known-bugs.toml", KNOWN_KAFKA_BUGS);
-    bugs.expect("a test reads this file")
 }
 
 pub(crate) fn refuse_flags_of_single_runs(given: &Settings) -> Result<(), Refusal> {
@@ -336,14 +327,14 @@ fn open(
     Ok((subject, kinds))
 }
 
-fn command(args: &HuntArgs, settings: &Settings, turned_off: &[&str]) -> String {
+fn command(settings: &Settings, turned_off: &[&str], accepted: Option<&Path>) -> String {
     // Hunts with the same command share a confidence bound, however their flags were ordered.
     let mut settings = Vec::from_iter(settings.iter());
     settings.sort_by_key(|setting| setting.flag.name);
     let mut words =
         Vec::from_iter((settings.iter()).map(|setting| concealed::word(&setting.to_string())));
     words.extend(turned_off.iter().map(|name| format!("--{name}=false")));
-    if let Some(file) = &args.accepted {
+    if let Some(file) = accepted {
         words.push(format!("--accepted={}", file.display()));
     }
     let mut line = format!("{} hunt", program_name());

@@ -119,6 +119,7 @@ pub(crate) fn stored_options(run: &Path) -> Result<Again, Refusal> {
         client_config_file: None,
         dry_run: None,
         fail_on: None,
+        accepted: None,
         json: false,
         out: PathBuf::new(),
     });

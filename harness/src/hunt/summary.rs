@@ -12,13 +12,16 @@ use harness_base::program::quoted;
 use harness_hunt::hunt::{Group, Summary, Suspected};
 use harness_hunt::investigation::{SHRUNK, ShrinkFile};
 
+use super::coverage;
 use super::progress::shown_time;
-use super::{coverage, entry};
+use crate::accepted::Proposal;
 
 /// After the first finding, those are shown in full that end within this many lines.
 const LINES_IN_FULL: usize = 30;
 /// This many further ones get their first line.
 const HEADLINES: usize = 6;
+/// The further variants of a finding are only counted.
+const VARIANTS_LISTED: usize = 3;
 /// The faults of a longer plan are left to its report.
 const FAULTS_LISTED: usize = 5;
 
@@ -114,7 +117,16 @@ fn write_accepted(f: &mut Formatter<'_>, summary: &Summary) -> fmt::Result {
         return Ok(());
     }
     let share = coverage::share_above_zero(&summary.accepted);
-    writeln!(f, "Known: {share} accepted findings occurred.")
+    write!(f, "Known: {share} accepted findings occurred.")?;
+    let exposure = summary.exposure;
+    if exposure.transactions > 0 {
+        let percent = (exposure.within_scopes * 100).div_ceil(exposure.transactions);
+        write!(
+            f,
+            " {percent} % of the transactions lay within scopes of their evidence."
+        )?;
+    }
+    writeln!(f)
 }
 
 fn lines_on_shrinking(shrunk: &ShrinkFile) -> Vec<String> {
@@ -133,7 +145,7 @@ fn write_suspicion(f: &mut Formatter<'_>, number: u32, suspected: &Suspected) ->
     )?;
     writeln!(f, "  {}", for_the_log(suspected.suspicion.text.clone()))?;
     writeln!(f, "  at: {}", suspected.shown_place)?;
-    entry::write_for_suspicion(f, suspected)
+    write!(f, "{}", Proposal::of_suspicion(&suspected.suspicion))
 }
 
 fn write_group(f: &mut Formatter<'_>, number: u32, group: &Group) -> fmt::Result {
@@ -146,27 +158,24 @@ fn write_group(f: &mut Formatter<'_>, number: u32, group: &Group) -> fmt::Result
     )?;
     writeln!(f, "  {}", group.sentence)?;
     for bug in &group.resembles {
-        writeln!(f, "  It resembles a known bug of Apache Kafka: {bug}")?;
-    }
-    if !group.resembles.is_empty() && !group.unexplained.is_empty() {
-        let anomalies = group.unexplained.join(", ");
-        writeln!(f, "  No known bug explains the rest of it: {anomalies}")?;
-    }
-    for (reason, anomalies) in &group.lacking_anomalies {
-        let anomalies = Vec::from_iter(anomalies.iter().map(String::as_str)).join(", ");
         writeln!(
             f,
-            "  It has the cause of the accepted finding `{reason}`, whose entry lacks: {anomalies}"
+            "  It has the evidence of a known bug of Apache Kafka: {bug}"
         )?;
     }
     for line in group.shrunk.iter().flat_map(lines_on_shrinking) {
         writeln!(f, "  {line}")?;
     }
 
+    let mut proposal = Proposal::default();
+    proposal.add(&group.symptoms);
+    for variant in &group.variants {
+        proposal.add(&variant.symptoms);
+    }
     let Some(path) = &group.folder else {
         writeln!(f, "  Its run could not be stored.")?;
         writeln!(f, "  replay: {}", group.replay)?;
-        return entry::write_for_group(f, group);
+        return write!(f, "{proposal}");
     };
     let folder = &group.shown_folder;
     let smallest = match path.join(SHRUNK).is_dir() {
@@ -185,14 +194,17 @@ fn write_group(f: &mut Formatter<'_>, number: u32, group: &Group) -> fmt::Result
     if group.shrunk.is_none() {
         writeln!(f, "  replay: {}", group.replay)?;
     }
-    for variant in &group.variants {
-        let runs = plural(variant.runs, "run", "runs");
-        writeln!(f, "  variant, in {runs}: {}", variant.anomalies.join(", "))?;
-        writeln!(f, "    {}", variant.sentence)?;
+    let mut variants = Vec::from_iter(&group.variants);
+    variants.sort_by_key(|variant| glossary::severity(variant.symptoms.worst()));
+    for variant in variants.iter().take(VARIANTS_LISTED) {
+        writeln!(f, "  variant: {}", variant.sentence)?;
         writeln!(f, "    replay: {}", variant.replay)?;
     }
-
-    entry::write_for_group(f, group)
+    if let Some(more @ 1..) = variants.len().checked_sub(VARIANTS_LISTED) {
+        let more = plural(more as u64, "more variant", "more variants");
+        writeln!(f, "  The index and --json have {more}.")?;
+    }
+    write!(f, "{proposal}")
 }
 
 fn write_totals(f: &mut Formatter<'_>, summary: &Summary) -> fmt::Result {

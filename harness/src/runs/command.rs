@@ -7,6 +7,7 @@ use harness_base::exit::Exit;
 use harness_base::folder::Folder;
 use harness_base::seed;
 use harness_cluster::runtime::{doctor, namespaces};
+use harness_hunt::Accepted;
 use harness_hunt::index::{Publisher, Results};
 use harness_hunt::investigation::Reproduction;
 use harness_options::Plan;
@@ -14,11 +15,12 @@ use harness_options::store::Stored;
 use harness_run::results::ci::Shard;
 use harness_run::results::stored::series::Ending;
 use harness_run::safety::Restarts;
-use harness_run::{Config, Outcome};
+use harness_run::{Config, Event, Outcome};
 use nemesis_core::{Platform, Schedule};
 use serde_json::json;
 
 use super::console::{Console, print_next_steps, print_not_checked, print_verdict};
+use super::record::Record;
 use super::{publish, series};
 use crate::dry_run::Footprint;
 use harness_hunt::runner;
@@ -58,6 +60,10 @@ fn results_of(
     }
     args.read_secrets().map_err(usage)?;
     args.resolve(0).check_broker_config().map_err(usage)?;
+    let accepted = crate::accepted::read(args.get(&flags::ACCEPTED).as_deref())?;
+    if args.accepted_cases.is_empty() {
+        args.accepted_cases = accepted.cases();
+    }
     let shard = shard_of(&args).map_err(usage)?;
     let base = args.get(&flags::SEED).unwrap_or_else(seed::fresh);
     let first = shard.seeds(base, args.get(&flags::SEEDS)).next();
@@ -101,12 +107,21 @@ fn results_of(
     }
     let console = Console::new(args, &schedule);
     let results = match config.is_simulated() || args.get(&flags::SEEDS) > 1 {
-        true => series::run(args, base, shard, reproduction, publisher),
-        false => run_one(args, &config, &schedule, console.clone(), reproduction),
+        true => series::run(args, base, shard, reproduction, publisher, &accepted),
+        false => run_one(
+            args,
+            &config,
+            &schedule,
+            console.clone(),
+            reproduction,
+            &accepted,
+        ),
     };
-    Ok(results.unwrap_or_else(|error| {
+    let mut results = results.unwrap_or_else(|error| {
         testbed_failed(args, seed, console.finish(), &format!("{error:#}"))
-    }))
+    });
+    Record::accept_single(args, publisher, &accepted, &mut results);
+    Ok(results)
 }
 
 /// Prints the schedule on standard output, where scripts read it, and the rest on standard error.
@@ -145,6 +160,7 @@ fn run_one(
     schedule: &Schedule,
     console: Arc<Console>,
     mut reproduction: Option<Reproduction>,
+    accepted: &Accepted,
 ) -> anyhow::Result<Results> {
     if args.nemesis().1 != Choice::Named
         && matches!(args.platform(), Platform::Docker | Platform::Namespaces)
@@ -154,7 +170,9 @@ fn run_one(
         note!(DefaultLeftOut, "disk faults are left out: {why}");
     }
     let start = store::Start::now();
-    let outcome = harness_run::run(config, schedule, Arc::new(move |event| console.show(event)))?;
+    let observer = Arc::new(move |event: Event<'_>| console.show(event));
+    let mut outcome = harness_run::run(config, schedule, observer)?;
+    accepted.judge(&mut outcome, args, &[]);
     let mut file = store::run_file(args, config.seed, &start, &outcome);
     let stored = match store::outcome(args, Some(schedule), &outcome, &mut file) {
         Err(error) if outcome.verdict.verdict == Conclusion::Invalid => {

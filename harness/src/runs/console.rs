@@ -279,7 +279,7 @@ fn print_what_helps(verdict: &Verdict, folder: &Path) {
         );
     }
     to_stdout!("to accept them, add this to the file of --accepted:");
-    to_stdout!("  [[accepted]]\n  cases = [");
+    to_stdout!("  [[bug]]\n  cases = [");
     for case in failures {
         to_stdout!("    {:?},", visible(&case.name));
     }

@@ -27,5 +27,6 @@ pub(crate) use command::{conclude, shard_of, testbed_failed, try_carry_out};
 pub(crate) use console::print_verdict;
 pub use housekeeping::doctor;
 pub(crate) use housekeeping::{doctor_with, heal_after};
+pub(crate) use record::Record;
 pub use replay_args::{ReplayArgs, ReplayTargets, ReplayTimes};
 pub(crate) use sparing::Sparing;

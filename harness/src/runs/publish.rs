@@ -70,7 +70,7 @@ pub fn run_of(outcome: &Outcome, file: &RunFile, folder: Option<&Folder>) -> Run
         sort: Setup::new(outcome.summary.setup.clone().unwrap_or_default()),
         sample: true,
         slight: !outcome.summary.is_substantial(),
-        is_told_shrunk: false,
+        own_incidents: None,
         folder: folder.map(|folder| folder.path().to_owned()),
     }
 }

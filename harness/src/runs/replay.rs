@@ -229,6 +229,7 @@ fn settings(
     let seed = args.seed.or(run.get(&flags::SEED));
     run.derive(&flags::SEED, seed);
     run.derive(&flags::FAIL_ON, args.fail_on.clone());
+    run.derive(&flags::ACCEPTED, args.accepted.clone());
     run.derive(&flags::OUT, args.out.clone());
     run.derive(&flags::JSON, args.json);
     run.derive(&flags::DRY_RUN, args.dry_run);

@@ -54,6 +54,9 @@ pub struct ReplayArgs {
     /// Which results exit with their code, as for `run`. Other results exit with 0.
     #[arg(long, value_name = "LIST")]
     pub fail_on: Option<FailOn>,
+    /// A TOML file of findings that are known, and do not fail the job.
+    #[arg(long, value_name = "FILE")]
+    pub accepted: Option<PathBuf>,
     /// Print JSON on standard output.
     #[arg(long)]
     pub json: bool,

@@ -13,6 +13,7 @@ use checker_verdict::Conclusion;
 use harness_base::exit::{Exit, exit_of};
 use harness_base::folder::Folder;
 use harness_cluster::artifacts::{Artifacts, Executable};
+use harness_hunt::Accepted;
 use harness_hunt::index::{Publisher, Results};
 use harness_hunt::investigation::Reproduction;
 use harness_kafka::secure::concealed;
@@ -39,6 +40,7 @@ pub fn run(
     shard: Shard,
     mut reproduction: Option<Reproduction>,
     publisher: &Publisher,
+    accepted: &Accepted,
 ) -> anyhow::Result<Results> {
     let mut tally = Tally::new();
     let simulated_broker = if args.runtime() == RuntimeName::Sim {
@@ -51,7 +53,7 @@ pub fn run(
         None
     };
     let is_series = args.get(&flags::SEEDS) > 1;
-    let record = is_series.then(|| Record::begin(args, first, shard, publisher));
+    let record = is_series.then(|| Record::begin(args, first, shard, publisher, accepted));
     let mut record = record.transpose()?;
     let seeds = shard.seeds(first, args.get(&flags::SEEDS));
     let count = seeds.clone().count();
@@ -66,7 +68,8 @@ pub fn run(
     let runner = Runner::new(pool_for(args), false, console::brief());
     let mut first_failure = None;
     let ran = runner.run_all(jobs, |_, mut finished| {
-        let run = if simulated_broker.is_some() {
+        let mut run = if simulated_broker.is_some() {
+            accepted.judge(&mut finished.outcome, args, &[]);
             let summary = &mut finished.outcome.summary;
             summary.broker.clone_from(&simulated_broker);
             tally.add_simulated(args, &finished)
@@ -87,7 +90,10 @@ pub fn run(
         if finished.exit != exit_of(run.digest.verdict) {
             results.delegated = results.delegated.or_worse(finished.exit);
         }
-        let goes_on = record.as_mut().map_or(Ok(true), |record| record.add(&run));
+        let goes_on = record
+            .as_mut()
+            .map_or(Ok(true), |record| record.add(&mut run));
+        tally.accepted += u64::from(run.digest.has_only_known_findings());
         results.runs.push(run);
         if matches!(goes_on, Ok(false)) && first_failure.is_none() {
             first_failure = finished.outcome.folder;
@@ -150,6 +156,8 @@ struct Tally {
     vacuous: u64,
     /// Simulated seeds that failed, in order.
     failed: Vec<u64>,
+    /// How many failures `--accepted` has accepted. They still count by their verdicts.
+    accepted: u64,
     excused: Excused,
     simulated: Duration,
     /// What `--json` prints of each stored simulation.
@@ -164,6 +172,7 @@ impl Tally {
             counted: 0,
             vacuous: 0,
             failed: Vec::new(),
+            accepted: 0,
             excused: Excused::default(),
             simulated: Duration::ZERO,
             stored: Vec::new(),
@@ -261,6 +270,7 @@ impl Tally {
             "counted": self.clean(),
             "excused": self.excused,
             "failed": self.failed,
+            "accepted-runs": self.accepted,
             "simulated-seconds": self.simulated.as_secs_f64(),
             "seconds": self.began.elapsed().as_secs_f64(),
             "failure-probability-below": self.trials().map(|(k, n)| bound::upper(k, n)),
@@ -308,10 +318,11 @@ impl Tally {
             let listed = Vec::from_iter(seeds.iter().map(u64::to_string)).join(", ");
             Some(format!("{} {word} ({noun} {listed})", seeds.len()))
         });
+        let accepted = (self.accepted > 0).then(|| format!("of which {} accepted", self.accepted));
         let runs = plural(self.runs() as u64, "run", "runs");
         format!(
             "{runs}: {}",
-            Vec::from_iter(passed.chain(others)).join(", ")
+            Vec::from_iter(passed.chain(others).chain(accepted)).join(", ")
         )
     }
 }

@@ -367,7 +367,7 @@ fn the_script_of_a_failure_fails_on_that_broker_and_passes_on_a_correct_one() {
         "conform --response-limit 10s --only {}",
         cases.join(",")
     ));
-    assert_exit(&output, 1, "[[accepted]]");
+    assert_exit(&output, 1, "[[bug]]");
     let verdict = stored(&faulty.broker.out(), "verdict.json");
     let first = verdict["incidents"][0]["headline"].to_string();
     assert!(first.contains("lost or wrong records"), "{first}");

@@ -271,10 +271,10 @@ fn the_known_bugs_of_kafka_do_not_accept_another_loss_with_their_anomaly() {
     let (is_reported, errors) = hunt(KNOWN_BUGS);
     assert!(is_reported && !errors.contains("known.toml:"), "{errors}");
 
-    let rule = "rule = \"overtaken-first-batch\"";
-    let (is_reported, errors) = hunt(&KNOWN_BUGS.replace(rule, "signature = \"\""));
+    let (is_reported, errors) =
+        hunt("[[accepted]]\nanomalies = ['vanished']\nsignature = ''\nreason = 'any'");
     assert!(!is_reported, "{errors}");
-    let warning = "known.toml:8: an empty text matches everything";
+    let warning = "known.toml:3: an empty text matches everything";
     assert!(errors.contains(warning), "{errors}");
 }
 

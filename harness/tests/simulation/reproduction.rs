@@ -74,7 +74,7 @@ fn the_finding_of_a_hunt_is_the_one_that_it_reported() {
     let mut finding: Json = serde_json::from_str(&read(dir, path)).expect("JSON");
     assert_eq!(finding["fingerprint"], group["fingerprints"][0]);
 
-    finding["fingerprint"]["rule"] = json!("of-another-bug");
+    finding["fingerprint"]["invariants"] = json!(["of-another-bug"]);
     std::fs::write(dir.join(path), finding.to_string()).expect("a writable file");
     let reproduction = &ok(dir, "replay bad/latest", 1)["reproduction"];
     assert_eq!(reproduction["showed-again"], false);

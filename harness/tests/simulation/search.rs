@@ -5,6 +5,7 @@ use std::path::Path;
 use harness_kafka::wire::odd::Oddity;
 use serde_json::{Value as Json, json};
 
+use crate::binary::{assert_exit, run_in};
 use crate::ci::{read, step};
 
 const HUNT: &str = "hunt --runtime sim --for 1h --seed 1";
@@ -147,6 +148,52 @@ fn a_hunt_groups_its_failures_and_passes_once_they_are_accepted() {
     let (code, _, errors) = step(dir, &accept(r#"["kil"]"#));
     assert_eq!(code, 65);
     assert!(errors.contains("known.toml:3") && errors.contains("`kill`?"));
+}
+
+#[test]
+fn the_entry_that_check_prints_is_accepted_wherever_runs_are_judged() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let dir = dir.path();
+    let run = format!("--runtime sim --seed 1 {SMALL} {CALM} --seeded-bug hw-sync-5s");
+    ok(dir, &format!("{run} --out old"), 1);
+    std::fs::write(dir.join("known.toml"), "").expect("a file");
+    let checked = run_in(dir, "check old/latest --accepted known.toml");
+    assert_exit(&checked, 1, "");
+    let printed = String::from_utf8_lossy(&checked.stdout);
+    let entry = &printed[printed.find("[[bug]]").expect("an entry")..];
+    let entry = entry.replace("reason = \"\"", "reason = \"filed\"");
+    std::fs::write(dir.join("known.toml"), entry).expect("a file");
+
+    let verdict = ok(dir, "check old/latest --accepted known.toml", 0);
+    assert_eq!(verdict["incidents"][0]["accepted"], "filed");
+    ok(dir, "index old", 1);
+    ok(dir, "index old --accepted known.toml", 0);
+    for (command, out) in [
+        (run.clone(), "one"),
+        (format!("{run} --seeds 2"), "series"),
+        ("replay old/latest".to_owned(), "again"),
+    ] {
+        ok(
+            dir,
+            &format!("{command} --accepted known.toml --out {out}"),
+            0,
+        );
+        assert!(read(dir, &format!("{out}/junit.xml")).contains(r#"failures="0" errors="0""#));
+    }
+    let other_bug = run.replace("hw-sync-5s", "read-past-lso --transactions");
+    ok(dir, &format!("{other_bug} --accepted known.toml"), 1);
+}
+
+#[test]
+fn one_bug_with_many_symptoms_is_one_finding_in_the_summary_and_in_the_index() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let hunt = "hunt --runtime sim --seeded-bug read-past-lso --nemesis kill,partition \
+                --transactions --seed 1000 --runs 4 --no-shrink --no-conform";
+    let groups = &ok(dir.path(), hunt, 1)["groups"];
+    assert_eq!(groups.as_array().map(Vec::len), Some(1), "{groups}");
+    assert!(groups[0]["variants"].is_array(), "{groups}");
+    let failures = &ok(dir.path(), "index results", 1)["failures"];
+    assert_eq!(failures.as_array().map(Vec::len), Some(1), "{failures}");
 }
 
 #[test]

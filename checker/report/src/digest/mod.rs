@@ -54,6 +54,9 @@ pub struct Digest {
     /// The most severe incidents, and one for each further fingerprint.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub incidents: Vec<Incident>,
+    /// It has incidents, and its verdict had room for all of them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_all_fingerprints: bool,
     /// The command that repeats it.
     pub command: String,
     /// Forbidden anomalies, the most severe type first.
@@ -73,10 +76,7 @@ pub struct Digest {
     /// The kinds of the faults of a run with findings.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub fault_kinds: BTreeSet<String>,
-    /// The published bugs that its incidents name as their likely causes.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub tickets: BTreeSet<String>,
-    /// The known bugs whose signatures its hunt has found in it.
+    /// The known bugs whose evidence its incidents have.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub resembles: BTreeSet<String>,
     /// The conformance cases that make it invalid.
@@ -142,6 +142,7 @@ impl Digest {
                 None => "No verdict: the run was killed, or is still running.".to_owned(),
             },
             incidents: kept(incidents.clone()),
+            has_all_fingerprints: (1..Incident::MAX).contains(&incidents.clone().count()),
             command: command(run),
             findings: verdict.map_or_else(Vec::new, |verdict| findings::of(verdict, history)),
             excused: verdict.map(|it| it.excused.clone()).unwrap_or_default(),
@@ -149,10 +150,9 @@ impl Digest {
             accepted: Vec::new(),
             known: Vec::new(),
             fault_kinds: faults.map(|step| step.fault.clone()).collect(),
-            tickets: incidents
-                .filter_map(|incident| incident.ticket.clone())
+            resembles: incidents
+                .filter_map(|incident| incident.known_bug.clone())
                 .collect(),
-            resembles: BTreeSet::new(),
             failed_cases: failed_cases.map(|case| case.name.clone()).collect(),
             tolerated: false,
             unmet: unmet.map(|criterion| criterion.name.clone()).collect(),
@@ -192,6 +192,7 @@ fn kept<'a>(incidents: impl Iterator<Item = &'a Incident>) -> Vec<Incident> {
     for incident in incidents {
         let is_alike = |earlier: &Incident| {
             earlier.fingerprint == incident.fingerprint
+                && earlier.known_bug == incident.known_bug
                 && earlier.accepted == incident.accepted
                 && incident.anomalies().all(|anomaly| earlier.has(anomaly))
         };

@@ -102,6 +102,39 @@ pub fn add(verdict: &mut Verdict, dir: &Path) {
     }
 }
 
+/// A line of a broker's log.
+#[derive(Clone, Debug)]
+pub struct Logged {
+    /// The name of the log, such as `2`.
+    pub log: String,
+    /// In ns since the run began; `None` if the log has no timestamps.
+    pub time: Option<i64>,
+    /// The line of an exception follows the line that it continues.
+    pub text: String,
+}
+
+/// The lines with one of these texts in the logs of a run's folder. `start` is the time 0 of its
+/// history, in ns since 1970.
+pub fn lines_with(texts: &[&str], dir: &Path, start: i128) -> Vec<Logged> {
+    let mut found = Vec::new();
+    for (log, path) in broker_log::files(dir) {
+        entries::for_each(&path, start, |entry| {
+            let lines = Vec::from_iter(entry.lines());
+            for (position, line) in lines.iter().enumerate() {
+                if texts.iter().any(|text| line.contains(text)) {
+                    let continued = if position == 1 { lines[0] } else { "" };
+                    found.push(Logged {
+                        log: log.clone(),
+                        time: entry.time,
+                        text: format!("{continued} {line}"),
+                    });
+                }
+            }
+        });
+    }
+    found
+}
+
 fn start_of(dir: &Path) -> Option<i128> {
     broker_log::started(&crate::stored::json(&dir.join("run.json")).ok()??)
 }

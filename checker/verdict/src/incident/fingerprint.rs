@@ -1,5 +1,4 @@
-//! The identity of the bug behind an incident. It is made of typed facts, so it stays the same
-//! for other seeds, other plans and other wordings.
+//! The observed facts that tell a failure from others, and the one relation between two failures.
 
 mod exception;
 
@@ -8,25 +7,21 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::Incident;
 use super::cause::{self, Diagnosis};
 use super::groups::Member;
 pub use exception::{Exception, ExceptionReader};
 
-/// Incidents with equal fingerprints probably have one cause, if the fingerprints
-/// [are specific](Fingerprint::is_specific).
+/// An incident's anomaly and its *evidence*: broken invariants, a wrong error and an exception.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", default)]
 #[non_exhaustive]
 pub struct Fingerprint {
     /// The type of the incident's leading finding.
     pub anomaly: String,
-    /// The name of the [`Rule`] that applied, or [`Fingerprint::NO_RULE`].
-    pub rule: String,
-    /// Whether that rule names one cause, and not several candidates.
-    pub names_cause: bool,
-    /// The names of the conditions that the rule needed.
+    /// The names of the [invariants](Rule::is_invariant) that were broken.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    pub conditions: BTreeSet<String>,
+    pub invariants: BTreeSet<String>,
     /// The API that returned the error, if the history tells.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub api: Option<String>,
@@ -36,16 +31,29 @@ pub struct Fingerprint {
     /// What a broker has logged about it. A check sees no log, and so leaves this empty.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub exception: Option<Exception>,
+    /// The name of the [`Rule`] behind the likely cause, or `no-rule`. This field and the next two
+    /// are a caption, and no part of the identity.
+    pub rule: String,
+    /// Whether that rule names one cause, and not several candidates.
+    pub names_cause: bool,
+    /// The names of the conditions that the rule needed.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub conditions: BTreeSet<String>,
 }
 
 /// A rule that leads from conditions in a history to a likely cause.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Rule {
-    /// It stays the same in later releases. Rules that describe one mechanism share it.
+    /// Rules that describe one mechanism share it.
     pub name: &'static str,
     /// The names of its conditions.
     pub conditions: Vec<&'static str>,
+    /// The likely cause, or the candidates.
+    pub says: &'static str,
+    /// Whether its conditions show a broken invariant and who broke it. That is then a fact about the
+    /// incident, whichever rule gives its likely cause.
+    pub is_invariant: bool,
 }
 
 impl Rule {
@@ -54,45 +62,73 @@ impl Rule {
         let without_conditions = |name| Self {
             name,
             conditions: Vec::new(),
+            says: "",
+            is_invariant: false,
         };
-        let special = [Fingerprint::NO_RULE, cause::CLIENT_LIBRARY].map(without_conditions);
-        let named = cause::names().map(|(name, conditions)| Self { name, conditions });
-        named.chain(special).collect()
+        let special = [NO_RULE, cause::CLIENT_LIBRARY].map(without_conditions);
+        cause::listed().chain(special).collect()
+    }
+
+    /// The names of the invariants.
+    pub fn invariants() -> BTreeSet<&'static str> {
+        let invariants = cause::listed().filter(|rule| rule.is_invariant);
+        invariants.map(|rule| rule.name).collect()
     }
 }
 
-impl Fingerprint {
-    /// The `rule` of an incident to which none applied.
-    pub const NO_RULE: &'static str = "no-rule";
+const NO_RULE: &str = "no-rule";
 
+impl Fingerprint {
     pub(super) fn of(lead: &Member, diagnosis: &Diagnosis) -> Self {
-        let error = lead
-            .finding
-            .error
-            .as_deref()
-            .filter(|_| lead.is_wrong_error());
+        let error = lead.finding.error.as_deref();
+        let error = error.filter(|_| lead.is_wrong_error());
         // That rule says who is to blame, but fits every bug of the library with that anomaly.
         let is_of_library = diagnosis.rule == Some(cause::CLIENT_LIBRARY);
-        let conditions = diagnosis.conditions.iter();
+        let owned = |names: &[&str]| names.iter().map(|&name| name.to_owned()).collect();
         Self {
             anomaly: lead.kind.name().to_owned(),
-            rule: diagnosis.rule.unwrap_or(Self::NO_RULE).to_owned(),
-            names_cause: !diagnosis.likely.is_empty() && !is_of_library,
-            conditions: conditions.map(|&name| name.to_owned()).collect(),
+            invariants: owned(&diagnosis.invariants),
             api: error.and(lead.failed_api()).map(str::to_owned),
             error: error.map(str::to_owned),
             exception: None,
+            rule: diagnosis.rule.unwrap_or(NO_RULE).to_owned(),
+            names_cause: !diagnosis.likely.is_empty() && !is_of_library,
+            conditions: owned(&diagnosis.conditions),
         }
     }
 
-    /// Whether the evidence tells its bug from others with the same anomaly.
-    pub fn is_specific(&self) -> bool {
-        self.names_cause || self.exception.is_some()
+    /// That of a failure of which only the anomaly is known.
+    pub fn of_anomaly(anomaly: &str) -> Self {
+        Self {
+            anomaly: anomaly.to_owned(),
+            ..Self::default()
+        }
     }
 
-    /// Whether both are the identity of one bug, as their texts are.
-    pub fn is_same_as(&self, other: &Self) -> bool {
-        self.to_string() == other.to_string()
+    /// Whether it has evidence, which tells its bug from others with the same anomaly.
+    pub fn is_specific(&self) -> bool {
+        !self.invariants.is_empty()
+            || self.api.is_some()
+            || self.error.is_some()
+            || self.exception.is_some()
+    }
+
+    /// Whether an incident is this failure again: it has each sort of evidence that this has,
+    /// whatever its symptom is. Without any evidence, it has this anomaly.
+    ///
+    /// Grouping, shrinking, replays and accepted findings all ask this.
+    pub fn recurs_in(&self, incident: &Incident) -> bool {
+        if !self.is_specific() {
+            return incident.has(&self.anomaly);
+        }
+        let Some(other) = &incident.fingerprint else {
+            return false;
+        };
+        let has_exception = |own: &Exception| other.exception.iter().any(|its| own.covers(its));
+        (self.invariants.is_empty() || !self.invariants.is_disjoint(&other.invariants))
+            && (self.api.is_none() || self.api == other.api)
+            && (self.error.is_none() || self.error == other.error)
+            && self.exception.iter().all(has_exception)
     }
 
     /// Its text, with a warning if it is not specific.
@@ -104,11 +140,13 @@ impl Fingerprint {
     }
 }
 
-/// Such as `fatal-error/no-rule/EndTxn:UNKNOWN_SERVER_ERROR`. It leaves out the conditions, which
-/// follow from the rule.
+/// The anomaly and the evidence, such as `fatal-error/EndTxn:UNKNOWN_SERVER_ERROR`.
 impl fmt::Display for Fingerprint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.anomaly, self.rule)?;
+        write!(f, "{}", self.anomaly)?;
+        for invariant in &self.invariants {
+            write!(f, "/{invariant}")?;
+        }
         match (&self.api, &self.error) {
             (Some(api), Some(error)) => write!(f, "/{api}:{error}")?,
             (None, Some(error)) => write!(f, "/{error}")?,

@@ -20,7 +20,9 @@ use super::library::{self, Attribution};
 use super::records::{Fate, Sightings};
 use super::scope::Scope;
 use super::stuck::Stuck;
-use super::{Fingerprint, Incident, Sources, Step, administration, effects, fetches, replicas};
+use super::{
+    Fingerprint, Incident, Place, Sources, Step, administration, effects, fetches, replicas,
+};
 use crate::blame::{Blame, Grounds};
 
 /// The most further partitions that a story names.
@@ -227,6 +229,16 @@ impl Part<'_> {
         Fingerprint::of(self.group.lead(), &self.diagnosis)
     }
 
+    fn places(&self, sources: &Sources) -> Vec<Place> {
+        let group = self.group;
+        let key = group.key.or(self.stuck.key);
+        let transactional_id = self.client.transactional_id.clone();
+        let lead = Place::of_lead(sources.facts.history, key, group.lead(), transactional_id);
+        let members = group.members.iter();
+        let others = members.filter_map(|member| lead.beside(sources, group.key, member));
+        others.chain([lead.clone()]).collect()
+    }
+
     /// Whether the other part tells the same. Records are lost in single events, but a wrong
     /// response recurs whatever the faults.
     fn is_like(&self, other: &Part) -> bool {
@@ -360,7 +372,9 @@ impl Joined<'_> {
             preconditions: first.diagnosis.preconditions.clone(),
             undecided: first.diagnosis.undecided.clone(),
             superseded: first.diagnosis.superseded.clone(),
-            fingerprint: Some(first.fingerprint()),
+            fingerprint: Some(self.fingerprint()),
+            known_bug: None,
+            places: self.places(sources),
             accepted: None,
             key: first.group.key.map(name),
             other_keys: others.into_iter().map(name).collect(),
@@ -387,6 +401,29 @@ impl Joined<'_> {
             log_lines: Vec::new(),
             requests: Vec::new(),
         }
+    }
+
+    /// An invariant counts only if each part has broken it.
+    fn fingerprint(&self) -> Fingerprint {
+        let mut fingerprint = self.alike[0].fingerprint();
+        for part in &self.alike {
+            let broken = &part.diagnosis.invariants;
+            let invariants = &mut fingerprint.invariants;
+            invariants.retain(|name| broken.contains(&name.as_str()));
+        }
+        fingerprint
+    }
+
+    fn places(&self, sources: &Sources) -> Vec<Place> {
+        let is_elsewhere = |effect: &&Part| {
+            let mut own = self.alike.iter();
+            own.all(|part| part.group.key != effect.group.key)
+        };
+        let parts = self
+            .alike
+            .iter()
+            .chain(self.effects.iter().filter(is_elsewhere));
+        Place::without_repetitions(parts.flat_map(|part| part.places(sources)).collect())
     }
 
     fn elsewhere(&self, history: &History, others: &BTreeSet<KeyId>) -> Option<String> {

@@ -315,6 +315,7 @@ pub(super) fn diagnose(
             ..Diagnosis::default()
         },
         Blame::Open => Diagnosis {
+            invariants: of_broker.invariants,
             rule: of_broker.rule,
             conditions: of_broker.conditions,
             undecided: format!(

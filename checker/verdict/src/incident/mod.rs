@@ -24,6 +24,7 @@ mod join;
 mod library;
 mod meanwhile;
 mod other;
+mod place;
 mod records;
 mod replicas;
 mod rewrite;
@@ -43,6 +44,7 @@ use crate::Blame;
 pub use fingerprint::{Exception, ExceptionReader, Fingerprint, Rule};
 use groups::Family;
 pub(crate) use inspected::Inspection;
+pub use place::Place;
 pub use replicas::Replica;
 
 /// The most groups of findings that are told, before those of one event are joined.
@@ -74,7 +76,13 @@ pub struct Incident {
     /// The identity of its bug. The verdicts of older releases have none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fingerprint: Option<Fingerprint>,
-    /// The user's reason, if a hunt has accepted it.
+    /// The name and the description of the known bug whose evidence it has. A check knows none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub known_bug: Option<String>,
+    /// Where its findings showed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub places: Vec<Place>,
+    /// The user's reason, if it was accepted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub accepted: Option<String>,
     /// The partition of the story, if it concerns one.
@@ -237,6 +245,7 @@ impl Incident {
             ),
             ("Caveat", self.caveat.clone()),
             ("Fingerprint", fingerprint.unwrap_or_default()),
+            ("Known bug", self.known_bug.clone().unwrap_or_default()),
             ("Accepted", self.accepted.clone().unwrap_or_default()),
         ];
         parts.retain(|(_, text)| text.len() > 1);

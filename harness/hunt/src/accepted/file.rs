@@ -11,97 +11,57 @@ use harness_base::source::{Parsed, Text};
 use harness_options::flags;
 use nemesis_core::FaultKind;
 use serde::Deserialize;
-use toml::Spanned;
 
-/// The names of rules and conditions that earlier releases had. A stored file with one still opens.
-const RETIRED_RULES: &str = include_str!("retired_rules.txt");
-const RETIRED_CONDITIONS: &str = include_str!("retired_conditions.txt");
-
-type Word = Spanned<String>;
+use super::entry::{Entry, Word};
+use super::name_of_bug;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct File {
     #[serde(default)]
+    bug: Vec<Entry>,
+    #[serde(default)]
     accepted: Vec<Entry>,
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "kebab-case")]
-pub(super) struct Entry {
-    anomalies: Option<Spanned<Vec<Word>>>,
-    /// This field and the next five are those of an incident's fingerprint.
-    pub rule: Option<Word>,
-    #[serde(default)]
-    pub conditions: Vec<Word>,
-    pub api: Option<Word>,
-    pub error: Option<Word>,
-    pub exception: Option<Word>,
-    #[serde(default)]
-    pub frames: Vec<Word>,
-    /// Conformance cases, or their areas.
-    #[serde(default)]
-    pub cases: Vec<Word>,
-    /// The suspicions whose signatures contain one of these texts.
-    #[serde(default)]
-    pub suspicions: Vec<Word>,
-    /// The entry holds only for plans that have all these fault kinds,
-    #[serde(default)]
-    pub faults: Vec<Word>,
-    /// and all these settings: `transactions`, `acks=1`, or `pipeline` with any value.
-    #[serde(default)]
-    pub settings: Vec<Word>,
-    /// An incident must contain this text.
-    pub signature: Option<Word>,
-    /// A line that a broker has logged during the run must contain this text,
-    pub log: Option<Word>,
-    /// and with this, such lines must name every partition of an incident.
-    #[serde(default)]
-    pub log_names_partitions: bool,
-    pub reason: Word,
-}
-
 /// The entries, and warnings about what is allowed but probably not meant.
-pub(super) fn parse(name: &str, text: &str) -> Result<(Vec<Entry>, Vec<String>), String> {
+pub(super) fn parse(
+    name: &str,
+    text: &str,
+    known_bugs: &[Entry],
+) -> Result<(Vec<Entry>, Vec<String>), String> {
     let source = Text { name, text };
-    let entries = checked_entries(&source).map_err(|error| error.to_string())?;
-    let warning = |blank: &Word| {
-        format!(
-            "{name}:{}: an empty text matches everything, so this entry also hides bugs that you \
-             do not know; use the entry that a hunt prints",
-            source.line(&blank.span())
-        )
-    };
-    let blank_texts = entries.iter().flat_map(Entry::blank_texts);
-    let mut warnings = Vec::from_iter(blank_texts.map(warning));
-    for Entry { reason, .. } in &entries {
-        if reason.get_ref().trim().is_empty() {
-            warnings.push(format!(
-                "{name}:{}: the reason is empty, so summaries and the index cannot name this bug; \
-                 write its name or its ticket there",
-                source.line(&reason.span())
-            ));
-        }
-    }
-    for retired in entries.iter().filter_map(Entry::retired_name) {
-        warnings.push(format!(
-            "{name}:{}: no incident has `{retired}` any more, so this entry accepts nothing; \
-             replace it with the entry that a hunt prints",
-            source.line(&retired.span())
-        ));
-    }
-    Ok((entries, warnings))
+    let entries = checked_entries(&source, known_bugs).map_err(|error| error.to_string())?;
+    let doubts = entries.iter().flat_map(|entry| entry.doubts(known_bugs));
+    let warning = |(word, why): (&Word, _)| format!("{name}:{}: {why}", source.line(&word.span()));
+    let warnings = doubts.map(warning).collect();
+    let entries = entries.into_iter();
+    let entries = entries.flat_map(|entry| entry.with_known_bug(known_bugs));
+    Ok((entries.collect(), warnings))
 }
 
-fn checked_entries(source: &Text<'_>) -> Parsed<Vec<Entry>> {
-    let mut file: File = source.deserialize()?;
-    for entry in &mut file.accepted {
+fn checked_entries(source: &Text<'_>, known_bugs: &[Entry]) -> Parsed<Vec<Entry>> {
+    let File { bug, accepted } = source.deserialize()?;
+    let mut entries = Vec::new();
+    for entry in bug {
+        entry.check_evidence(source, known_bugs)?;
+        entries.push(entry);
+    }
+    for mut entry in accepted {
+        if entry.known.is_some() || !entry.invariants.is_empty() || !entry.scope.is_empty() {
+            let why = "`known`, `invariants` and `scope` are keys of [[bug]]; rename this table";
+            return Err(source.error_at(entry.reason.span(), why));
+        }
+        entry.migrate();
+        entries.push(entry);
+    }
+    for entry in &mut entries {
         entry.check(source)?;
         // It is printed inside a line, where it cannot pass for a command of a CI runner.
-        let lines = Vec::from_iter(entry.reason.get_ref().lines());
+        let lines = Vec::from_iter(entry.reason().lines());
         *entry.reason.get_mut() = visible(&lines.join(" "));
     }
-    Ok(file.accepted)
+    Ok(entries)
 }
 
 /// `fix` is the advice if no known name is near.
@@ -123,31 +83,79 @@ fn check_known<'n>(
     Err(source.error_at(word.span(), what))
 }
 
+const COPY_IT: &str = "copy it from the entry that a hunt prints";
+
 impl Entry {
-    pub fn anomalies(&self) -> &[Word] {
-        self.anomalies.as_ref().map_or(&[], |list| list.get_ref())
+    fn with_known_bug(self, known_bugs: &[Self]) -> Vec<Self> {
+        let Some(name) = &self.known else {
+            return vec![self];
+        };
+        let is_meant = |bug: &&Self| name_of_bug(bug.reason()) == name.get_ref();
+        let with_reason = |bug: &Self| Self {
+            reason: self.reason.clone(),
+            ..bug.clone()
+        };
+        known_bugs
+            .iter()
+            .filter(is_meant)
+            .map(with_reason)
+            .collect()
     }
 
-    /// The fields that only an incident's fingerprint has, and a suspicion has not.
-    pub(crate) fn facts_of_incident(&self) -> impl Iterator<Item = &Word> {
-        let single = [&self.rule, &self.api, &self.error].into_iter().flatten();
-        single.chain(&self.conditions)
-    }
-
-    fn retired_name(&self) -> Option<&Word> {
-        let is_in = |list: &str, word: &Word| list.lines().any(|name| name == word.get_ref());
-        let rule = self.rule.as_ref().filter(|rule| is_in(RETIRED_RULES, rule));
-        rule.or_else(|| {
-            self.conditions
-                .iter()
-                .find(|condition| is_in(RETIRED_CONDITIONS, condition))
-        })
-    }
-
-    fn blank_texts(&self) -> impl Iterator<Item = &Word> {
+    fn doubts(&self, known_bugs: &[Self]) -> Vec<(&Word, String)> {
+        let is_blank = |text: &&Word| text.get_ref().trim().is_empty();
         let texts = self.signature.iter().chain(&self.log);
-        let texts = texts.chain(&self.suspicions);
-        texts.filter(|text| text.get_ref().trim().is_empty())
+        let blank_texts = texts.chain(&self.suspicions).filter(is_blank);
+        let matches_all = "an empty text matches everything, so this entry also hides bugs that \
+                           you do not know; use the entry that a hunt prints";
+        let mut doubts = Vec::from_iter(blank_texts.map(|text| (text, matches_all.to_owned())));
+        if is_blank(&&self.reason) {
+            let why = "the reason is empty, so summaries and the index cannot name this bug; \
+                       write its name or its ticket there";
+            doubts.push((&self.reason, why.to_owned()));
+        }
+        doubts.extend(self.outdated_wording(known_bugs));
+        doubts
+    }
+
+    /// The rules that only entries under `[[bug]]` must follow.
+    fn check_evidence(&self, source: &Text<'_>, known_bugs: &[Self]) -> Parsed<()> {
+        if let Some(name) = &self.known {
+            let names = known_bugs.iter().map(|bug| name_of_bug(bug.reason()));
+            check_known(source, name, "bug", names, COPY_IT)?;
+        }
+        let has_line = self
+            .log
+            .iter()
+            .any(|text| !text.get_ref().trim().is_empty());
+        let has_anomalies = self.anomalies.is_some();
+        let is_narrowed =
+            self.api.is_some() || !self.faults.is_empty() || !self.settings.is_empty();
+        let has_own_keys = self.has_evidence() || has_anomalies || self.has_texts() || is_narrowed;
+        let why = if self.rule.is_some() || !self.conditions.is_empty() {
+            "a likely cause is no evidence; name `invariants` in place of `rule` and `conditions`"
+        } else if self.signature.is_some() && self.cases.is_empty() {
+            "`signature` is only for `cases`; name `invariants`, or a line of a `log`"
+        } else if self.log_names_partitions {
+            "write `scope = [\"partition\"]` in place of `log-names-partitions`"
+        } else if self.known.is_some() && has_own_keys {
+            "`known` brings its own evidence; remove all other keys but `reason`"
+        } else if !self.scope.is_empty() && !has_line {
+            "`scope` says what a line of a log names; give a part of that line in `log`"
+        } else if has_line && self.scope.is_empty() && self.suspicions.is_empty() {
+            "say in `scope` what this line of a log names: `partition`, `transactional-id`, \
+             `group` or `broker`"
+        } else if has_anomalies && !self.has_evidence() && !self.without_evidence {
+            "this entry has no evidence, so it accepts every bug with these anomalies; add \
+             `invariants`, `log`, `error` or `exception`, or else `without-evidence = true`"
+        } else {
+            return Ok(());
+        };
+        Err(source.error_at(self.reason.span(), why))
+    }
+
+    fn has_texts(&self) -> bool {
+        !self.cases.is_empty() || !self.suspicions.is_empty()
     }
 
     fn check(&self, source: &Text<'_>) -> Parsed<()> {
@@ -159,7 +167,7 @@ impl Entry {
                 .map_err(|why| source.error_at(case.span(), why))?;
         }
         self.check_combination(source)?;
-        for anomaly in self.anomalies() {
+        for anomaly in self.anomalies.iter().flatten() {
             if glossary::anomaly(anomaly.get_ref()).is_none() {
                 let known = glossary::ANOMALIES.iter().map(|term| term.name);
                 check_known(
@@ -187,54 +195,31 @@ impl Entry {
                  their own entry";
             return Err(source.error_at(word.span(), why));
         }
-        let mut of_fingerprint = self.facts_of_incident().chain(&self.exception);
-        if let Some(word) = of_fingerprint.next().filter(|_| !self.cases.is_empty()) {
+        let is_of_incidents = self.fingerprint().is_some() || self.rule.is_some();
+        if let Some(case) = self.cases.first().filter(|_| is_of_incidents) {
             let why = "a conformance case has no fingerprint; give the cases their own entry";
-            return Err(source.error_at(word.span(), why));
+            return Err(source.error_at(case.span(), why));
         }
         if let Some(frame) = self.frames.first().filter(|_| self.exception.is_none()) {
             let why = "`frames` belong to an exception; name its class in `exception`";
             return Err(source.error_at(frame.span(), why));
         }
-        if !self.anomalies().is_empty() {
-            return Ok(());
-        }
-        if let Some(word) = self.facts_of_incident().next() {
-            let why = "this describes an incident; name its anomalies in `anomalies`";
-            return Err(source.error_at(word.span(), why));
-        }
-        if self.cases.is_empty() && self.suspicions.is_empty() && self.exception.is_none() {
-            let empty_list = self.anomalies.as_ref().map(Spanned::span);
-            let why = "name at least one anomaly in `anomalies`, a conformance case in `cases`, a \
-                       text in `suspicions`, or a class in `exception`";
-            return Err(source.error_at(empty_list.unwrap_or(self.reason.span()), why));
+        let accepts_anomalies = match &self.anomalies {
+            Some(names) => !names.is_empty() || self.log_names_partitions,
+            None => self.has_evidence() || self.known.is_some(),
+        };
+        if !accepts_anomalies && !self.has_texts() && self.exception.is_none() {
+            let why = "this entry accepts nothing; name its evidence or its `anomalies`, a \
+                       conformance case in `cases`, or a text in `suspicions`";
+            return Err(source.error_at(self.reason.span(), why));
         }
         Ok(())
     }
 
     fn check_fingerprint(&self, source: &Text<'_>) -> Parsed<()> {
-        let fix = "copy it from the entry that a hunt prints";
-        if self.retired_name().is_some() {
-            return Ok(());
-        }
-        let mut rules = Rule::all();
-        if let Some(name) = &self.rule {
-            check_known(
-                source,
-                name,
-                "rule",
-                rules.iter().map(|rule| rule.name),
-                fix,
-            )?;
-            rules.retain(|rule| rule.name == name.get_ref());
-        }
-        let noun = match &self.rule {
-            Some(_) => "condition of that rule",
-            None => "condition",
-        };
-        for condition in &self.conditions {
-            let known = rules.iter().flat_map(|rule| &rule.conditions);
-            check_known(source, condition, noun, known.copied(), fix)?;
+        let fix = COPY_IT;
+        for invariant in &self.invariants {
+            check_known(source, invariant, "invariant", Rule::invariants(), fix)?;
         }
         if let Some(api) = &self.api {
             check_known(
@@ -289,54 +274,101 @@ fn check_setting(setting: &str) -> Result<(), String> {
 mod tests {
     use super::*;
 
+    const KNOWN: &str = "[[bug]]\ninvariants = ['late-marker']\nreason = 'late-marker: it is late'";
+
+    fn parsed(table: &str, fields: &str) -> Result<(Vec<Entry>, Vec<String>), String> {
+        let (known_bugs, _) = parse("known.toml", KNOWN, &[])?;
+        let text = format!("[[{table}]]\nreason = \"known\"\n{fields}\n");
+        parse("a.toml", &text, &known_bugs)
+    }
+
     fn error_of(fields: &str) -> String {
-        let text = format!("[[accepted]]\nreason = \"known\"\n{fields}\n");
-        parse("a.toml", &text).err().unwrap_or_default()
+        parsed("bug", fields).err().unwrap_or_default()
     }
 
     #[test]
     fn an_unknown_name_is_refused_with_its_line_and_the_nearest_name() {
         for (field, advice) in [
-            ("rule = 'late-markr'", "did you mean `late-marker`?"),
-            ("rules = 'late-marker'", "did you mean `rule`?"),
-            ("conditions = ['compactd']", "did you mean `compacted`?"),
-            ("api = 'EndTx'", "did you mean `EndTxn`?"),
+            ("invariants = ['late-markr']", "did you mean `late-marker`?"),
+            ("invariants = ['dirty-read']", "unknown invariant"),
+            ("known = 'late-markr'", "did you mean `late-marker`?"),
+            ("invariant = 'late-marker'", "did you mean `invariants`?"),
+            ("api = 'EndTx'\nerror = 'PRODUCER_FENCED'", "`EndTxn`?"),
             ("error = 'producer_fenced'", "mean `PRODUCER_FENCED`?"),
-            ("error = 'PRODUCER_FENCD'", "mean `PRODUCER_FENCED`?"),
             ("error = 'XYZ'", "copy it from the entry that a hunt prints"),
             ("exception = 'java.lang.Error'", "its package: `Error`"),
             ("frames = ['Log.append']", "name its class in `exception`"),
+            ("scope = ['topic']", "`partition`"),
         ] {
-            let error = error_of(&format!("anomalies = ['G1a']\n{field}"));
-            assert!(error.contains("a.toml:4"), "{error}");
+            let error = error_of(field);
+            assert!(error.contains("a.toml:3"), "{error}");
             assert!(error.contains(advice), "{error}");
         }
+    }
+
+    #[test]
+    fn an_entry_without_evidence_is_refused_unless_it_says_so_or_was_migrated() {
+        let anomalies = "anomalies = ['G1a']";
+        for narrowing in ["", "faults = ['kill']", "api = 'EndTxn'", "log = ' '"] {
+            let fields = format!("{anomalies}\n{narrowing}");
+            assert!(error_of(&fields).contains("has no evidence"), "{fields}");
+            assert!(parsed("accepted", &fields).is_ok(), "{fields}");
+        }
+        assert_eq!(
+            error_of(&format!("{anomalies}\nwithout-evidence = true")),
+            ""
+        );
+        for (fields, advice) in [
+            ("without-evidence = true", "accepts nothing"),
+            ("log = 'skipped'", "say in `scope`"),
+            (
+                "log = ''\nscope = ['partition']",
+                "give a part of that line",
+            ),
+            ("rule = 'late-marker'", "name `invariants`"),
+            (
+                "known = 'late-marker'\nfaults = ['kill']",
+                "remove all other",
+            ),
+        ] {
+            assert!(error_of(fields).contains(advice), "{fields}");
+        }
+    }
+
+    #[test]
+    fn a_known_bug_brings_its_evidence_and_gets_the_users_reason() {
+        let (entries, _) = parsed("bug", "known = 'late-marker'").unwrap();
+        assert_eq!(entries[0].invariants[0].get_ref(), "late-marker");
+        assert_eq!(entries[0].reason(), "known");
     }
 
     #[test]
     fn an_empty_reason_causes_a_warning_with_its_line() {
         let warnings = |reason: &str| {
             let text = format!("[[accepted]]\nanomalies = ['G1a']\nreason = '{reason}'\n");
-            parse("a.toml", &text).expect("a valid file").1.join("\n")
+            parse("a.toml", &text, &[]).unwrap().1.join("\n")
         };
         assert!(warnings(" ").starts_with("a.toml:3: the reason is empty"));
         assert_eq!(warnings("KAFKA-19446"), "");
     }
 
     #[test]
-    fn a_file_that_names_a_retired_rule_opens_with_a_warning() {
-        let text = "[[accepted]]\nanomalies = ['G1a']\nrule = 'perhaps-late-marker'\nreason = 'x'";
-        let (entries, warnings) = parse("a.toml", text).expect("a valid file");
-        assert_eq!(entries.len(), 1);
-        assert!(warnings[0].starts_with("a.toml:3: no incident has `perhaps-late-marker`"));
-    }
-
-    #[test]
-    fn a_rule_needs_its_anomalies_and_its_own_conditions() {
-        assert!(error_of("rule = 'late-marker'").contains("name its anomalies"));
-        let entry = "anomalies = ['G1a']\nrule = 'late-marker'";
-        assert_eq!(error_of(entry), "");
-        let foreign = error_of(&format!("{entry}\nconditions = ['one-replica']"));
-        assert!(foreign.contains("unknown condition of that rule"));
+    fn an_entry_that_cannot_be_translated_is_named_with_its_replacement() {
+        let warnings = |field: &str| {
+            let (_, warnings) =
+                parsed("accepted", &format!("anomalies = ['G1a']\n{field}")).unwrap();
+            warnings.join("\n")
+        };
+        assert_eq!(warnings("rule = 'late-marker'"), "");
+        assert_eq!(warnings("signature = 'A late marker of the'"), "");
+        for field in [
+            "rule = 'perhaps-late-marker'",
+            "conditions = ['had-zombie']",
+            "signature = 'An earlier wording'",
+        ] {
+            let warning = warnings(field);
+            assert!(warning.starts_with("a.toml:4: no "), "{warning}");
+            assert!(warning.contains("replace it with"), "{warning}");
+        }
     }
 }

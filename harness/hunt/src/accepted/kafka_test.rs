@@ -6,24 +6,22 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use checker_base::Options;
-use harness_base::flag::Settings;
-use harness_base::folder::Folder;
-use harness_options::{RuntimeName, flags};
-use harness_run::Outcome;
+use checker_verdict::{Incident, Verdict};
 use harness_run::results::stored::Suspicion;
 use ruzstd::decoding::StreamingDecoder;
 use tempfile::TempDir;
 
-use super::{Acceptance, Accepted};
-use crate::{Plan, Ran, Subject, Trial};
+use super::{Acceptance, Accepted, Context, name_of_bug};
 
 const KNOWN_BUGS: &str = include_str!("../../../../targets/kafka/known-bugs.toml");
-/// The same file as it was when entries could only quote sentences.
-const RELEASED_KNOWN_BUGS: &str = include_str!("../../../tests/released/16bfaa7/accepted.toml");
+/// The same file as two releases had it.
+const WITH_SIGNATURES: &str = include_str!("../../../tests/released/16bfaa7/accepted.toml");
+const WITH_RULES: &str = include_str!("../../../tests/released/f079fcd/accepted.toml");
 const RUNS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/kafka-runs");
 
 fn entries_of(text: &str) -> Accepted {
-    Accepted::parse("known-bugs.toml", text).expect("a valid file")
+    let known = Accepted::knowing("known-bugs.toml", KNOWN_BUGS).expect("a valid file");
+    known.parse("accepted.toml", text).expect("a valid file")
 }
 
 fn children(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
@@ -53,7 +51,7 @@ fn unpack(from: &Path, to: &Path) {
 
 /// A recorded run, checked anew.
 struct Recorded {
-    ran: Ran,
+    verdict: Verdict,
     folder: TempDir,
 }
 
@@ -63,50 +61,23 @@ impl Recorded {
     }
 
     fn with_history(name: &str, edit: impl Fn(String) -> String) -> Self {
-        let directory = tempfile::tempdir().expect("a folder");
-        unpack(&Path::new(RUNS).join(name), directory.path());
-        let folder = Folder::open(directory.path()).expect("it opens");
-        let history = folder.file("history.jsonl");
+        let folder = tempfile::tempdir().expect("a folder");
+        unpack(&Path::new(RUNS).join(name), folder.path());
+        let history = folder.path().join("history.jsonl");
         let recorded = fs::read_to_string(&history).expect("a history");
         fs::write(&history, edit(recorded)).expect("written");
-        let mut verdict = checker_verdict::check_path(&history, &Options::default()).unwrap();
-        checker_report::add_quotes(&mut verdict, folder.path());
-        let verdict = serde_json::to_vec(&verdict).expect("JSON");
-        fs::write(folder.file("verdict.json"), verdict).expect("written");
-
-        let mut given = Settings::default();
-        given.set(&flags::RUNTIME, RuntimeName::Sim);
-        let subject = Subject::open(given, directory.path(), &[], true).expect("valid flags");
-        let plan = Plan {
-            time_ms: 10_000,
-            ..Plan::default()
-        };
-        let load = |_: &_, _: &_| Ok(Outcome::load(&folder).expect("a stored verdict"));
-        let mut ran = subject.execute(Trial::new(plan, 1), load).expect("a run");
-
-        let schedule = fs::read_to_string(folder.file("schedule.toml")).expect("a schedule");
-        let schedule: toml::Table = toml::from_str(&schedule).expect("TOML");
-        let settings = schedule["run"].as_table().expect("its settings").iter();
-        for (name, value) in settings {
-            if value.as_bool() == Some(true) || name == "transaction-version" {
-                let flag = flags::named(name).expect("a flag");
-                let setting = flag.setting(&value.to_string()).expect("a valid value");
-                ran.trial.plan.settings.insert(setting);
-            }
-        }
-        Self {
-            ran,
-            folder: directory,
-        }
+        let verdict = checker_verdict::check_path(&history, &Options::default()).unwrap();
+        Self { verdict, folder }
     }
 
-    fn judged_by(&self, accepted: &Accepted) -> Acceptance {
-        accepted.judge(&self.ran, &Settings::default(), &[])
+    fn judged_by(&self, accepted: &Accepted) -> (Acceptance, Vec<Incident>) {
+        let mut verdict = self.verdict.clone();
+        let acceptance = accepted.judge_folder(&mut verdict, self.folder.path(), &[]);
+        (acceptance, verdict.incidents)
     }
 
     fn is_accepted(&self) -> bool {
-        let acceptance = self.judged_by(&entries_of(KNOWN_BUGS));
-        acceptance.unexplained.is_empty()
+        self.judged_by(&entries_of(KNOWN_BUGS)).0.covers_all
     }
 
     fn replace_in_logs(&self, old: &str, new: &str) {
@@ -117,7 +88,8 @@ impl Recorded {
     }
 
     fn fingerprints(&self) -> BTreeSet<String> {
-        let incidents = self.ran.outcome.verdict.incidents.iter();
+        let (_, incidents) = self.judged_by(&Accepted::default());
+        let incidents = incidents.iter();
         let fingerprints = incidents.filter_map(|incident| incident.fingerprint.as_ref());
         fingerprints.map(ToString::to_string).collect()
     }
@@ -129,25 +101,29 @@ fn names_of_runs() -> BTreeSet<String> {
 }
 
 #[test]
-fn each_run_is_accepted_and_each_entry_accepts_only_its_own_bug() {
-    let entries = entries_of(KNOWN_BUGS).entries.into_iter();
-    let entries = Vec::from_iter(entries.map(|entry| Accepted {
-        entries: vec![entry],
-        warnings: Vec::new(),
-    }));
+fn each_run_is_named_and_accepted_and_each_entry_accepts_only_its_own_bug() {
+    let (all, released) = (entries_of(KNOWN_BUGS), entries_of(WITH_RULES));
+    assert_eq!([&all.warnings, &released.warnings], [&[""; 0]; 2]);
     let mut mistakes = Vec::new();
     for name in names_of_runs() {
         let run = Recorded::open(&name);
-        let fingerprints = run.fingerprints();
-        assert!(!fingerprints.is_empty(), "{name} has no incident");
-        if !run.is_accepted() {
-            mistakes.push(format!("{name} is not accepted: {fingerprints:?}"));
+        let (acceptance, incidents) = run.judged_by(&all);
+        let is_named = incidents.iter().all(|one| one.known_bug == one.accepted);
+        if !acceptance.covers_all || !is_named {
+            mistakes.push(format!("{name} is not accepted: {incidents:?}"));
         }
-        let reasons = entries.iter().flat_map(|one| run.judged_by(one).reasons);
-        for reason in reasons {
-            let bug = reason.split(':').next().expect("a name");
-            if !name.split("-and-").any(|part| part.starts_with(bug)) {
-                mistakes.push(format!("{name} is accepted as {bug}: {fingerprints:?}"));
+        if !run.judged_by(&released).0.covers_all {
+            mistakes.push(format!("the released file no longer accepts {name}"));
+        }
+        for entry in &all.entries {
+            let bug = name_of_bug(entry.reason());
+            let alone = Accepted {
+                entries: vec![entry.clone()],
+                ..Accepted::default()
+            };
+            let is_own = name.split("-and-").any(|part| part.starts_with(bug));
+            if !is_own && !run.judged_by(&alone).0.anomalies.is_empty() {
+                mistakes.push(format!("{name} is accepted as {bug}"));
             }
         }
     }
@@ -155,25 +131,29 @@ fn each_run_is_accepted_and_each_entry_accepts_only_its_own_bug() {
 }
 
 #[test]
-fn the_released_file_accepts_the_bugs_that_it_did() {
-    let released = entries_of(RELEASED_KNOWN_BUGS);
-    for name in [
-        "absent-replica",
-        "full-index",
-        "late-marker",
-        "late-produce",
-        "overtaken-batch",
-        "overtaken-batch-refused",
+fn a_released_signature_accepts_its_bug_or_is_named_with_its_replacement() {
+    let released = entries_of(WITH_SIGNATURES);
+    for (name, bug) in [
+        ("absent-replica", "absent-replica"),
+        ("full-index", "full-index"),
+        ("late-marker", "late-marker"),
+        ("late-produce", "late-produce"),
+        ("overtaken-batch", "overtaken-batch"),
+        ("overtaken-batch-refused", "overtaken-batch"),
     ] {
-        let unexplained = Recorded::open(name).judged_by(&released).unexplained;
-        assert!(unexplained.is_empty(), "{name}: {unexplained:?}");
+        let replacement = format!("`known = \"{bug}\"`");
+        let is_named = released
+            .warnings
+            .iter()
+            .any(|one| one.contains(&replacement));
+        let is_accepted = Recorded::open(name).judged_by(&released).0.covers_all;
+        assert!(is_accepted || is_named, "{name}: {:#?}", released.warnings);
     }
 }
 
 #[test]
 fn a_fingerprint_has_the_exception_of_its_partition_but_not_those_of_faults() {
-    let expected = "not-whole/follower-stopped/\
-        IllegalArgumentException@TimeIndex.maybeAppend,LockUtils.inLock";
+    let expected = "not-whole/IllegalArgumentException@TimeIndex.maybeAppend,LockUtils.inLock";
     let fingerprints = |name| Vec::from_iter(Recorded::open(name).fingerprints());
     assert_eq!(fingerprints("full-index"), [expected]);
     // Its logs have OutOfOrderSequenceException and InvalidTxnStateException.
@@ -181,10 +161,12 @@ fn a_fingerprint_has_the_exception_of_its_partition_but_not_those_of_faults() {
 }
 
 #[test]
-fn an_entry_with_a_line_of_a_log_needs_that_line_about_its_partition() {
+fn an_entry_with_a_line_of_a_log_needs_that_line_in_its_place_and_time() {
     for (name, old, new) in [
         ("skipped-marker", "find leader endpoint", "connect"),
         ("skipped-marker", "Set(batch-", "Set(other-"),
+        ("skipped-marker", ".0-txn-2,", ".0-txn-9,"),
+        ("skipped-marker", " 04:46:5", " 04:47:5"),
         ("repeated-abort", "Swapping in", "Discarding"),
         ("full-index", "a full time index", "a closed log"),
         ("lone-marker-and-fenced-retry", ", -1 (cur", ", 7 (cur"),
@@ -213,68 +195,65 @@ fn a_fenced_retry_in_a_cleaned_log_needs_exactly_one_unused_epoch() {
 }
 
 #[test]
-fn each_incident_needs_an_entry_but_not_the_same_one() {
-    let mut run = Recorded::open("overtaken-batch-refused");
-    let other = Recorded::open("late-produce").ran.outcome.verdict.incidents;
-    let incidents = &mut run.ran.outcome.verdict.incidents;
-    incidents.truncate(1);
-    incidents.push(other[0].clone());
-    let acceptance = run.judged_by(&entries_of(KNOWN_BUGS));
-    assert_eq!(acceptance.anomalies, ["sequence-refused"]);
-    assert_eq!(acceptance.reasons.len(), 2);
-
-    let second = &mut run.ran.outcome.verdict.incidents[1];
-    second.fingerprint.as_mut().unwrap().rule = "another-rule".to_owned();
-    let acceptance = run.judged_by(&entries_of(KNOWN_BUGS));
-    assert_eq!(acceptance.unexplained, ["sequence-refused"]);
-    assert!(acceptance.of_incidents[0].is_some() && acceptance.of_incidents[1].is_none());
+fn a_later_anomaly_is_accepted_only_within_the_scope_and_never_by_a_migrated_entry() {
+    let run = Recorded::open("late-marker");
+    let with_loss = |file: &str, edit: fn(&mut checker_verdict::Place)| {
+        let mut verdict = run.verdict.clone();
+        let mut loss = Incident::default();
+        loss.findings = vec!["lost-write/1".to_owned()];
+        loss.places = verdict.incidents[0].places[..1].to_vec();
+        edit(&mut loss.places[0]);
+        verdict.incidents.push(loss);
+        verdict.anomalies.insert("lost-write".to_owned(), 1.into());
+        let acceptance = entries_of(file).judge_folder(&mut verdict, run.folder.path(), &[]);
+        acceptance.covers_all
+    };
+    assert!(with_loss(KNOWN_BUGS, |_| {}));
+    assert!(!with_loss(WITH_RULES, |_| {}));
+    assert!(!with_loss(KNOWN_BUGS, |place| place.time = Some(0)));
+    assert!(!with_loss(KNOWN_BUGS, |place| place.transactional_id = None));
+    assert!(!with_loss(KNOWN_BUGS, |place| place.partition =
+        Some("other-0".to_owned())));
 }
 
 #[test]
-fn an_anomaly_beside_a_known_bug_remains_unexplained() {
-    let mut run = Recorded::open("late-marker");
-    let verdict = &mut run.ran.outcome.verdict;
-    verdict.incidents[0].findings.push("duplicate/1".to_owned());
-    verdict.anomalies.insert("duplicate".to_owned(), 1.into());
-    let acceptance = run.judged_by(&entries_of(KNOWN_BUGS));
-    assert_eq!(acceptance.unexplained, ["duplicate"]);
-    assert_eq!(acceptance.of_incidents[0], None);
-
-    let lacking = |run: &Recorded| {
-        let by_reason =
-            entries_of(KNOWN_BUGS).lacking_anomalies(&run.ran, &Settings::default(), &[]);
-        Vec::from_iter(by_reason)
-    };
-    let [(reason, anomalies)] = &lacking(&run)[..] else {
-        panic!("one entry has the cause");
-    };
-    assert!(reason.starts_with("late-marker:"), "{reason}");
-    assert_eq!(Vec::from_iter(anomalies), ["duplicate"]);
-
-    let incident = &mut run.ran.outcome.verdict.incidents[0];
-    incident.fingerprint.as_mut().unwrap().rule = "another-rule".to_owned();
-    assert_eq!(lacking(&run), []);
+fn an_entry_with_anomalies_accepts_no_other_in_its_incident() {
+    let mut run = Recorded::open("empty-search");
+    run.verdict.incidents[0]
+        .findings
+        .push("duplicate/1".to_owned());
+    run.verdict
+        .anomalies
+        .insert("duplicate".to_owned(), 1.into());
+    let (acceptance, incidents) = run.judged_by(&entries_of(KNOWN_BUGS));
+    assert_eq!(acceptance.anomalies, ["search-skip"]);
+    assert_eq!(incidents[0].accepted, None);
 }
 
 #[test]
 fn a_suspicion_is_accepted_only_under_the_conditions_of_its_bug() {
-    let known_bugs = entries_of(KNOWN_BUGS);
-    let accepts = |run: &Recorded, suspicion: &Suspicion| {
-        let reason = known_bugs.reason_of_suspicion(suspicion, &run.ran, &Settings::default());
-        reason.is_some()
-    };
     let (of_full_index, other) = (Recorded::open("full-index"), Recorded::open("late-produce"));
+    let accepts = |run: &Recorded, suspicion: &Suspicion| {
+        let context = Context {
+            logs: Some((run.folder.path(), 0)),
+            suspicions: std::slice::from_ref(suspicion),
+            ..Context::default()
+        };
+        let acceptance = entries_of(KNOWN_BUGS).acceptance(&Verdict::default(), &context, &[]);
+        acceptance.open_suspicions.is_empty()
+    };
     let with_text = |text: &str| Suspicion::new(text.to_owned(), String::new(), String::new());
-
-    let pending = |state: &str| with_text(&format!("while it already a pending state {state}"));
-    assert!(accepts(&other, &pending("PREPARE_EPOCH_FENCE")));
-    assert!(!accepts(&other, &pending("PREPARE_COMMIT")));
+    assert!(accepts(
+        &other,
+        &with_text("No in-memory snapshot for epoch N")
+    ));
+    assert!(!accepts(&other, &with_text("No snapshot")));
 
     let mut overflow = with_text("Attempt to append to a full time index");
-    let incident = &of_full_index.ran.outcome.verdict.incidents[0];
-    overflow.exception = incident.fingerprint.clone().unwrap().exception;
+    let (_, incidents) = of_full_index.judged_by(&Accepted::default());
+    overflow.exception = incidents[0].fingerprint.clone().unwrap().exception;
     assert!(accepts(&of_full_index, &overflow));
     assert!(!accepts(&other, &overflow));
-    overflow.exception.as_mut().unwrap().frames[0] = "Log.roll".to_owned();
+    overflow.exception.as_mut().unwrap().class = "OutOfMemoryError".to_owned();
     assert!(!accepts(&of_full_index, &overflow));
 }

@@ -10,8 +10,8 @@ pub mod client_library;
 mod clients;
 mod conformance;
 pub mod divided;
+mod group;
 mod interrupted;
-mod known;
 mod plans;
 mod record;
 mod results;
@@ -38,10 +38,11 @@ use crate::timetable::Timetable;
 use crate::{Accepted, Event, Observer, Refusal, Subject, infrastructure};
 pub use clients::Clients;
 use divided::{Report, Worker};
+pub use group::Group;
 pub use interrupted::InterruptedRun;
 use plans::Seeds;
 use record::Record;
-pub use summary::{Group, Summary};
+pub use summary::Summary;
 use survey::Choices;
 pub use suspicions::Suspected;
 
@@ -67,8 +68,6 @@ pub struct Setup {
     pub accepted: Accepted,
     /// Whether the first run with each of those is stored.
     pub keeps_accepted_runs: bool,
-    /// Bugs that a finding is compared with. They fail the hunt like any other.
-    pub known_bugs: Accepted,
     /// Where the ledger of points is written.
     pub ledger_file: PathBuf,
     /// The folder for results.
@@ -334,7 +333,7 @@ impl Hunt {
         })
     }
 
-    /// Shrinks the first failure of each new group, which tells what later ones must share with it.
+    /// Shrinks the first failure of each new finding.
     fn shrink_new_groups(&mut self, executor: &Executor) -> anyhow::Result<()> {
         for position in 0..self.summary.groups.len() {
             let time = self.time_for_shrinking();
@@ -359,7 +358,7 @@ impl Hunt {
                 result: &shrunk.file.headline(),
                 headline: shrunk.headline.as_deref(),
             });
-            group.adopt(shrunk.file, &shrunk.plan.kinds(), shrunk.headline);
+            group.adopt(shrunk.file, shrunk.headline);
             (self.on_record)(&self.summary, true);
         }
         Ok(())

@@ -8,14 +8,12 @@ use anyhow::Context as _;
 use checker_report::digest::Digest;
 use checker_verdict::Conclusion;
 use harness_options::store::Stored;
-use harness_run::results::ci::Shard;
 use harness_run::results::stored::series::{self, Writer};
-use harness_run::results::stored::{ACCEPTED, Run, Setup};
+use harness_run::results::stored::{Run, Setup};
 use serde_json::{Value as Json, json};
 
 use super::Summary;
-use super::known::Known;
-use crate::{Ran, is_failure};
+use crate::{Acceptance, Ran, is_failure};
 
 const UNWRITABLE: &str = "the record of the hunt cannot be written";
 
@@ -23,7 +21,6 @@ const UNWRITABLE: &str = "the record of the hunt cannot be written";
 pub(super) struct Entry {
     pub digest: Digest,
     folder: Option<PathBuf>,
-    are_all_findings_known: bool,
 }
 
 impl Entry {
@@ -42,7 +39,6 @@ pub(super) struct Record {
     command: String,
     /// All runs are draws from one distribution, so they share a setup and a confidence bound.
     setup: Option<Arc<Setup>>,
-    is_divided: bool,
     runs: Vec<Run>,
 }
 
@@ -65,13 +61,12 @@ impl Record {
             writer,
             command: command.to_owned(),
             setup: None,
-            is_divided: shard != Shard::WHOLE || hunt.worker.is_some(),
             runs: Vec::new(),
         })
     }
 
     /// Summarises a run. Until it is stored, the hunt's own command is what repeats it.
-    pub fn entry(&mut self, ran: &Ran, known: &Known) -> Entry {
+    pub fn entry(&mut self, ran: &Ran, known: &Acceptance) -> Entry {
         let seed = ran.trial.seed;
         let verdict = &ran.outcome.verdict;
         let mut config = ran.outcome.summary.settings.clone();
@@ -93,20 +88,14 @@ impl Record {
         let history = ran.outcome.history.as_ref().filter(|_| has_new_findings);
         let history = history.map(|history| &history.parsed);
         let mut digest = Digest::of("", &run_file, Some(verdict), history);
-        digest.known.clone_from(&known.anomalies);
-        digest.accepted = known.reasons.iter().cloned().collect();
+        known.enter_in(&mut digest);
         if has_new_findings {
             let kinds = ran.trial.plan.kinds().into_iter();
             digest.fault_kinds = kinds.map(|kind| kind.name().to_owned()).collect();
         }
-        if known.covers_all {
-            let reasons = digest.accepted.join("; ");
-            digest.sentence = format!("{ACCEPTED} ({reasons}): {}", verdict.sentence);
-        }
         Entry {
             digest,
             folder: None,
-            are_all_findings_known: known.covers_all,
         }
     }
 
@@ -118,27 +107,19 @@ impl Record {
         let builds = summary.setup.as_ref().map(|setup| &setup["builds"]);
         let runtime = &summary.settings["runtime"];
         let settings = json!({"hunt": self.command, "nemesis": "hunt", "runtime": runtime});
-        let mut setup = json!({"settings": settings, "builds": builds});
-        if self.is_divided {
-            setup[Setup::DIVIDED] = json!(true);
-        }
-        self.setup = Some(Setup::new(setup));
+        self.setup = Some(Setup::new(json!({"settings": settings, "builds": builds})));
     }
 
     pub(crate) fn newest_run(&self) -> Option<&Run> {
         self.runs.last()
     }
 
-    /// Adds a run. One whose findings are all known counts as valid.
     pub fn add(&mut self, entry: Entry) -> anyhow::Result<()> {
         let mut digest = entry.digest;
         // A drawn plan need not exercise what a single run must, and then proves nothing. The
         // ending says whether too many were like that.
         digest.tolerated = !is_failure(digest.verdict) && digest.verdict != Conclusion::Valid;
-        if entry.are_all_findings_known {
-            digest.verdict = Conclusion::Valid;
-        }
-        let proves_nothing = entry.are_all_findings_known || digest.tolerated;
+        let proves_nothing = digest.has_only_known_findings() || digest.tolerated;
         if proves_nothing {
             digest.findings.clear();
             digest.unmet.clear();
@@ -151,7 +132,7 @@ impl Record {
             sort: self.setup.clone().context("no entry was made")?,
             sample: true,
             slight: proves_nothing,
-            is_told_shrunk: false,
+            own_incidents: None,
             folder: entry.folder,
         };
         let written = self.writer.append(&run);

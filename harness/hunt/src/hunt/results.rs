@@ -1,5 +1,5 @@
 //! What a hunt does with a run that has ended: it learns from it, counts it, groups its failure,
-//! and stores it if it is the first of its group, or shows why the hunt cannot go on.
+//! and stores it if it shows something new, or shows why the hunt cannot go on.
 //!
 //! The further workloads of a plan are not independent samples, so they count as runs only if they
 //! fail or have excused findings. Such a run is replayed with the other workloads, but shrunk
@@ -18,12 +18,11 @@ use harness_run::Summary;
 use harness_run::results::stored::{ACCEPTED_RUNS, Suspicion};
 use nemesis_core::FaultKind;
 
-use super::known::Known;
 use super::{Group, Hunt, Suspected, application, client_library, suspicions, unsupported};
 use crate::draw::Exclusion;
-use crate::groups::Symptoms;
+use crate::groups::{self, Symptoms};
 use crate::investigation::Finding;
-use crate::{Event, Ran, is_failure, situations};
+use crate::{Acceptance, Event, Ran, is_failure, situations};
 
 /// This many of the runs whose test bed failed are stored.
 pub(super) const TESTBED_FAILURES_STORED: u64 = 3;
@@ -130,39 +129,24 @@ impl Hunt {
     /// Counts, groups and stores a run. Fails if the hunt must give up.
     pub(super) fn record_run(&mut self, mut ran: Ran) -> anyhow::Result<()> {
         let conclusion = ran.outcome.verdict.verdict;
-        let mut known = self.mark_known(&mut ran);
-        self.sort_suspicions(&ran, &mut known);
+        let known = self.judge(&mut ran);
         if ran.outcome.summary.interrupted && !proves_new_failure(&ran.outcome.verdict, &known) {
             return self.keep_interrupted_run(ran, &known.open_suspicions);
         }
         let mut entry = self.record.entry(&ran, &known);
         let command_of_seed = entry.digest.command.clone();
-        let given = &self.setup.subject.given;
-        let resemblance = (self.setup.known_bugs).judge(&ran, given, &known.anomalies);
-        entry.digest.resembles = resemblance.reasons;
         let new_suspicions =
             suspicions::count(&mut self.summary.suspicions, &known.open_suspicions);
         let finding_to_keep = self.first_accepted_finding(&ran);
         self.summary.count(&ran, &known, &self.situations_of(&ran));
 
         let symptoms = Symptoms::of(&entry.digest);
-        let mut new_symptoms = None;
-        if let Some(symptoms) = symptoms {
-            let group = match self.setup.worker {
-                Some(_) => self.summary.group_that_stands_for(&symptoms),
-                None => self.summary.group_that_covers(&symptoms),
-            };
-            match group {
-                Some(group) => group.runs += 1,
-                None => new_symptoms = Some(self.summary.led_by_its_news(symptoms)),
-            }
-        }
-
+        let is_new = |symptoms: &Symptoms| groups::is_news(&self.summary.groups, symptoms);
+        let is_news = symptoms.as_ref().is_some_and(is_new) || !new_suspicions.is_empty();
         let is_hopeless = (application::is_hopeless(&ran) || client_library::is_hopeless(&ran))
             && !self.summary.has_checked_anything();
         let is_early_testbed_failure = conclusion == Conclusion::Infrastructure
             && self.summary.of(conclusion) <= TESTBED_FAILURES_STORED;
-        let is_news = new_symptoms.is_some() || !new_suspicions.is_empty();
         let mut stored = Ok(None);
         if is_news || is_hopeless || is_early_testbed_failure {
             stored = (self.store_in(&self.setup.out, &mut ran, &command_of_seed)).map(Some);
@@ -178,14 +162,10 @@ impl Hunt {
             self.add_suspicions(new_suspicions, ran.trial.seed, stored);
         }
         let mut marked = Ok(());
-        if let Some(symptoms) = new_symptoms {
-            let after = self.began.elapsed();
-            let mut group = Group::new(&ran, symptoms, folder, &entry.digest.command, after);
-            group.unexplained = resemblance.unexplained;
-            let (accepted, given) = (&self.setup.accepted, &self.setup.subject.given);
-            group.lacking_anomalies = accepted.lacking_anomalies(&ran, given, &known.anomalies);
-            marked = folder.map_or(Ok(()), |stored| self.mark_as_finding(&group, stored));
-            self.summary.groups.push(group);
+        if let Some(symptoms) = symptoms {
+            let folder = folder.map(|stored| &stored.folder);
+            let group = Group::new(&entry.digest, symptoms, folder, self.began.elapsed());
+            marked = self.add_failure(group, &ran, folder);
         }
         let recorded = self.record.add(entry);
         self.note_newest_run(command_of_seed);
@@ -208,49 +188,18 @@ impl Hunt {
         self.testbed.note(&ran)
     }
 
-    /// The anomalies of a failure that are no news: the hunt has explained them, or the user has
-    /// accepted them. Each accepted incident gets its reason, and follows the others.
-    fn mark_known(&self, ran: &mut Ran) -> Known {
-        let verdict = &ran.outcome.verdict;
-        let mut known = Known::default();
-        if !is_failure(verdict.verdict) {
-            return known;
-        }
+    /// What is no news about a run: the hunt has explained it, or the user has accepted it.
+    fn judge(&self, ran: &mut Ran) -> Acceptance {
         let is_explained = |name: &&String| {
             self.explained_anomalies.contains(&name.as_str())
                 || is_explained_by_interrupt(ran, name)
         };
-        let explained = verdict.anomalies.keys().filter(is_explained);
-        known.anomalies = explained.cloned().collect();
-        let given = &self.setup.subject.given;
-        let acceptance = self.setup.accepted.judge(ran, given, &known.anomalies);
-        known.anomalies.extend(acceptance.anomalies);
-        known.anomalies.sort();
-        known.reasons = acceptance.reasons;
-        known.covers_all = !known.anomalies.is_empty() && acceptance.unexplained.is_empty();
-
-        let incidents = ran.outcome.verdict.incidents.iter_mut();
-        for (incident, reason) in incidents.zip(acceptance.of_incidents) {
-            incident.accepted = reason;
-        }
-        // The headline, the report and a bundle tell the first incident.
-        let incidents = &mut ran.outcome.verdict.incidents;
-        incidents.sort_by_key(|incident| incident.accepted.is_some());
-        known
-    }
-
-    fn sort_suspicions(&self, ran: &Ran, known: &mut Known) {
-        let given = &self.setup.subject.given;
-        for suspicion in &ran.outcome.summary.suspicions {
-            match self
-                .setup
-                .accepted
-                .reason_of_suspicion(suspicion, ran, given)
-            {
-                Some(reason) => _ = known.reasons.insert(reason.to_owned()),
-                None => known.open_suspicions.push(suspicion.clone()),
-            }
-        }
+        let anomalies = ran.outcome.verdict.anomalies.keys();
+        let explained = Vec::from_iter(anomalies.filter(is_explained).cloned());
+        let accepted = &self.setup.accepted;
+        let acceptance = accepted.judge(&mut ran.outcome, &ran.args, &explained);
+        groups::lead_with_news(&self.summary.groups, &mut ran.outcome.verdict.incidents);
+        acceptance
     }
 
     /// Adds those that no earlier run had, with the run in which they are stored.
@@ -276,9 +225,7 @@ impl Hunt {
         let is_first = |reason: &String| self.summary.accepted.get(reason) == Some(&0);
         let mut incidents = ran.outcome.verdict.incidents.iter();
         let incident = incidents.find(|incident| incident.accepted.iter().any(is_first))?;
-        let fingerprint = incident.fingerprint.as_ref()?;
-        let fingerprints = std::slice::from_ref(fingerprint);
-        Some(Finding::reported(&fingerprint.anomaly, fingerprints))
+        Some(Finding::new(incident.anomalies().next()?, incident))
     }
 
     /// Announces a run, and then stores it. `command` repeats it.
@@ -297,12 +244,24 @@ impl Hunt {
         Ok(Stored { folder, ..stored })
     }
 
-    fn mark_as_finding(&self, group: &Group, stored: &Stored) -> anyhow::Result<()> {
+    fn add_failure(
+        &mut self,
+        mut group: Group,
+        ran: &Ran,
+        folder: Option<&Folder>,
+    ) -> anyhow::Result<()> {
+        let finding = Finding::new(group.worst_anomaly(), group.symptoms.lead());
         // `shrink` and `explain` have more to say about a plan than about a conformance case.
-        if self.summary.groups.is_empty() || group.cases.is_empty() {
-            stored.folder.make_latest()?;
+        let may_be_latest = self.summary.groups.is_empty() || group.cases.is_empty();
+        group.keep_trial(ran);
+        let position = groups::join(&mut self.summary.groups, group);
+        let Some(folder) = folder else {
+            return Ok(());
+        };
+        if may_be_latest && self.summary.groups[position].runs == 1 {
+            folder.make_latest()?;
         }
-        Finding::reported(group.worst_anomaly(), &group.fingerprints).store(&stored.folder)
+        finding.store(folder)
     }
 }
 
@@ -325,7 +284,7 @@ fn was_cut_short(summary: &Summary, verdict: &Verdict) -> bool {
 }
 
 /// An interrupted run can add nothing else to a hunt.
-fn proves_new_failure(verdict: &Verdict, known: &Known) -> bool {
+fn proves_new_failure(verdict: &Verdict, known: &Acceptance) -> bool {
     let is_new = |name: &String| !known.anomalies.contains(name);
     is_failure(verdict.verdict) && verdict.anomalies.keys().any(is_new)
 }

@@ -1,29 +1,23 @@
 //! The result of a hunt, which is the object of `--json`, and how it has ended.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::time::Duration;
 
-use checker_base::text::capitalised;
 use checker_report::digest::Excused;
-use checker_verdict::{Conclusion, Fingerprint, Incident, Verdict};
+use checker_verdict::Conclusion;
 use harness_base::flag::Speed;
-use harness_base::folder::Folder;
 use harness_options::flags;
-use harness_options::store::Stored;
 use harness_run::results::stored::series::Ending;
 use nemesis_core::FaultKind;
 use serde::Serialize;
 
 use super::clients::Clients;
+use super::group::Group;
 use super::interrupted::InterruptedRun;
-use super::known::Known;
 use super::suspicions::Suspected;
 use crate::draw::Capabilities;
-use crate::groups::{Bug, Symptoms};
-use crate::investigation::ShrinkFile;
-use crate::ledger::{Coverage, narrow_points};
-use crate::{Accepted, Progress, Ran, Trial, situations};
+use crate::ledger::Coverage;
+use crate::{Acceptance, Accepted, Exposure, Progress, Ran, situations};
 
 #[derive(Default, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -47,6 +41,7 @@ pub struct Summary {
     pub accepted_runs: u64,
     /// The runs that each accepted finding occurred in, by its reason.
     pub accepted: BTreeMap<String, u64>,
+    pub exposure: Exposure,
     pub excused: Excused,
     pub groups: Vec<Group>,
     pub suspicions: Vec<Suspected>,
@@ -127,9 +122,10 @@ impl Summary {
         }
     }
 
-    pub(super) fn count(&mut self, ran: &Ran, known: &Known, situations: &[&'static str]) {
+    pub(super) fn count(&mut self, ran: &Ran, known: &Acceptance, situations: &[&'static str]) {
         self.runs += 1;
         self.run_seconds += ran.outcome.summary.elapsed.as_secs_f64();
+        self.exposure += known.exposure(&ran.outcome);
         if known.covers_all {
             self.accepted_runs += 1;
         } else {
@@ -176,23 +172,6 @@ impl Summary {
 
     pub(super) fn has_checked_anything(&self) -> bool {
         self.of(Conclusion::Valid) > 0 || !self.groups.is_empty()
-    }
-
-    pub(super) fn group_that_covers(&mut self, later: &Symptoms) -> Option<&mut Group> {
-        let groups = self.groups.iter();
-        let groups = Vec::from_iter(groups.map(|group| (&group.symptoms, &group.needed_kinds[..])));
-        let position = later.group_among(&groups)?;
-        self.groups.get_mut(position)
-    }
-
-    pub(super) fn led_by_its_news(&self, later: Symptoms) -> Symptoms {
-        let firsts = Vec::from_iter(self.groups.iter().map(|group| &group.symptoms));
-        later.led_by_its_news(&firsts)
-    }
-
-    pub(super) fn group_that_stands_for(&mut self, later: &Symptoms) -> Option<&mut Group> {
-        let mut groups = self.groups.iter_mut();
-        groups.find(|group| group.symptoms.stand_for(later))
     }
 
     pub(super) fn progress(&self) -> Progress {
@@ -256,201 +235,6 @@ impl Summary {
     }
 }
 
-/// Failures that probably have one cause. The fields describe the first of them.
-#[derive(Serialize)]
-#[serde(rename_all = "kebab-case")]
-pub struct Group {
-    /// The most severe first.
-    pub anomalies: Vec<String>,
-    /// Those of its incidents that are not accepted. It is reported for the first.
-    pub fingerprints: Vec<Fingerprint>,
-    /// The conformance cases that fail.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub cases: Vec<String>,
-    pub verdict: Conclusion,
-    pub sentence: String,
-    /// The known bugs whose signatures it matches.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub resembles: Vec<String>,
-    /// Its anomalies that match none.
-    #[serde(skip)]
-    pub unexplained: Vec<String>,
-    /// For the reason of each accepted entry with its cause, the anomalies that the entry lacks.
-    #[serde(skip)]
-    pub lacking_anomalies: BTreeMap<String, BTreeSet<String>>,
-    /// The number of all its failures.
-    pub runs: u64,
-    pub seed: u64,
-    /// When it was found, in seconds since the hunt began.
-    pub found_after_seconds: f64,
-    /// `None` if the run could not be stored.
-    pub folder: Option<PathBuf>,
-    /// The folder as the user would type it.
-    #[serde(skip)]
-    pub shown_folder: String,
-    pub report: String,
-    pub replay: String,
-    pub shrunk: Option<ShrinkFile>,
-    /// The fault kinds that the shrunk plan is known to need.
-    #[serde(rename = "faults")]
-    pub needed_kinds: Vec<FaultKind>,
-    /// Only a divided hunt has them.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub variants: Vec<Variant>,
-    /// The drawn fault kinds that shrinking has not removed.
-    #[serde(skip)]
-    remaining_kinds: Vec<FaultKind>,
-    #[serde(skip)]
-    symptoms: Symptoms,
-    #[serde(skip)]
-    unshrunk_trial: Option<Trial>,
-}
-
-/// Failures that an undivided hunt would make a group of their own, but that have an anomaly in
-/// common with the others. The fields describe the first of them.
-#[derive(Serialize)]
-pub struct Variant {
-    /// The most severe first.
-    pub anomalies: Vec<String>,
-    pub sentence: String,
-    pub runs: u64,
-    pub folder: PathBuf,
-    pub replay: String,
-}
-
-/// The stored failure that begins a group.
-pub(super) struct FirstFailure<'a> {
-    pub symptoms: Symptoms,
-    pub sentence: String,
-    pub seed: u64,
-    pub found_after: Duration,
-    pub folder: Option<&'a Folder>,
-    pub replay: &'a str,
-    pub kinds: Vec<FaultKind>,
-}
-
-/// The verdict's own headline may be about an anomaly that is accepted or explained.
-fn headline_about(verdict: &Verdict, anomaly: &str, bug: Option<&Bug>) -> String {
-    let is_of_other_bug = |incident: &Incident| {
-        let both = incident.fingerprint.as_ref().zip(bug);
-        both.is_some_and(|(own, bug)| !own.is_same_as(&bug.fingerprint))
-    };
-    let incidents = verdict.incidents.iter().filter(|one| one.has(anomaly));
-    match incidents.min_by_key(|one| (one.accepted.is_some(), is_of_other_bug(one))) {
-        Some(incident) => format!(
-            "{}: {}",
-            capitalised(verdict.verdict.word()),
-            incident.headline
-        ),
-        None => verdict.headline(),
-    }
-}
-
-impl Group {
-    pub(super) fn new(
-        ran: &Ran,
-        symptoms: Symptoms,
-        stored: Option<&Stored>,
-        replay: &str,
-        after: Duration,
-    ) -> Self {
-        let verdict = &ran.outcome.verdict;
-        // A conformance run has no faults to remove.
-        let can_shrink = !ran.trial.plan.settings.is_given(&flags::CONFORM);
-        let mut trial = ran.trial.clone();
-        let executed = ran.outcome.summary.executed.as_deref();
-        narrow_points(&mut trial.plan, executed.unwrap_or_default());
-        let first = FirstFailure {
-            sentence: headline_about(verdict, symptoms.worst(), symptoms.bugs.first()),
-            symptoms,
-            seed: ran.trial.seed,
-            found_after: after,
-            folder: stored.map(|stored| &stored.folder),
-            replay,
-            kinds: ran.trial.plan.kinds(),
-        };
-        Self {
-            unshrunk_trial: can_shrink.then_some(trial),
-            ..Self::beginning_with(first)
-        }
-    }
-
-    pub(super) fn beginning_with(first: FirstFailure<'_>) -> Self {
-        let symptoms = first.symptoms;
-        let shown = |file| {
-            first
-                .folder
-                .map(|folder| folder.shown(file))
-                .unwrap_or_default()
-        };
-        Self {
-            resembles: symptoms.resembles.iter().cloned().collect(),
-            unexplained: Vec::new(),
-            lacking_anomalies: BTreeMap::new(),
-            anomalies: symptoms.anomalies().to_vec(),
-            fingerprints: Vec::from_iter(symptoms.bugs.iter().map(|bug| bug.fingerprint.clone())),
-            cases: symptoms.cases.clone(),
-            verdict: symptoms.verdict,
-            sentence: first.sentence,
-            runs: 1,
-            seed: first.seed,
-            found_after_seconds: first.found_after.as_secs_f64(),
-            folder: first.folder.map(|folder| folder.path().to_owned()),
-            shown_folder: shown("").trim_end_matches('/').to_owned(),
-            report: shown("report.html"),
-            replay: first.replay.to_owned(),
-            shrunk: None,
-            needed_kinds: Vec::new(),
-            variants: Vec::new(),
-            remaining_kinds: first.kinds,
-            symptoms,
-            unshrunk_trial: None,
-        }
-    }
-
-    pub fn worst_anomaly(&self) -> &str {
-        self.symptoms.worst()
-    }
-
-    pub fn bugs(&self) -> &[Bug] {
-        &self.symptoms.bugs
-    }
-
-    pub(super) fn awaits_shrinking(&self) -> bool {
-        self.unshrunk_trial.is_some()
-    }
-
-    pub(super) fn take_unshrunk_trial(&mut self) -> Option<Trial> {
-        self.unshrunk_trial.take()
-    }
-
-    /// Takes in the result of shrinking. `kinds` and `headline` are those of the smallest run.
-    pub(super) fn adopt(
-        &mut self,
-        file: ShrinkFile,
-        kinds: &[FaultKind],
-        headline: Option<String>,
-    ) {
-        if let Some(headline) = headline {
-            self.sentence = headline;
-        }
-        self.remaining_kinds.retain(|kind| kinds.contains(kind));
-        self.needed_kinds.clone_from(&file.needs);
-        self.shrunk = Some(file);
-    }
-
-    /// The fewest fault kinds that are known to describe it, and that its first failure had.
-    pub fn known_kinds(&self) -> &[FaultKind] {
-        let needs_no_fault = (self.shrunk.as_ref()).is_some_and(|shrunk| shrunk.faults.is_empty());
-        let are_needs_known = needs_no_fault || !self.needed_kinds.is_empty();
-        let were_drawn = (self.needed_kinds.iter()).all(|kind| self.remaining_kinds.contains(kind));
-        match are_needs_known && were_drawn {
-            true => &self.needed_kinds,
-            false => &self.remaining_kinds,
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -476,19 +260,6 @@ mod tests {
         }
         let gap = summary.ending().gap(None);
         gap.map_or(Conclusion::Valid, |gap| gap.verdict)
-    }
-
-    #[test]
-    fn a_finding_is_told_by_its_new_anomaly_and_not_by_an_accepted_one() {
-        let incident_of = |anomaly: &str| {
-            let mut incident = checker_verdict::Incident::default();
-            incident.findings = vec![format!("{anomaly}/1")];
-            incident.headline = format!("the story of {anomaly}");
-            incident
-        };
-        let mut verdict = Verdict::default();
-        verdict.incidents = vec![incident_of("vanished"), incident_of("unseen")];
-        assert!(headline_about(&verdict, "unseen", None).ends_with("the story of unseen"));
     }
 
     #[test]

@@ -16,6 +16,9 @@ pub struct IndexArgs {
     /// fail a run or a hunt].
     #[arg(long, value_name = "LIST")]
     pub fail_on: Option<FailOn>,
+    /// A TOML file of findings that are known, and do not fail the job.
+    #[arg(long, value_name = "FILE")]
+    pub accepted: Option<PathBuf>,
     /// A small file that keeps the figures of earlier nights after their runs are deleted. They are
     /// shown too, and the figures of DIR are added to it.
     #[arg(long, value_name = "FILE")]

@@ -59,9 +59,11 @@ pub fn groups<'a>(all: &[&'a Run]) -> Vec<Group<'a>> {
     let mut groups = Vec::new();
     for group in groups::of_stored(all) {
         let symptom = group.first.worst().to_owned();
+        let evidence = group.first.lead().fingerprint.as_ref();
+        let evidence = evidence.filter(|fingerprint| fingerprint.is_specific());
         groups.push(Group {
-            fingerprint: group.first.identity().map(ToString::to_string),
-            ..Group::new(group.first.verdict, symptom, group.runs, &everybody)
+            fingerprint: evidence.map(ToString::to_string),
+            ..Group::new(group.first.verdict, symptom, group.runs(), &everybody)
         });
     }
 
@@ -207,7 +209,7 @@ impl<'a> Group<'a> {
     pub fn heading(&self) -> String {
         let lacks_symptom = |run: &&&Run| {
             let symptoms = Symptoms::of(&run.digest);
-            symptoms.is_some_and(|symptoms| !symptoms.anomalies().contains(&self.symptom))
+            symptoms.is_some_and(|symptoms| !symptoms.anomalies.contains(&self.symptom))
         };
         let others = self.runs.iter().filter(lacks_symptom).count();
         let runs = plural((self.runs.len() - others) as u64, "run", "runs");

@@ -41,7 +41,7 @@ fn run(day: u32, seed: u64, acks: &str, verdict: Conclusion) -> Run {
         sort: Setup::new(json!({"settings": config, "builds": {"harness": day}})),
         sample: true,
         slight: false,
-        is_told_shrunk: false,
+        own_incidents: None,
         folder: None,
     }
 }
@@ -80,7 +80,7 @@ fn failures_are_grouped_by_symptom_with_what_sets_them_apart() {
 fn nights_with_bug(nights: &[u64], accepted: Option<&str>) -> Vec<Run> {
     let incident = json!({
         "findings": ["lost-write/1"],
-        "fingerprint": {"anomaly": "lost-write", "rule": "late-marker", "names-cause": true},
+        "fingerprint": {"anomaly": "lost-write", "invariants": ["late-marker"]},
         "accepted": accepted,
     });
     let incident: checker_verdict::Incident = serde_json::from_value(incident).unwrap();
@@ -316,20 +316,24 @@ fn nothing_and_what_cannot_be_read_are_not_green_and_files_of_others_stay() {
     let args = IndexArgs {
         dir: dir.path().to_owned(),
         fail_on: "any".parse().ok(),
+        accepted: None,
         trends: None,
         json: false,
     };
-    assert_eq!(main(&args), Exit::Unknown);
+    assert_eq!(main(&args, None), Exit::Unknown);
     let odd = dir.path().join("a:<b> #1");
     fs::create_dir(&odd).expect("writable");
     for file in ["verdict.json", "report.html"] {
         fs::write(odd.join(file), "{").expect("writable");
     }
-    assert_eq!(main(&args), Exit::Unknown);
+    assert_eq!(main(&args, None), Exit::Unknown);
     let page = || fs::read_to_string(dir.path().join(PAGE)).expect("there");
     assert!(page().contains(r#"<a href="a%3A%3Cb%3E%20%231/report.html">a:&lt;b&gt; #1</a>"#));
     fs::write(dir.path().join(PAGE), "mine").expect("writable");
-    assert_eq!((main(&args), page().as_str()), (Exit::BadInput, "mine"));
+    assert_eq!(
+        (main(&args, None), page().as_str()),
+        (Exit::BadInput, "mine")
+    );
 }
 
 #[test]

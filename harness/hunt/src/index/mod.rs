@@ -27,6 +27,7 @@ use checker_report::digest::Digest;
 use checker_verdict::Conclusion;
 use serde_json::json;
 
+use crate::Accepted;
 use harness_base::exit::{Exit, exit_of};
 use harness_base::output;
 use harness_run::results::ci::{FailOn, github};
@@ -44,17 +45,23 @@ const FILES: [&str; 3] = [junit::FILE, ci::summary::FILE, PAGE];
 /// The folder levels between the given folder and a run: night, job, shard, `results`.
 const DEPTH: usize = 4;
 
-pub fn main(args: &IndexArgs) -> Exit {
-    index(args).unwrap_or_else(|error| {
+/// `accepted` has the entries of `--accepted`.
+pub fn main(args: &IndexArgs, accepted: Option<&Accepted>) -> Exit {
+    index(args, accepted).unwrap_or_else(|error| {
         to_stderr!("error: {error:#}");
         Exit::BadInput
     })
 }
 
-fn index(args: &IndexArgs) -> anyhow::Result<Exit> {
+fn index(args: &IndexArgs, accepted: Option<&Accepted>) -> anyhow::Result<Exit> {
     let _turn = turn(&args.dir)?;
     let earlier = args.trends.as_deref().map(trends::read).transpose()?;
-    let found = stored::find(&args.dir, DEPTH);
+    let mut found = stored::find(&args.dir, DEPTH);
+    if let Some(accepted) = accepted {
+        for run in &mut found.runs {
+            accepted.judge_stored(run);
+        }
+    }
     let missing = missing::of(&found, Expected::AllShards);
     let mut all = Overview::new(&found.runs, missing, earlier.unwrap_or_default());
     all.fail_on = args.fail_on.clone().unwrap_or_default();

@@ -262,7 +262,7 @@ impl Page<'_> {
     /// The URL of the incident that shows a bug.
     fn link_to_bug(&self, bug: &Bug) -> Option<String> {
         let (run, _) = self.all.example_of(bug)?;
-        let report = if run.is_told_shrunk {
+        let report = if run.is_told_shrunk() {
             self.link_to_shrunk(run)
         } else {
             self.link(run)

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, ensure};
 use checker_report::digest::FaultCost;
-use checker_verdict::Conclusion;
+use checker_verdict::{Conclusion, Rule};
 use serde::{Deserialize, Serialize};
 
 use super::failures::symptom;
@@ -178,7 +178,7 @@ pub fn read(path: &Path) -> anyhow::Result<Vec<Point>> {
         text => text.with_context(|| format!("{shown} cannot be read"))?,
     };
     let points = text.lines().zip(1..).map(|(line, number)| {
-        let point: Point = serde_json::from_str(line).with_context(|| {
+        let mut point: Point = serde_json::from_str(line).with_context(|| {
             format!(
                 "{shown}:{number} is not a line of a --trends file; remove it, or use another file"
             )
@@ -188,12 +188,66 @@ pub fn read(path: &Path) -> anyhow::Result<Vec<Point>> {
             "{shown}:{number} has schema {}: use a newer harness",
             point.schema
         );
+        point.bugs = without_captions(point.bugs);
         Ok(point)
     });
     points.collect()
 }
 
+/// Earlier releases had the rule of the likely cause after a fingerprint's anomaly.
+fn without_captions(bugs: BTreeMap<String, Sightings>) -> BTreeMap<String, Sightings> {
+    let invariants = Rule::invariants();
+    let is_caption = |part: &str| {
+        let is_of_name = |letter: char| letter.is_ascii_lowercase() || letter == '-';
+        part.contains('-') && part.chars().all(is_of_name) && !invariants.contains(part)
+    };
+    let mut merged: BTreeMap<String, Sightings> = BTreeMap::new();
+    for (fingerprint, mut sightings) in bugs {
+        let mut parts = Vec::from_iter(fingerprint.split('/'));
+        if parts.get(1).is_some_and(|part| is_caption(part)) {
+            parts.remove(1);
+            sightings.is_specific = parts.len() > 1;
+        }
+        let fingerprint = parts.join("/");
+        if let Some(earlier) = merged.get(&fingerprint) {
+            sightings.runs += earlier.runs;
+            sightings.accepted = sightings.accepted.and(earlier.accepted.clone());
+        }
+        merged.insert(fingerprint, sightings);
+    }
+    merged
+}
+
 pub fn to_text(points: &[Point]) -> String {
     let line = |point| serde_json::to_string(point).expect("a point is JSON") + "\n";
     points.iter().map(line).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_fingerprints_of_earlier_releases_lose_their_captions() {
+        let once = Sightings {
+            runs: 1,
+            ..Sightings::default()
+        };
+        let stored = [
+            "G1a/late-marker",
+            "broker-exit/no-rule/panic@store.rs",
+            "broker-exit/panic",
+            "lost-write/dirty-read",
+            "lost-write/no-rule",
+        ];
+        let bugs = without_captions(stored.map(|text| (text.to_owned(), once.clone())).into());
+        let runs = Vec::from_iter(bugs.iter().map(|(text, seen)| (text.as_str(), seen.runs)));
+        let expected = [
+            ("G1a/late-marker", 1),
+            ("broker-exit/panic", 1),
+            ("broker-exit/panic@store.rs", 1),
+            ("lost-write", 2),
+        ];
+        assert_eq!(runs, expected);
+    }
 }

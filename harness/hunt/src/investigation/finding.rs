@@ -30,7 +30,7 @@ pub(super) enum Recurrence {
     Inconclusive,
     Clean,
     OtherFailure,
-    /// It has the finding's anomaly, but no incident with its fingerprint.
+    /// It has the finding's anomaly, but no incident with its evidence.
     SameAnomaly,
     SameFinding,
 }
@@ -50,13 +50,10 @@ pub(super) fn first_incident(verdict: &Verdict) -> Option<&Fingerprint> {
 }
 
 impl Finding {
-    /// `fingerprints` are those of a run's incidents that are not accepted, the reported one first.
-    pub(crate) fn reported(anomaly: &str, fingerprints: &[Fingerprint]) -> Self {
-        let mut all = fingerprints.iter();
-        let of_anomaly = all.find(|fingerprint| fingerprint.anomaly == anomaly);
+    pub(crate) fn new(anomaly: &str, incident: &Incident) -> Self {
         Self {
             anomaly: anomaly.to_owned(),
-            fingerprint: of_anomaly.or(fingerprints.first()).cloned(),
+            fingerprint: incident.fingerprint.clone(),
         }
     }
 
@@ -72,10 +69,9 @@ impl Finding {
 
     /// The first incident that this anomaly leads, or else the first that has it as an effect.
     pub(super) fn of(verdict: &Verdict, anomaly: &str) -> Self {
-        let incidents = verdict.incidents.iter();
-        let with_anomaly = incidents.filter(|incident| incident.has(anomaly));
-        let fingerprints = with_anomaly.filter_map(|incident| incident.fingerprint.clone());
-        Self::reported(anomaly, &Vec::from_iter(fingerprints))
+        let incidents = verdict.incidents.iter().filter(|one| one.has(anomaly));
+        let incident = incidents.min_by_key(|one| one.anomalies().next() != Some(anomaly));
+        incident.map_or(Self::of_anomaly(anomaly), |one| Self::new(anomaly, one))
     }
 
     /// Any occurrence of an anomaly.
@@ -88,14 +84,14 @@ impl Finding {
 
     /// The incident of a verdict that is this finding.
     pub(super) fn incident_in<'a>(&self, verdict: &'a Verdict) -> Option<&'a Incident> {
-        let is_same = |incident: &&Incident| match &self.fingerprint {
-            Some(stored) => incident
-                .fingerprint
-                .iter()
-                .any(|new| new.is_same_as(stored)),
-            None => incident.has(&self.anomaly),
-        };
-        verdict.incidents.iter().find(is_same)
+        let of_anomaly = Fingerprint::of_anomaly(&self.anomaly);
+        let wanted = self.evidence().unwrap_or(&of_anomaly);
+        verdict.incidents.iter().find(|one| wanted.recurs_in(one))
+    }
+
+    /// Its fingerprint, if that says more than its anomaly.
+    pub(super) fn evidence(&self) -> Option<&Fingerprint> {
+        self.fingerprint.as_ref().filter(|own| own.is_specific())
     }
 
     /// Decides whether a run has shown the same finding.
@@ -107,7 +103,7 @@ impl Finding {
             return Recurrence::Inconclusive;
         }
         let has_anomaly = verdict.anomalies.contains_key(&self.anomaly);
-        let is_same = match self.fingerprint {
+        let is_same = match self.evidence() {
             Some(_) => self.incident_in(verdict).is_some(),
             None => has_anomaly,
         };

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use checker_base::text::plural;
-use checker_verdict::{Conclusion, Criterion, Fingerprint, Verdict};
+use checker_verdict::{Conclusion, Criterion, Verdict};
 use harness_run::results::confidence::bound;
 use serde_json::{Value as Json, json};
 
@@ -91,7 +91,7 @@ impl Reproduction {
     pub fn to_json(&self) -> Json {
         json!({
             "finding": self.finding,
-            "is-specific": self.finding.fingerprint.as_ref().is_some_and(Fingerprint::is_specific),
+            "is-specific": self.finding.evidence().is_some(),
             "showed-again": self.has_shown_again(),
             "runs": self.runs,
             "rate": self.rate(),

@@ -10,7 +10,7 @@ fn ended(conclusion: Conclusion) -> Verdict {
     verdict
 }
 
-/// A failure with an incident for each of these rules.
+/// A failure with an incident for each of these broken invariants.
 fn failure(anomaly: &str, rules: &[&str]) -> Verdict {
     let mut verdict = ended(Conclusion::Invalid);
     verdict.anomalies.insert(anomaly.to_owned(), 1.into());
@@ -18,7 +18,7 @@ fn failure(anomaly: &str, rules: &[&str]) -> Verdict {
         let mut fingerprint = Fingerprint::default();
         fingerprint.anomaly = anomaly.to_owned();
         fingerprint.rule = (*rule).to_owned();
-        fingerprint.names_cause = true;
+        fingerprint.invariants = [(*rule).to_owned()].into();
         let mut incident = Incident::default();
         incident.findings = vec![format!("{anomaly}/1")];
         incident.fingerprint = Some(fingerprint);
@@ -55,7 +55,7 @@ fn an_anomaly_chooses_the_incident_that_it_leads_before_one_of_which_it_is_an_ef
 }
 
 #[test]
-fn only_an_incident_with_the_same_fingerprint_is_the_same_finding() {
+fn only_an_incident_with_the_same_evidence_is_the_same_finding() {
     for (verdict, expected) in [
         (
             failure(LOST, &["election", "truncation"]),
@@ -64,8 +64,9 @@ fn only_an_incident_with_the_same_fingerprint_is_the_same_finding() {
         (failure(LOST, &["election"]), Recurrence::SameAnomaly),
         (
             failure("duplicate", &["truncation"]),
-            Recurrence::OtherFailure,
+            Recurrence::SameFinding,
         ),
+        (failure("duplicate", &["retry"]), Recurrence::OtherFailure),
         (ended(Conclusion::Valid), Recurrence::Clean),
         (ended(Conclusion::Vacuous), Recurrence::Inconclusive),
         (ended(Conclusion::Infrastructure), Recurrence::Inconclusive),

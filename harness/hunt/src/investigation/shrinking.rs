@@ -178,14 +178,11 @@ impl<'a> Results<'a> {
             earlier_rate: continued.as_ref().map(|earlier| earlier.rate),
             may_add_load: failure.may_add_load(),
         };
-        // A fingerprint that names no cause may merely say that the faults have obscured it.
-        let mut finding = smallest.finding;
-        finding.fingerprint = finding.fingerprint.filter(|stored| stored.is_specific());
         Ok(Self {
             failure,
             folder,
             faults_before,
-            finding,
+            finding: smallest.finding,
             story,
             earlier_rounds: continued.and_then(|earlier| earlier.rounds).unwrap_or(1),
         })

@@ -59,6 +59,10 @@ harness_base::flags! {
     FAIL_ON: Optional<FailOn> =
         Flag::text("fail-on", "LIST", str::parse).of_invocation().in_hunts(InHunts::CommandLine);
 
+    /// A TOML file of findings that are known, and do not fail the job.
+    ACCEPTED: Optional<PathBuf> =
+        Flag::path("accepted", "FILE").of_invocation().in_hunts(InHunts::Anywhere);
+
     /// Run the K-th of every N seeds of --seeds, counted from 1 (3/16). `auto` takes K and N from
     /// the build server, and `auto/16` takes only K, as from an indexed Kubernetes job. Needs
     /// --seed.

@@ -69,15 +69,9 @@ impl Listener for Run<'_> {
         let earlier = baseline.find(|earlier| earlier.name == case.name);
         case.baseline = earlier.map(|earlier| earlier.status);
         self.cases.insert(case.name.clone());
-        let text = format!("{} {}", case.name, case.explanation());
-        let mut accepted = self
-            .config
-            .accepted_cases
-            .iter()
-            .filter(|it| case.is_failure() && text.contains(&it.signature));
-        case.accepted = accepted
-            .find(|it| it.patterns.iter().any(|it| matches(it, &case.name)))
-            .map(|it| it.reason.clone());
+        let mut entries = self.config.accepted_cases.iter();
+        let entry = entries.find(|entry| entry.has(&case));
+        case.accepted = entry.map(|entry| entry.reason.clone());
         if case.status == Status::Fails && case.baseline == Some(Status::Fails) {
             (case.accepted).get_or_insert_with(|| "it fails in the baseline too".to_owned());
         }

@@ -13,8 +13,8 @@ use harness_cluster::artifacts::image::USER;
 use harness_cluster::runtime::docker;
 use harness_cluster::runtime::in_image::ImageDefaults;
 use harness_cluster::target_file::Launch;
+use harness_hunt::Refusal;
 use harness_hunt::ledger::Ledger;
-use harness_hunt::{Accepted, Refusal};
 use harness_kafka::secure::concealed;
 use harness_options::settings::Origins;
 use harness_options::{Choice, NemesisList, RunOptions, RuntimeName, flags};
@@ -52,10 +52,7 @@ pub fn of(
     refuse_flags_of_single_runs(given)?;
     refuse_other_clusters(given)?;
     check_disk_faults(pods, args, given, origins)?;
-    let accepted = args.accepted.as_deref().map(Accepted::read).transpose();
-    for warning in accepted.map_err(bad_input)?.unwrap_or_default().warnings {
-        warning!(NeedlessSetting, "{warning}");
-    }
+    crate::accepted::read(given.get(&flags::ACCEPTED).as_deref())?;
     let ledger = args.ledger.as_deref().map(Ledger::read).transpose();
     let ledger = ledger.map_err(bad_input)?.unwrap_or_default();
     let hunt = divided_hunt(count, args, given)?;

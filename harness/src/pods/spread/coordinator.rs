@@ -155,11 +155,8 @@ impl<'a> Coordinator<'a> {
     }
 
     fn next_order(&self, job: &Job, working: &[&Pod]) -> Option<Order> {
-        let findings = self.merger.findings();
-        let mut firsts = findings.iter().map(|finding| finding.first());
-        let failure = firsts.find(|first| {
-            first.awaits_shrinking() && job.folder.archive(&first.stored.folder).exists()
-        })?;
+        let mut unshrunk = self.merger.unshrunk();
+        let (failure, folder) = unshrunk.find(|(_, name)| job.folder.archive(name).exists())?;
         let staying = working
             .iter()
             .filter(|pod| !pod.is_terminating && !self.ended.contains(&pod.name));
@@ -169,7 +166,7 @@ impl<'a> Coordinator<'a> {
             .say(&format!("pod {} will shrink {anomaly}", pod.index));
         Some(Order {
             pod: pod.name.clone(),
-            folder: failure.stored.folder.clone(),
+            folder: folder.to_owned(),
             anomaly: anomaly.to_owned(),
             is_delivered: false,
         })
@@ -222,7 +219,7 @@ impl Follower for Coordinator<'_> {
                 self.merger.take_in(report)?;
                 if has_news {
                     self.has_news = true;
-                    self.progress.show_news(&self.merger, &job.out);
+                    self.progress.show_news(&self.merger);
                 }
             }
             Message::Exited(ending) => self.note_ending(job, &entry.pod, entry.index, &ending),
@@ -238,7 +235,7 @@ impl Follower for Coordinator<'_> {
         }
         let ordered = self.have_finding_shrunk(job, working);
         self.has_found_enough =
-            self.hunt.stops_at_first_failure && !self.merger.findings().is_empty();
+            self.hunt.stops_at_first_failure && !self.merger.summary().groups.is_empty();
         self.publish(job).and(ordered)
     }
 

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use checker_base::text::plural;
 use checker_report::digest::Digest;
 use checker_verdict::Conclusion;
-use harness_hunt::hunt::divided::{Candidate, Merger, PlanReport, Report};
+use harness_hunt::hunt::divided::{Merger, PlanReport, Report};
 
 use crate::hunt::shown_time;
 use crate::pods::job::Entry;
@@ -107,12 +107,15 @@ impl Progress {
     }
 
     /// Shows the findings, variants and suspicions that it has not shown yet.
-    pub(crate) fn show_news(&mut self, merger: &Merger, out: &Path) {
-        let findings = merger.findings();
-        for (number, finding) in (1..).zip(&findings) {
-            self.show_failure(&format!("finding {number}"), finding.first(), out);
-            for variant in finding.variants() {
-                self.show_failure(&format!("a variant of finding {number}"), variant, out);
+    pub(crate) fn show_news(&mut self, merger: &Merger) {
+        let findings = &merger.summary().groups;
+        for (number, finding) in (1..).zip(findings) {
+            if let Some(folder) = &finding.folder {
+                self.show_failure(&format!("finding {number}"), &finding.sentence, folder);
+            }
+            for variant in &finding.variants {
+                let heading = format!("a variant of finding {number}");
+                self.show_failure(&heading, &variant.sentence, &variant.folder);
             }
         }
         self.note_findings(findings.len());
@@ -129,15 +132,10 @@ impl Progress {
         }
     }
 
-    fn show_failure(&mut self, heading: &str, failure: &Candidate, out: &Path) {
-        let stored = &failure.stored;
-        if self.shown_failures.insert(stored.folder.clone()) {
-            let report = out.join(&stored.folder).join("report.html");
-            self.say(&format!(
-                "{heading}: {}\n         {}",
-                stored.sentence,
-                report.display()
-            ));
+    fn show_failure(&mut self, heading: &str, sentence: &str, folder: &Path) {
+        let report = folder.join("report.html").display().to_string();
+        if self.shown_failures.insert(report.clone()) {
+            self.say(&format!("{heading}: {sentence}\n         {report}"));
         }
     }
 
@@ -147,7 +145,7 @@ impl Progress {
         }
         let period = self.assignment.time / TOTALS_PER_HUNT;
         self.next_totals = Instant::now() + period.clamp(SHORTEST_PERIOD, LONGEST_PERIOD);
-        self.note_findings(merger.findings().len());
+        self.note_findings(merger.summary().groups.len());
         self.say(&format!(
             "{working} of {} running, {}, {}",
             plural(self.assignment.pods(), "pod", "pods"),

@@ -84,7 +84,7 @@ fn accepted_findings_keep_their_entries() {
     for (file, entries) in [("3bad4d7/accepted.toml", 1), ("16bfaa7/accepted.toml", 14)] {
         let words = format!("hunt --runtime sim --accepted {file} --seed 1 --dry-run");
         assert_exit(&run_in(&fixture(""), &words), 0, "");
-        let accepted = Accepted::read(&fixture(file)).expect(file);
+        let accepted = Accepted::default().read(&fixture(file)).expect(file);
         let reasons = Vec::from_iter(accepted.reasons());
         assert_eq!(reasons.len(), entries, "{file}");
         assert!(reasons[0].contains("KAFKA-15591"), "{reasons:?}");

@@ -2,6 +2,9 @@
 //!
 //! Naming none is better than naming a wrong one. So a rule has as its conditions all that its
 //! sentence presupposes, and where the history fits several causes, it says how to tell them apart.
+//!
+//! The likely cause is only a caption. The rules that are *invariants* are also tested each by
+//! itself, and those that hold are evidence in the incident's fingerprint.
 
 mod conditions;
 mod rules;
@@ -46,30 +49,40 @@ struct Rule {
     /// The types of the leading finding to which it applies.
     kinds: &'static [Kind],
     conditions: &'static [Condition],
-    /// Evidence that contradicts it. It is no part of a fingerprint.
+    /// Evidence that contradicts it.
     unless: &'static [Condition],
-    /// It applies without these, but they tell apart bugs that share its mechanism.
+    /// It gives the likely cause without these, but as an invariant it needs them.
     distinctions: &'static [Condition],
     says: &'static str,
     /// Whether it names one cause, or else candidates.
     decides: bool,
+    is_invariant: bool,
     /// The published bug of Apache Kafka that it describes.
     ticket: Option<&'static str>,
 }
 
-/// The name of each rule, with those of its conditions and distinctions.
-pub(super) fn names() -> impl Iterator<Item = (&'static str, Vec<&'static str>)> {
-    let names_of = |rule: &Rule| {
+fn all_rules() -> impl Iterator<Item = &'static Rule> {
+    let tables = rules::OF_SYMPTOMS.into_iter().chain(rules::SUPERSEDING);
+    tables.flatten()
+}
+
+pub(super) fn listed() -> impl Iterator<Item = super::Rule> {
+    all_rules().map(|rule| {
         let conditions = rule.conditions.iter().chain(rule.distinctions);
-        (rule.name, conditions.map(|one| one.name).collect())
-    };
-    let all = rules::OF_SYMPTOMS.into_iter().chain(rules::SUPERSEDING);
-    all.flatten().map(names_of)
+        super::Rule {
+            name: rule.name,
+            conditions: conditions.map(|condition| condition.name).collect(),
+            says: rule.says,
+            is_invariant: rule.is_invariant,
+        }
+    })
 }
 
 /// The fields of an [`Incident`](super::Incident) that concern its cause.
 #[derive(Default)]
 pub(super) struct Diagnosis {
+    /// The names of those that were broken.
+    pub invariants: Vec<&'static str>,
     /// The name of the rule that applied.
     pub rule: Option<&'static str>,
     /// The names of its conditions.
@@ -116,6 +129,27 @@ impl<'a> Circumstances<'a> {
             };
         }
 
+        let is_broken = |rule: &&Rule| {
+            rule.is_invariant && self.applies(rule) && self.shows_all(rule.distinctions)
+        };
+        let broken = all_rules().filter(is_broken);
+        Diagnosis {
+            invariants: broken.map(|rule| rule.name).collect(),
+            ..self.caption()
+        }
+    }
+
+    fn shows_all(&self, conditions: &[Condition]) -> bool {
+        conditions.iter().all(|condition| condition.holds(self))
+    }
+
+    fn applies(&self, rule: &Rule) -> bool {
+        rule.kinds.contains(&self.lead.kind)
+            && self.shows_all(rule.conditions)
+            && !rule.unless.iter().any(|condition| condition.holds(self))
+    }
+
+    fn caption(&self) -> Diagnosis {
         let of_symptoms = self.diagnose_by(rules::OF_SYMPTOMS.into_iter().flatten());
         let superseding = self.diagnose_by(rules::SUPERSEDING.into_iter().flatten());
         // The conditions of a published bug have their own evidence, such as a delayed request.
@@ -129,13 +163,6 @@ impl<'a> Circumstances<'a> {
     }
 
     fn diagnose_by(&self, mut rules: impl Iterator<Item = &'static Rule>) -> Diagnosis {
-        let applies = |rule: &&Rule| {
-            let mut conditions = rule.conditions.iter();
-            let is_contradicted = || rule.unless.iter().any(|one| one.holds(self));
-            rule.kinds.contains(&self.lead.kind)
-                && conditions.all(|one| one.holds(self))
-                && !is_contradicted()
-        };
         let filled = |text: &str| match self.leaders() {
             Some((old, new)) => text
                 .replace("{old}", &old.to_string())
@@ -143,7 +170,7 @@ impl<'a> Circumstances<'a> {
             None => text.to_owned(),
         };
         let mut diagnosis = Diagnosis::default();
-        let Some(rule) = rules.find(applies) else {
+        let Some(rule) = rules.find(|rule| self.applies(rule)) else {
             diagnosis.undecided = self.where_to_look();
             return diagnosis;
         };

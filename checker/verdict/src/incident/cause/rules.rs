@@ -1,8 +1,7 @@
 //! The causes, each with its preconditions. The first rule that applies is taken.
 //!
-//! A rule needs a stored history that reaches it, or an entry in `known-bugs.toml`. Users accept
-//! bugs by the names of rules and of their conditions, so a name is never given another meaning.
-//! Rules that describe one mechanism share its name.
+//! A rule needs a stored history that reaches it. Rules that describe one mechanism share its name.
+//! Users accept bugs by the names of invariants, so such a name is never given another meaning.
 
 mod applications;
 mod inspected;
@@ -53,7 +52,21 @@ const fn cause(
         distinctions: &[],
         says,
         decides: true,
+        is_invariant: false,
         ticket: None,
+    }
+}
+
+/// A cause whose conditions show a broken invariant, and who broke it.
+const fn invariant(
+    name: &'static str,
+    kinds: &'static [Kind],
+    conditions: &'static [Condition],
+    says: &'static str,
+) -> Rule {
+    Rule {
+        is_invariant: true,
+        ..cause(name, kinds, conditions, says)
     }
 }
 

@@ -38,6 +38,13 @@ pub struct Exception {
     pub frames: Vec<String>,
 }
 
+impl Exception {
+    /// Whether the other has its class, and frames that begin with its own.
+    pub fn covers(&self, other: &Self) -> bool {
+        self.class == other.class && other.frames.starts_with(&self.frames)
+    }
+}
+
 /// Such as `IllegalArgumentException@OffsetIndex.append,LogSegment.append`.
 impl fmt::Display for Exception {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::Exposure;
 use crate::hunt::Summary;
 
 type ByName = BTreeMap<String, u64>;
@@ -15,6 +16,8 @@ pub struct Counts {
     runs: u64,
     run_seconds: f64,
     accepted_runs: u64,
+    transactions: u64,
+    within_scopes: u64,
     leader_changes: u64,
     workloads: u64,
     verdicts: ByName,
@@ -30,6 +33,8 @@ impl Counts {
             runs: summary.runs,
             run_seconds: summary.run_seconds,
             accepted_runs: summary.accepted_runs,
+            transactions: summary.exposure.transactions,
+            within_scopes: summary.exposure.within_scopes,
             leader_changes: summary.leader_changes,
             workloads: summary.clients.workloads,
             verdicts: summary.verdicts.clone(),
@@ -45,6 +50,8 @@ impl Counts {
             runs: self.runs - earlier.runs,
             run_seconds: self.run_seconds - earlier.run_seconds,
             accepted_runs: self.accepted_runs - earlier.accepted_runs,
+            transactions: self.transactions - earlier.transactions,
+            within_scopes: self.within_scopes - earlier.within_scopes,
             leader_changes: self.leader_changes - earlier.leader_changes,
             workloads: self.workloads - earlier.workloads,
             verdicts: difference(&self.verdicts, &earlier.verdicts),
@@ -59,6 +66,10 @@ impl Counts {
         summary.runs += self.runs;
         summary.run_seconds += self.run_seconds;
         summary.accepted_runs += self.accepted_runs;
+        summary.exposure += Exposure {
+            transactions: self.transactions,
+            within_scopes: self.within_scopes,
+        };
         summary.leader_changes += self.leader_changes;
         summary.clients.workloads += self.workloads;
         add(&mut summary.verdicts, self.verdicts);

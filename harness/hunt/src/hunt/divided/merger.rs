@@ -14,11 +14,10 @@ use harness_run::results::stored::series::Writer;
 use harness_run::results::stored::{Run, Setup};
 use serde_json::Value as Json;
 
-use super::findings::{self, Candidate, Finding};
-use super::report::{EndReport, PlanReport, Report, RunReport};
-use crate::groups::Symptoms;
+use super::report::{EndReport, PlanReport, Report, RunReport, ShrunkReport};
+use crate::groups::{self, Symptoms};
 use crate::hunt::results::TESTBED_FAILURES_STORED;
-use crate::hunt::{Summary, Suspected};
+use crate::hunt::{Group, Summary, Suspected};
 use crate::ledger::Ledger;
 
 pub struct Merger {
@@ -26,7 +25,8 @@ pub struct Merger {
     began_unix_ms: u64,
     summary: Summary,
     seeds: BTreeSet<u64>,
-    candidates: Vec<Candidate>,
+    /// The names of the folders that have been shrunk, or cannot be.
+    settled: BTreeSet<String>,
     ledger: Ledger,
     record: Writer,
     setup: Arc<Setup>,
@@ -41,7 +41,7 @@ impl Merger {
             began_unix_ms,
             summary: Summary::default(),
             seeds: BTreeSet::new(),
-            candidates: Vec::new(),
+            settled: BTreeSet::new(),
             ledger,
             record,
             setup: Setup::new(Json::Null),
@@ -49,7 +49,7 @@ impl Merger {
         }
     }
 
-    /// The counts and the suspicions so far.
+    /// The counts, the findings and the suspicions so far.
     pub fn summary(&self) -> &Summary {
         &self.summary
     }
@@ -58,8 +58,16 @@ impl Merger {
         &self.ledger
     }
 
-    pub fn findings(&self) -> Vec<Finding<'_>> {
-        findings::of(&self.candidates)
+    /// The findings that a worker should shrink, each with the name of its folder.
+    pub fn unshrunk(&self) -> impl Iterator<Item = (&Group, &str)> {
+        // A conformance run has no faults to remove.
+        let groups = self
+            .summary
+            .groups
+            .iter()
+            .filter(|group| group.cases.is_empty());
+        let stored = groups.filter_map(|group| Some((group, group.name_of_folder()?)));
+        stored.filter(|(_, name)| !self.settled.contains(*name))
     }
 
     /// The seed after the last of `seeds` that has been reported.
@@ -80,7 +88,8 @@ impl Merger {
 
     fn is_news(&self, run: &RunReport) -> bool {
         let symptoms = Symptoms::of(&run.digest);
-        let is_new_failure = symptoms.is_some_and(|later| self.position_of(&later).is_none());
+        let is_new_failure =
+            symptoms.is_some_and(|later| groups::is_news(&self.summary.groups, &later));
         let is_known = |signature: &String| {
             let mut known = self.summary.suspicions.iter();
             known.any(|first| first.suspicion.signature == *signature)
@@ -90,34 +99,25 @@ impl Merger {
         is_new_failure || is_early_testbed_failure || !run.digest.suspicions.iter().all(is_known)
     }
 
-    /// The candidate that stands for a failure.
-    fn position_of(&self, later: &Symptoms) -> Option<usize> {
-        let mut candidates = self.candidates.iter();
-        candidates.position(|candidate| candidate.symptoms.stand_for(later))
-    }
-
     pub fn take_in(&mut self, report: Report) -> anyhow::Result<()> {
         match report {
             Report::Began { required_kinds, .. } => self.summary.required_kinds = required_kinds,
             Report::Plan(plan) => self.take_in_plan(*plan)?,
-            Report::Shrunk(shrunk) => {
-                if let Some(candidate) = self.candidate_in(&shrunk.folder) {
-                    candidate.shrunk = Some(*shrunk);
-                }
-            }
-            Report::NotShrunk { folder, .. } => {
-                if let Some(candidate) = self.candidate_in(&folder) {
-                    candidate.can_be_shrunk = false;
-                }
-            }
+            Report::Shrunk(shrunk) => self.take_in_shrunk(*shrunk),
+            Report::NotShrunk { folder, .. } => _ = self.settled.insert(folder),
             Report::Ended(end) => self.take_in_end(*end),
         }
         Ok(())
     }
 
-    fn candidate_in(&mut self, folder: &str) -> Option<&mut Candidate> {
-        let mut candidates = self.candidates.iter_mut();
-        candidates.find(|candidate| candidate.stored.folder == folder)
+    fn take_in_shrunk(&mut self, shrunk: ShrunkReport) {
+        let mut groups = self.summary.groups.iter_mut();
+        if let Some(group) = groups.find(|group| group.name_of_folder() == Some(&shrunk.folder)) {
+            group.adopt(shrunk.file, shrunk.headline);
+        }
+        if !shrunk.was_interrupted {
+            self.settled.insert(shrunk.folder);
+        }
     }
 
     fn take_in_plan(&mut self, mut plan: PlanReport) -> anyhow::Result<()> {
@@ -143,8 +143,12 @@ impl Merger {
             self.summary.count_drawn_plan(before);
         }
         let after = self.note_time(plan.unix_ms);
-        for run in plan.runs {
-            self.count_failure(&run, after);
+        for mut run in plan.runs {
+            if let Some(stored) = &run.stored {
+                run.digest.name.clone_from(&stored.folder);
+                run.digest.command.clone_from(&stored.replay);
+            }
+            self.count_failure(&run, after)?;
             self.count_suspicions(&run, after)?;
             self.record_run(run)?;
         }
@@ -158,30 +162,17 @@ impl Merger {
         elapsed
     }
 
-    fn count_failure(&mut self, run: &RunReport, found_after: Duration) {
-        let Some(symptoms) = Symptoms::of(&run.digest) else {
-            return;
-        };
-        let anomalies = symptoms.anomalies().iter().cloned();
-        match self.position_of(&symptoms) {
-            Some(position) => {
-                let candidate = &mut self.candidates[position];
-                candidate.runs += 1;
-                candidate.anomalies.extend(anomalies);
-            }
-            None => self.candidates.push(Candidate {
-                // A worker stores each failure for which none of its earlier ones stands.
-                stored: run.stored.clone().unwrap_or_default(),
-                // A conformance run has no faults to remove.
-                can_be_shrunk: symptoms.cases.is_empty() && run.stored.is_some(),
-                anomalies: anomalies.collect(),
-                symptoms,
-                seed: run.digest.seed.unwrap_or_default(),
-                found_after,
-                runs: 1,
-                shrunk: None,
-            }),
+    fn count_failure(&mut self, run: &RunReport, found_after: Duration) -> anyhow::Result<()> {
+        if let Some(symptoms) = Symptoms::of(&run.digest) {
+            let path = run
+                .stored
+                .as_ref()
+                .map(|stored| self.out.join(&stored.folder));
+            let folder = path.map(|path| Folder::open(&path)).transpose()?;
+            let group = Group::new(&run.digest, symptoms, folder.as_ref(), found_after);
+            groups::join(&mut self.summary.groups, group);
         }
+        Ok(())
     }
 
     fn count_suspicions(&mut self, run: &RunReport, after: Duration) -> anyhow::Result<()> {
@@ -209,10 +200,7 @@ impl Merger {
 
     fn record_run(&mut self, report: RunReport) -> anyhow::Result<()> {
         let mut digest = report.digest;
-        if let Some(stored) = report.stored {
-            digest.name = stored.folder;
-            digest.command = stored.replay;
-        } else if Symptoms::of(&digest).is_some() {
+        if report.stored.is_none() && Symptoms::of(&digest).is_some() {
             // The index holds all runs in memory, and a stored run tells this story already.
             digest.incidents = digest.incidents.iter().map(without_story).collect();
             digest.notes.clear();
@@ -223,7 +211,7 @@ impl Merger {
             sort: self.setup.clone(),
             sample: true,
             slight: report.is_slight,
-            is_told_shrunk: false,
+            own_incidents: None,
             folder: None,
         };
         Ok(self.record.append(&run)?)
@@ -243,9 +231,6 @@ impl Merger {
 
     /// Ends the record. `error` says which workers did not finish.
     pub fn end(mut self, error: Option<String>, was_interrupted: bool) -> anyhow::Result<Summary> {
-        for finding in findings::of(&self.candidates) {
-            self.summary.groups.push(finding.to_group(&self.out)?);
-        }
         let mut summary = self.summary;
         summary.error = error;
         summary.interrupted = was_interrupted;
@@ -261,6 +246,7 @@ fn without_story(incident: &Incident) -> Incident {
     identity.headline.clone_from(&incident.headline);
     identity.findings.clone_from(&incident.findings);
     identity.fingerprint.clone_from(&incident.fingerprint);
+    identity.known_bug.clone_from(&incident.known_bug);
     identity.accepted.clone_from(&incident.accepted);
     identity
 }

@@ -70,10 +70,9 @@ impl Launch {
             verdict.anomalies.insert((*anomaly).to_owned(), 1.into());
         }
         let digest = Digest::of("", &json!({"seed": seed}), Some(&verdict), None);
-        let stored = json!({"folder": format!("{seed:?}"), "replay": "", "sentence": "",
-            "unexplained": [], "suspicions": []});
+        let stored = json!({"folder": format!("{seed:?}"), "replay": "", "suspicions": []});
         let report = json!({"plan": {
-            "seed": seed, "unix-ms": 1, "setup": {"divided": true},
+            "seed": seed, "unix-ms": 1, "setup": {},
             "runs": [{"digest": digest, "is-slight": false, "stored": stored}],
             "counts": {"runs": 1, "verdicts": {verdict.verdict.word(): 1}},
         }});

@@ -5,14 +5,12 @@
 //! what the launcher gives it. Nothing here knows how reports travel.
 
 mod counts;
-mod findings;
 mod merger;
 #[cfg(test)]
 mod merger_test;
 mod report;
 mod worker;
 
-pub use findings::Candidate;
 pub use merger::Merger;
 pub use report::{PlanReport, Report};
 pub use worker::{Launcher, Worker};

@@ -59,10 +59,6 @@ pub struct StoredRun {
     /// The name of its folder.
     pub folder: String,
     pub replay: String,
-    /// The headline of its most severe new anomaly.
-    pub sentence: String,
-    /// Its anomalies that match no known bug.
-    pub unexplained: Vec<String>,
     pub suspicions: Vec<Suspicion>,
 }
 
@@ -72,8 +68,6 @@ pub struct ShrunkReport {
     pub folder: String,
     pub file: ShrinkFile,
     pub headline: Option<String>,
-    /// The fault kinds of the smallest plan.
-    pub(super) kinds: Vec<FaultKind>,
     /// If so, another worker should continue.
     pub was_interrupted: bool,
 }

@@ -66,11 +66,6 @@ impl Hunt {
             replay: std::mem::replace(&mut digest.command, command),
             ..StoredRun::default()
         };
-        let newest_group = self.summary.groups.last();
-        if let Some(group) = newest_group.filter(|group| group.folder == run.folder) {
-            stored.sentence.clone_from(&group.sentence);
-            stored.unexplained.clone_from(&group.unexplained);
-        }
         for first in &self.summary.suspicions {
             if Some(&first.folder) == run.folder.as_ref() {
                 stored.suspicions.push(first.suspicion.clone());
@@ -128,7 +123,6 @@ impl Hunt {
             launcher.send(match shrunk {
                 Ok(shrunk) => Report::Shrunk(Box::new(ShrunkReport {
                     folder,
-                    kinds: shrunk.plan.kinds(),
                     was_interrupted: shrunk.file.interrupted,
                     file: shrunk.file,
                     headline: shrunk.headline,

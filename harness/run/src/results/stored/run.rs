@@ -8,8 +8,7 @@ use checker_history::application::INPUT_TOPIC;
 use checker_history::limits::LIMITS;
 use checker_history::note::ASKED;
 use checker_report::digest::{self, Digest};
-use checker_verdict::Conclusion;
-use checker_verdict::Verdict;
+use checker_verdict::{Conclusion, Incident, Verdict};
 use harness_base::folder::Folder;
 use harness_base::invocation::program_name;
 use harness_base::program;
@@ -41,8 +40,8 @@ pub struct Run {
     pub slight: bool,
     /// `None` for the valid seeds of a simulated series.
     pub folder: Option<PathBuf>,
-    /// Whether its sentence, its incidents and its command are those of its shrunk run.
-    pub is_told_shrunk: bool,
+    /// Set if the digest has the sentence, the incidents and the command of its shrunk run.
+    pub own_incidents: Option<Vec<Incident>>,
 }
 
 /// A run's setup: its settings, explicit fault schedule and builds.
@@ -57,13 +56,6 @@ pub struct Setup {
 }
 
 impl Setup {
-    /// The key that is `true` for a hunt that is divided among shards or pods.
-    pub const DIVIDED: &str = "divided";
-
-    pub fn is_divided(&self) -> bool {
-        self.json[Self::DIVIDED] == true
-    }
-
     pub fn new(mut json: Json) -> Arc<Self> {
         // A float's seventeenth digit can change when it is written and parsed again.
         if let Some(rate) = json.pointer_mut("/settings/rate") {
@@ -118,7 +110,7 @@ impl Run {
             })),
             slight: false,
             folder: Some(dir.to_owned()),
-            is_told_shrunk: false,
+            own_incidents: None,
         })
     }
 
@@ -136,9 +128,11 @@ impl Run {
                 *same = finding;
             }
         }
-        (own.sentence, own.incidents) = (shrunk.sentence, shrunk.incidents);
-        (own.notes, own.command) = (shrunk.notes, shrunk.command);
-        self.is_told_shrunk = true;
+        own.sentence = shrunk.sentence;
+        own.notes = shrunk.notes;
+        own.command = shrunk.command;
+        let replaced = std::mem::replace(&mut own.incidents, shrunk.incidents);
+        self.own_incidents.get_or_insert(replaced);
     }
 
     /// Makes a command that replays the run's folder name the place where that is now. It may have
@@ -162,9 +156,14 @@ impl Run {
         }
     }
 
+    /// Whether its sentence, its incidents and its command are those of its shrunk run.
+    pub fn is_told_shrunk(&self) -> bool {
+        self.own_incidents.is_some()
+    }
+
     /// The name of the run that its story is about.
     pub fn label_of_story(&self) -> String {
-        match self.is_told_shrunk {
+        match self.is_told_shrunk() {
             true => format!("the shrunk run of {}", self.digest.label()),
             false => self.digest.label(),
         }

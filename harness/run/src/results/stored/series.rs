@@ -220,7 +220,7 @@ pub fn read(path: &Path, runs: &mut Vec<Run>) -> anyhow::Result<Progress> {
             sort: sort.clone(),
             sample: line.sample,
             slight: line.slight,
-            is_told_shrunk: false,
+            own_incidents: None,
             folder: None,
         });
     }

@@ -3,9 +3,9 @@
 
 use checker_analysis::Kind::{self, *};
 
-use super::super::Rule;
 use super::super::conditions::*;
-use super::{ENDED_BY_LATE_MARKER, REWRITE, cause};
+use super::super::{Condition, Rule};
+use super::{ENDED_BY_LATE_MARKER, REWRITE, cause, invariant};
 
 /// What a missing marker looks like once the producer's next transaction has ended.
 const WRONGLY_ENDED: &[Kind] = &[TornTransaction, G1a, LostWrite, LostTail, Vanished];
@@ -21,6 +21,15 @@ const FENCED_CURRENT_EPOCH: &str = "A transaction coordinator that was being rep
     taken over, fenced the current epoch instead of returning a retriable error.";
 const SKIPPED_MARKER: &str = "The transaction coordinator completed the transaction, although one \
     partition had not stored its marker durably.";
+const UNLISTED_ABORT: &str = "The log has the transaction as aborted, but a replica that copied \
+    it as a follower does not list it in aborted_transactions once it leads.";
+const OF_UNLISTED_ABORT: &[Condition] = &[
+    ABORTED,
+    ABORT_MARKER_FOLLOWS,
+    SERVED_BY_FORMER_FOLLOWER,
+    DISK_INTACT,
+    NOT_COMPACTED,
+];
 
 pub const RULES: &[Rule] = &[
     cause(
@@ -30,21 +39,21 @@ pub const RULES: &[Rule] = &[
         "A follower did not truncate the records of an old epoch that the new leader never had \
          (KIP-101), so what consumers get depends on which replica leads.",
     ),
-    cause(
+    invariant(
         "coordinator-forgot-partition",
         WRONGLY_ENDED,
         &[LEFT_OUT, COORDINATOR_MOVED, LOGS_DURABLE],
         FORGOT_PARTITION,
     )
     .distinguished_by(&[COORDINATOR_MOVED_TWICE]),
-    cause(
+    invariant(
         "coordinator-forgot-partition",
         &[HangingTransaction],
         &[COMMITTED, LEFT_OUT, COORDINATOR_MOVED, LOGS_DURABLE],
         FORGOT_PARTITION,
     )
     .distinguished_by(&[COORDINATOR_MOVED_TWICE]),
-    cause(
+    invariant(
         "coordinator-forgot-partition",
         &[HangingTransaction, FatalError],
         &[
@@ -57,7 +66,7 @@ pub const RULES: &[Rule] = &[
         FORGOT_PARTITION,
     )
     .distinguished_by(&[COORDINATOR_MOVED_TWICE]),
-    cause(
+    invariant(
         "coordinator-forgot-partition",
         &[G1a, HangingTransaction, FatalError],
         &[
@@ -71,7 +80,7 @@ pub const RULES: &[Rule] = &[
         FORGOT_PARTITION,
     )
     .distinguished_by(&[COORDINATOR_MOVED_TWICE]),
-    cause(
+    invariant(
         "deposed-coordinator-refuses",
         &[FatalError],
         &[
@@ -89,19 +98,19 @@ pub const RULES: &[Rule] = &[
         "The partition accepted records of a transaction that was not ongoing at its coordinator \
          (KIP-890).",
     ),
-    cause(
+    invariant(
         "previous-epoch-not-loaded",
         &[WronglyFenced],
         &[NEXT_EPOCH_STORED, COORDINATOR_MOVED, LOGS_DURABLE],
         RETRY_FENCED,
     ),
-    cause(
+    invariant(
         "current-epoch-fenced",
         &[WronglyFenced],
         &[OWN_EPOCH_STORED, COORDINATOR_MOVED, LOGS_DURABLE],
         FENCED_CURRENT_EPOCH,
     ),
-    cause(
+    invariant(
         "current-epoch-fenced",
         &[WronglyFenced],
         &[
@@ -113,13 +122,13 @@ pub const RULES: &[Rule] = &[
         ],
         FENCED_CURRENT_EPOCH,
     ),
-    cause(
+    invariant(
         "previous-epoch-not-loaded",
         &[WronglyFenced],
         &[REQUESTED_EPOCH_SKIPPED, COORDINATOR_MOVED, LOGS_DURABLE],
         RETRY_FENCED,
     ),
-    cause(
+    invariant(
         "coordinator-forgot-abort",
         WRONGLY_ENDED,
         &[
@@ -132,7 +141,7 @@ pub const RULES: &[Rule] = &[
         "A transaction coordinator sent the markers of an abort before its log had committed that \
          decision. A later coordinator lacked it, and acknowledged the producer's commit.",
     ),
-    cause(
+    invariant(
         "late-marker",
         &[TornTransaction],
         &[
@@ -144,13 +153,13 @@ pub const RULES: &[Rule] = &[
         ENDED_BY_LATE_MARKER,
     )
     .published_as("KAFKA-19446"),
-    cause(
+    invariant(
         "completed-without-marker",
         WRONGLY_ENDED,
         &[COMPLETED_WITHOUT_MARKER, NOT_COMPACTED, LOGS_DURABLE],
         SKIPPED_MARKER,
     ),
-    cause(
+    invariant(
         "completed-without-marker",
         &[HangingTransaction],
         &[
@@ -161,7 +170,7 @@ pub const RULES: &[Rule] = &[
         ],
         SKIPPED_MARKER,
     ),
-    cause(
+    invariant(
         "coordinator-forgot-completion",
         UNFINISHED,
         &[
@@ -174,7 +183,7 @@ pub const RULES: &[Rule] = &[
          end of the previous one. A later coordinator sends the old marker again, which the \
          partition refuses.",
     ),
-    cause(
+    invariant(
         "decided-transaction-not-resumed",
         UNFINISHED,
         &[
@@ -187,20 +196,20 @@ pub const RULES: &[Rule] = &[
          does not resume the markers after a failover.",
     )
     .unless(&[COORDINATOR_ALONE]),
+    invariant(
+        "abort-unlisted-by-former-follower",
+        &[ReplicaDivergence, WrongFetch],
+        OF_UNLISTED_ABORT,
+        UNLISTED_ABORT,
+    ),
+    // A poll may also have returned the records before their marker was written.
     cause(
         "abort-unlisted-by-former-follower",
-        &[G1a, ReplicaDivergence, WrongFetch],
-        &[
-            ABORTED,
-            ABORT_MARKER_FOLLOWS,
-            SERVED_BY_FORMER_FOLLOWER,
-            DISK_INTACT,
-            NOT_COMPACTED,
-        ],
-        "The log has the transaction as aborted, but a replica that copied it as a follower does \
-         not list it in aborted_transactions once it leads.",
+        &[G1a],
+        OF_UNLISTED_ABORT,
+        UNLISTED_ABORT,
     ),
-    cause(
+    invariant(
         "overtaken-first-batch",
         &[SequenceRefused],
         &[FIRST_BATCH_OVERTAKEN, NOT_COMPACTED, NO_PRODUCE_FAULT],
@@ -208,7 +217,7 @@ pub const RULES: &[Rule] = &[
          batch overtook the first one (KAFKA-15591).",
     )
     .published_as("KAFKA-15591"),
-    cause(
+    invariant(
         "producer-state-lacks-batch",
         &[SequenceRefused],
         &[
@@ -220,28 +229,28 @@ pub const RULES: &[Rule] = &[
         "The leader's producer state lacks a batch that its log holds, so it does not recognise \
          the retry.",
     ),
-    cause(
+    invariant(
         "commit-not-replicated",
         LOST_COMMIT,
         &[COMMIT_NOT_STORED, COORDINATOR_MOVED, LOGS_DURABLE],
         "The group coordinator acknowledged or served a commit before its log had committed it, \
          and the next coordinator did not have it.",
     ),
-    cause(
+    invariant(
         "commit-not-replicated",
         LOST_COMMIT,
         &[COMMIT_NOT_STORED, COORDINATOR_MOVED_EARLIER, LOGS_DURABLE],
         "A group coordinator acknowledged a commit before its log had committed it, as a deposed \
          coordinator does if it waits for no replica.",
     ),
-    cause(
+    invariant(
         "commit-not-loaded",
         LOST_COMMIT,
         &[COMMIT_STORED, COORDINATOR_MOVED],
         "The new group coordinator responded with offsets that lack a commit of its log, as when \
          it has not loaded all of that log.",
     ),
-    cause(
+    invariant(
         "loaded-state-unreadable",
         &[FatalError],
         &[SERVER_ERROR_OF_READ, COORDINATOR_NEW],

@@ -6,6 +6,7 @@ use super::super::Rule;
 use super::super::conditions::*;
 use super::{
     ENDED_BY_LATE_MARKER, MISSED_ABORT_MARKER, OVERTAKEN_FIRST_BATCH, REWRITE, candidates, cause,
+    invariant,
 };
 
 pub const RULES: &[Rule] = &[
@@ -17,7 +18,7 @@ pub const RULES: &[Rule] = &[
          that is not mounted.",
     )
     .unless(&[ONLY_RECREATED_LOST]),
-    cause(
+    invariant(
         "wrong-offset-of-retry",
         REWRITE,
         &[WRONG_OFFSET, IDEMPOTENT, SEND_MET_FAULT],
@@ -40,7 +41,7 @@ pub const RULES: &[Rule] = &[
         "The coordinator aborted the transaction at its timeout without fencing the producer, and \
          then acknowledged its commit.",
     ),
-    cause(
+    invariant(
         "late-marker",
         REWRITE,
         &[
@@ -74,7 +75,7 @@ pub const RULES: &[Rule] = &[
         "Fetch responses leave out batches that the log holds.",
     )
     .unless(&[NEXT_MARKER_ABORTS, IN_DOUBT]),
-    cause(
+    invariant(
         "overtaken-first-batch",
         REWRITE,
         &[NO_OFFSET, IDEMPOTENT, SEND_MET_FAULT, UNKNOWN_PRODUCER],
@@ -88,7 +89,7 @@ pub const RULES: &[Rule] = &[
         "The broker took a batch for a duplicate, or the client reported a success that it never \
          got. The client's protocol log tells which.",
     ),
-    cause(
+    invariant(
         "acknowledged-after-deposition",
         REWRITE,
         &[OTHER_LEADER, ACKNOWLEDGED, ACKNOWLEDGED_LATE],
@@ -101,7 +102,7 @@ pub const RULES: &[Rule] = &[
         "The broker took a new batch for the retry of an old one, as happens if it gives out a \
          producer id again after a crash.",
     ),
-    cause(
+    invariant(
         "log-start-moved-too-far",
         REWRITE,
         &[BELOW_LOG_START, HOLE, NOT_COMPACTED],
@@ -225,7 +226,7 @@ pub const RULES: &[Rule] = &[
         "A follower did not truncate the records of an old epoch that the new leader never had \
          (KIP-101).",
     ),
-    cause(
+    invariant(
         "replica-missed-marker",
         &[ReplicaDivergence],
         &[COMPACTED, ONE_LACKS_IT, LEFT_BEFORE_ABORT],
@@ -237,7 +238,7 @@ pub const RULES: &[Rule] = &[
         &[CONSUMERS_SKIP],
         "The cleaner removed the tombstone before delete.retention.ms had passed.",
     ),
-    cause(
+    invariant(
         "replica-missed-tombstone",
         &[ResurrectedKey],
         &[REPLICATED, REPLICA_WAS_AWAY, AWAY_UNTIL_EXPIRY],

@@ -4,7 +4,7 @@ use checker_analysis::Kind::*;
 
 use super::super::Rule;
 use super::super::conditions::*;
-use super::{candidates, cause};
+use super::{candidates, cause, invariant};
 
 pub const RULES: &[Rule] = &[
     cause(
@@ -27,7 +27,7 @@ pub const RULES: &[Rule] = &[
          past its offsets (KAFKA-17076).",
     )
     .published_as("KAFKA-17076"),
-    cause(
+    invariant(
         "replica-added-and-removed",
         &[NotWhole],
         &[ADDED_AND_REMOVED],

@@ -1,14 +1,13 @@
-//! Narrower causes for incidents to which a rule about symptoms applies too. An incident keeps the
-//! sentence of that rule as superseded, because a user's file of accepted findings may quote it.
+//! Narrower causes for incidents to which a rule about symptoms applies too.
 
 use checker_analysis::Kind::*;
 
 use super::super::Rule;
 use super::super::conditions::*;
-use super::{MISSED_ABORT_MARKER, OVERTAKEN_FIRST_BATCH, cause};
+use super::{MISSED_ABORT_MARKER, OVERTAKEN_FIRST_BATCH, cause, invariant};
 
 pub const RULES: &[Rule] = &[
-    cause(
+    invariant(
         "emptied-log-rewound",
         &[
             InconsistentOffsets,
@@ -20,20 +19,20 @@ pub const RULES: &[Rule] = &[
         "A replica without records lost its log start offset in a restart, and truncated to an \
          old high watermark. As the leader, it then gave out the deleted offsets again.",
     ),
-    cause(
+    invariant(
         "replica-missed-marker",
         &[G1a],
         &[ABORTED, COMPACTED, HIDDEN_AT_FIRST, AWAY_SINCE_TRANSACTION],
         MISSED_ABORT_MARKER,
     ),
-    cause(
+    invariant(
         "replica-missed-tombstone",
         &[ResurrectedKey],
         &[REPLICATED, NO_FSYNC, REPLICA_LOST_POWER, AWAY_UNTIL_EXPIRY],
         "That broker lost the tombstone in its power loss, or had not fetched it yet. The other \
          replicas removed it before that broker was back.",
     ),
-    cause(
+    invariant(
         "overtaken-first-batch",
         &[TornTransaction],
         &[
@@ -45,7 +44,7 @@ pub const RULES: &[Rule] = &[
         OVERTAKEN_FIRST_BATCH,
     )
     .published_as("KAFKA-15591"),
-    cause(
+    invariant(
         "search-stops-in-cleaned-segment",
         &[SearchSkip],
         &[FOUND_NOTHING, COMPACTED, NO_BEGINNING_DELETED],

@@ -4,7 +4,7 @@ use checker_analysis::Kind::*;
 
 use super::super::Rule;
 use super::super::conditions::*;
-use super::{WATERMARK, candidates, cause};
+use super::{WATERMARK, candidates, cause, invariant};
 
 pub const RULES: &[Rule] = &[
     cause(
@@ -67,7 +67,7 @@ pub const RULES: &[Rule] = &[
         "The new leader responded with OFFSET_OUT_OF_RANGE to an offset between its high \
          watermark and its log end.",
     ),
-    cause(
+    invariant(
         "search-stops-below-log-start",
         &[SearchSkip],
         &[FOUND_NOTHING, BEGINNING_DELETED],
@@ -80,7 +80,7 @@ pub const RULES: &[Rule] = &[
         &[PLAIN_SEND, POLLED_LATER],
         "A Fetch response left out records that the log holds.",
     ),
-    cause(
+    invariant(
         "abort-listed-twice",
         &[IntPollSkip, PollSkip],
         &[
@@ -107,7 +107,7 @@ pub const RULES: &[Rule] = &[
         &[NOT_COMPACTED, PLAIN_SEND, WAS_POLLED],
         "A Fetch response left out a batch that the log holds.",
     ),
-    cause(
+    invariant(
         "late-produce",
         &[SequenceRefused],
         &[LATE_PRODUCE, FIRST_ATTEMPT, FIRST_LEADER, NOTHING_DELETED],

@@ -4,7 +4,7 @@ use checker_analysis::Kind::*;
 
 use super::super::Rule;
 use super::super::conditions::*;
-use super::{ENDED_BY_LATE_MARKER, candidates, cause};
+use super::{ENDED_BY_LATE_MARKER, candidates, cause, invariant};
 
 pub const RULES: &[Rule] = &[
     cause(
@@ -15,7 +15,7 @@ pub const RULES: &[Rule] = &[
          tell apart before KIP-890 (KAFKA-17754).",
     )
     .published_as("KAFKA-17754"),
-    cause(
+    invariant(
         "late-marker",
         &[G1a],
         &[
