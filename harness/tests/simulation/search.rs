@@ -180,8 +180,9 @@ fn the_entry_that_check_prints_is_accepted_wherever_runs_are_judged() {
         );
         assert!(read(dir, &format!("{out}/junit.xml")).contains(r#"failures="0" errors="0""#));
     }
-    let other_bug = run.replace("hw-sync-5s", "read-past-lso --transactions");
-    ok(dir, &format!("{other_bug} --accepted known.toml"), 1);
+    let of_other_bug = "[[bug]]\nknown = 'late-marker'\nreason = 'filed'";
+    std::fs::write(dir.join("known.toml"), of_other_bug).expect("a file");
+    ok(dir, &format!("{run} --accepted known.toml"), 1);
 }
 
 #[test]

@@ -8,7 +8,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::Incident;
-use super::cause::{self, Diagnosis};
+use super::cause::{self, Diagnosis, NO_RULE};
 use super::groups::Member;
 pub use exception::{Exception, ExceptionReader};
 
@@ -19,7 +19,7 @@ pub use exception::{Exception, ExceptionReader};
 pub struct Fingerprint {
     /// The type of the incident's leading finding.
     pub anomaly: String,
-    /// The names of the [invariants](Rule::is_invariant) that were broken.
+    /// The names of the [invariants](super::Rule::is_invariant) that were broken.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub invariants: BTreeSet<String>,
     /// The API that returned the error, if the history tells.
@@ -31,7 +31,7 @@ pub struct Fingerprint {
     /// What a broker has logged about it. A check sees no log, and so leaves this empty.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub exception: Option<Exception>,
-    /// The name of the [`Rule`] behind the likely cause, or `no-rule`. This field and the next two
+    /// The name of the rule behind the likely cause, or `no-rule`. This field and the next two
     /// are a caption, and no part of the identity.
     pub rule: String,
     /// Whether that rule names one cause, and not several candidates.
@@ -40,43 +40,6 @@ pub struct Fingerprint {
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub conditions: BTreeSet<String>,
 }
-
-/// A rule that leads from conditions in a history to a likely cause.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Rule {
-    /// Rules that describe one mechanism share it.
-    pub name: &'static str,
-    /// The names of its conditions.
-    pub conditions: Vec<&'static str>,
-    /// The likely cause, or the candidates.
-    pub says: &'static str,
-    /// Whether its conditions show a broken invariant and who broke it. That is then a fact about the
-    /// incident, whichever rule gives its likely cause.
-    pub is_invariant: bool,
-}
-
-impl Rule {
-    /// The rules of this release.
-    pub fn all() -> Vec<Self> {
-        let without_conditions = |name| Self {
-            name,
-            conditions: Vec::new(),
-            says: "",
-            is_invariant: false,
-        };
-        let special = [NO_RULE, cause::CLIENT_LIBRARY].map(without_conditions);
-        cause::listed().chain(special).collect()
-    }
-
-    /// The names of the invariants.
-    pub fn invariants() -> BTreeSet<&'static str> {
-        let invariants = cause::listed().filter(|rule| rule.is_invariant);
-        invariants.map(|rule| rule.name).collect()
-    }
-}
-
-const NO_RULE: &str = "no-rule";
 
 impl Fingerprint {
     pub(super) fn of(lead: &Member, diagnosis: &Diagnosis) -> Self {

@@ -41,7 +41,8 @@ use serde::{Deserialize, Serialize};
 use std::sync::LazyLock;
 
 use crate::Blame;
-pub use fingerprint::{Exception, ExceptionReader, Fingerprint, Rule};
+pub use cause::listing::Rule;
+pub use fingerprint::{Exception, ExceptionReader, Fingerprint};
 use groups::Family;
 pub(crate) use inspected::Inspection;
 pub use place::Place;

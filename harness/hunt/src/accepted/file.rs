@@ -205,7 +205,7 @@ impl Entry {
             return Err(source.error_at(frame.span(), why));
         }
         let accepts_anomalies = match &self.anomalies {
-            Some(names) => !names.is_empty() || self.log_names_partitions,
+            Some(names) => !names.is_empty(),
             None => self.has_evidence() || self.known.is_some(),
         };
         if !accepts_anomalies && !self.has_texts() && self.exception.is_none() {
@@ -298,7 +298,7 @@ mod tests {
             ("error = 'XYZ'", "copy it from the entry that a hunt prints"),
             ("exception = 'java.lang.Error'", "its package: `Error`"),
             ("frames = ['Log.append']", "name its class in `exception`"),
-            ("scope = ['topic']", "`partition`"),
+            ("scope = ['topic']", "one of partition"),
         ] {
             let error = error_of(field);
             assert!(error.contains("a.toml:3"), "{error}");

@@ -102,7 +102,10 @@ fn names_of_runs() -> BTreeSet<String> {
 
 #[test]
 fn each_run_is_named_and_accepted_and_each_entry_accepts_only_its_own_bug() {
-    let (all, released) = (entries_of(KNOWN_BUGS), entries_of(WITH_RULES));
+    let all = entries_of(KNOWN_BUGS);
+    let released = Accepted::default()
+        .parse("accepted.toml", WITH_RULES)
+        .unwrap();
     assert_eq!([&all.warnings, &released.warnings], [&[""; 0]; 2]);
     let mut mistakes = Vec::new();
     for name in names_of_runs() {
@@ -110,21 +113,20 @@ fn each_run_is_named_and_accepted_and_each_entry_accepts_only_its_own_bug() {
         let (acceptance, incidents) = run.judged_by(&all);
         let is_named = incidents.iter().all(|one| one.known_bug == one.accepted);
         if !acceptance.covers_all || !is_named {
-            mistakes.push(format!("{name} is not accepted: {incidents:?}"));
+            mistakes.push(format!("{name} is not accepted: {:?}", run.fingerprints()));
         }
         if !run.judged_by(&released).0.covers_all {
             mistakes.push(format!("the released file no longer accepts {name}"));
         }
-        for entry in &all.entries {
-            let bug = name_of_bug(entry.reason());
-            let alone = Accepted {
-                entries: vec![entry.clone()],
-                ..Accepted::default()
-            };
-            let is_own = name.split("-and-").any(|part| part.starts_with(bug));
-            if !is_own && !run.judged_by(&alone).0.anomalies.is_empty() {
-                mistakes.push(format!("{name} is accepted as {bug}"));
-            }
+        let is_own = |bug: &str| name.split("-and-").any(|part| part.starts_with(bug));
+        let mut others = Accepted::default();
+        others.entries.clone_from(&all.entries);
+        others
+            .entries
+            .retain(|entry| !is_own(name_of_bug(entry.reason())));
+        let (by_others, _) = run.judged_by(&others);
+        if !by_others.anomalies.is_empty() {
+            mistakes.push(format!("{name} is accepted as {:?}", by_others.reasons));
         }
     }
     assert!(mistakes.is_empty(), "{mistakes:#?}");

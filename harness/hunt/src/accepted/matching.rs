@@ -62,7 +62,7 @@ impl<'a> Applied<'a> {
         fingerprint.all(|fingerprint| fingerprint.recurs_in(incident))
             && !self.is_of_other_bug(incident)
             && (entry.scope.is_empty() || scope::contain(&self.logged, incident))
-            && entry.has_wording_of(incident)
+            && entry.released_keys_match(incident, &self.logged)
     }
 
     /// An exception that the entry does not expect is the sign of another bug.
@@ -80,7 +80,9 @@ impl<'a> Applied<'a> {
         let is_covered = match incident {
             Some(incident) if self.is_of_other_bug(incident) => false,
             Some(incident) => self.describes(incident) || scope::contain(&self.scopes, incident),
-            None => self.fingerprint.is_none() && entry.scope.is_empty() && !entry.has_wording(),
+            None => {
+                self.fingerprint.is_none() && entry.scope.is_empty() && !entry.has_released_keys()
+            }
         };
         // An accepted case is no anomaly, so that anomaly has other cases.
         let is_of_other_cases = anomaly == NONCONFORMANCE && !entry.cases.is_empty();

@@ -7,19 +7,12 @@ use toml::Spanned;
 use super::entry::{Entry, Word};
 use super::matching::NONCONFORMANCE;
 use super::name_of_bug;
-use super::scope::Name;
+use super::scope::Scope;
 
 impl Entry {
     pub fn migrate(&mut self) {
         self.is_migrated = true;
-        let anomalies = self.anomalies.get_or_insert_default();
-        if self.log_names_partitions {
-            self.scope = vec![Name::Partition];
-            // Without a line, no partition was named.
-            if self.log.is_none() {
-                anomalies.clear();
-            }
-        }
+        self.anomalies.get_or_insert_default();
         let is_narrowed = !self.cases.is_empty()
             || !self.faults.is_empty()
             || !self.settings.is_empty()
@@ -32,21 +25,23 @@ impl Entry {
         }
     }
 
-    /// Whether it quotes a likely cause or a story.
-    pub fn has_wording(&self) -> bool {
+    /// Whether it has keys about incidents that only migrated entries have.
+    pub fn has_released_keys(&self) -> bool {
         let has_signature = self.is_migrated && self.signature.is_some();
-        self.rule.is_some() || !self.conditions.is_empty() || has_signature
+        let has_caption = self.rule.is_some() || !self.conditions.is_empty();
+        has_caption || has_signature || self.log_names_partitions
     }
 
     /// A rule cannot be translated into its conditions alone, because an earlier rule took some of
-    /// their incidents. So the quotes still narrow the entry.
-    pub fn has_wording_of(&self, incident: &Incident) -> bool {
+    /// their incidents. So it still narrows the entry. `logged` are the lines with its `log`.
+    pub fn released_keys_match(&self, incident: &Incident, logged: &[Scope]) -> bool {
         let caption = incident.fingerprint.clone().unwrap_or_default();
         let mut conditions = self.conditions.iter();
         let mut signature = self.signature.iter().filter(|_| self.is_migrated);
         self.rule.iter().all(|rule| *rule.get_ref() == caption.rule)
             && conditions.all(|name| caption.conditions.contains(name.get_ref()))
             && signature.all(|text| has_signature(incident, text.get_ref()))
+            && (!self.log_names_partitions || are_partitions_named(incident, logged))
     }
 
     /// A quote that no likely cause of this release has, and what follows from that.
@@ -118,4 +113,11 @@ fn has_signature(incident: &Incident, signature: &str) -> bool {
     told.superseded.contains(signature)
         || told.headline.contains(signature)
         || told.lines().join("\n").contains(signature)
+}
+
+fn are_partitions_named(incident: &Incident, logged: &[Scope]) -> bool {
+    let is_named = |partition: &String| logged.iter().any(|line| line.names(partition));
+    // A failed recovery has no partition of its own, and the one that is stuck as its subject.
+    let partition = incident.key.as_ref().or(incident.subjects.first());
+    partition.is_some_and(is_named) && incident.other_keys.iter().all(is_named)
 }

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::ops::AddAssign;
 
+use checker_analysis::Kind;
 use checker_history::read::read_path;
 use checker_history::{History, Op, RunKind};
 use checker_report::{Logged, broker_log};
@@ -75,10 +76,14 @@ impl Scope {
         scopes.filter(|scope| scope.since.is_some() && !scope.limits.is_empty())
     }
 
+    pub fn names(&self, name: &str) -> bool {
+        self.words.contains(name)
+    }
+
     fn contains(&self, place: &Place) -> bool {
         let is_within = |&limit: &Name| match (limit, limit.of(place)) {
             (Name::Broker, broker) => broker == self.broker,
-            (_, Some(name)) => self.words.contains(&name),
+            (_, Some(name)) => self.names(&name),
             // A stuck producer has no partition, but belongs to the scope of its transaction.
             (Name::Partition, None) => self.limits.len() > 1,
             (_, None) => false,
@@ -94,8 +99,14 @@ fn any_contains(scopes: &[Scope], place: &Place) -> bool {
 
 /// Whether each place of an incident lies within one of the scopes.
 pub(super) fn contain(scopes: &[Scope], incident: &Incident) -> bool {
-    let mut places = incident.places.iter();
-    !incident.places.is_empty() && places.all(|place| any_contains(scopes, place))
+    // One wrong marker tears a transaction, and that shows in all its partitions.
+    let is_torn = incident.anomalies().next() == Some(Kind::TornTransaction.name());
+    let is_within = |place: &Place| {
+        let mut of_transaction = place.clone();
+        of_transaction.partition = None;
+        any_contains(scopes, place) || is_torn && any_contains(scopes, &of_transaction)
+    };
+    !incident.places.is_empty() && incident.places.iter().all(is_within)
 }
 
 /// How much of a hunt lay within the scopes of accepted evidence, where another bug could hide.

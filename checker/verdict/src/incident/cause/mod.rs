@@ -7,6 +7,7 @@
 //! itself, and those that hold are evidence in the incident's fingerprint.
 
 mod conditions;
+pub(super) mod listing;
 mod rules;
 
 use checker_analysis::Kind;
@@ -25,6 +26,8 @@ use crate::blame::Grounds;
 
 /// The rule of an incident that is blamed on the client library under test.
 pub(super) const CLIENT_LIBRARY: &str = "client-library";
+/// That of an incident to which no rule applies.
+pub(super) const NO_RULE: &str = "no-rule";
 
 /// A fact about an incident.
 struct Condition {
@@ -64,18 +67,6 @@ struct Rule {
 fn all_rules() -> impl Iterator<Item = &'static Rule> {
     let tables = rules::OF_SYMPTOMS.into_iter().chain(rules::SUPERSEDING);
     tables.flatten()
-}
-
-pub(super) fn listed() -> impl Iterator<Item = super::Rule> {
-    all_rules().map(|rule| {
-        let conditions = rule.conditions.iter().chain(rule.distinctions);
-        super::Rule {
-            name: rule.name,
-            conditions: conditions.map(|condition| condition.name).collect(),
-            says: rule.says,
-            is_invariant: rule.is_invariant,
-        }
-    })
 }
 
 /// The fields of an [`Incident`](super::Incident) that concern its cause.

@@ -64,13 +64,17 @@ const fn invariant(
     conditions: &'static [Condition],
     says: &'static str,
 ) -> Rule {
-    Rule {
-        is_invariant: true,
-        ..cause(name, kinds, conditions, says)
-    }
+    cause(name, kinds, conditions, says).counted_as_invariant()
 }
 
 impl Rule {
+    const fn counted_as_invariant(self) -> Self {
+        Self {
+            is_invariant: true,
+            ..self
+        }
+    }
+
     const fn distinguished_by(self, distinctions: &'static [Condition]) -> Self {
         Self {
             distinctions,

@@ -107,7 +107,7 @@ pub const RULES: &[Rule] = &[
         &[NOT_COMPACTED, PLAIN_SEND, WAS_POLLED],
         "A Fetch response left out a batch that the log holds.",
     ),
-    invariant(
+    cause(
         "late-produce",
         &[SequenceRefused],
         &[LATE_PRODUCE, FIRST_ATTEMPT, FIRST_LEADER, NOTHING_DELETED],
@@ -121,7 +121,8 @@ pub const RULES: &[Rule] = &[
         "The broker expects the sequence number of a batch that arrived after its transaction, \
          does not recognise a retry, had lost the producer's state, or let its first batch be \
          overtaken (KAFKA-15591). The sequence numbers in the broker's log tell which.",
-    ),
+    )
+    .counted_as_invariant(),
     candidates(
         "retry-refused",
         &[SequenceRefused],
