@@ -99,7 +99,11 @@ impl Acceptance {
         if self.covers_all && is_failure(digest.verdict) {
             let reasons = digest.accepted.join("; ");
             digest.sentence = format!("{ACCEPTED} ({reasons}): {}", digest.sentence);
-            digest.verdict = Conclusion::Valid;
+            // The rest of an interrupted run might have shown more.
+            digest.verdict = match digest.interrupted {
+                true => Conclusion::Unknown,
+                false => Conclusion::Valid,
+            };
             digest.findings.clear();
             digest.unmet.clear();
         }
@@ -206,4 +210,26 @@ impl Accepted {
 /// `late-marker` for the known bug `late-marker: a late marker ends the next transaction`.
 pub fn name_of_bug(reason: &str) -> &str {
     reason.split_once(':').map_or(reason, |(name, _)| name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_interrupted_run_whose_findings_are_accepted_is_unknown() {
+        let acceptance = Acceptance {
+            covers_all: true,
+            ..Acceptance::default()
+        };
+        for (interrupted, expected) in [(false, Conclusion::Valid), (true, Conclusion::Unknown)] {
+            let mut digest = Digest {
+                verdict: Conclusion::Invalid,
+                interrupted,
+                ..Digest::default()
+            };
+            acceptance.enter_in(&mut digest);
+            assert_eq!(digest.verdict, expected);
+        }
+    }
 }

@@ -11,6 +11,7 @@ use checker_verdict::Verdict;
 use harness_base::exit::{Exit, exit_of};
 use harness_hunt::groups::Symptoms;
 use harness_hunt::{Acceptance, Refusal};
+use harness_run::results::stored::RunFile;
 use serde_json::{Value as Json, json};
 
 use crate::accepted::{self, Proposal};
@@ -70,10 +71,14 @@ pub fn check(args: &CheckArgs) -> Result<Exit, Refusal> {
     if let Some(difference) = earlier.and_then(|earlier| earlier.difference(&verdict)) {
         warning!(StoredVerdictDiffers, "{difference}");
     }
-    match acceptance.covers_all {
-        true => Ok(Exit::Valid),
-        false => Ok(exit_of(verdict.verdict)),
+    if !acceptance.covers_all {
+        return Ok(exit_of(verdict.verdict));
     }
+    if RunFile::read(&args.path).is_ok_and(|run| run.interrupted) {
+        to_stderr!("Unknown: all anomalies are accepted, but the run was interrupted.");
+        return Ok(Exit::Unknown);
+    }
+    Ok(Exit::Valid)
 }
 
 /// A line for each incident, and the entries that would accept the others.

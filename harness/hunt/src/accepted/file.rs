@@ -141,13 +141,15 @@ impl Entry {
         } else if self.known.is_some() && has_own_keys {
             "`known` brings its own evidence; remove all other keys but `reason`"
         } else if !self.scope.is_empty() && !has_line {
-            "`scope` says what a line of a log names; give a part of that line in `log`"
+            "`scope` says what a line of a log names; give a part of that line in `log`, which may \
+             not be empty"
         } else if has_line && self.scope.is_empty() && self.suspicions.is_empty() {
             "say in `scope` what this line of a log names: `partition`, `transactional-id`, \
              `group` or `broker`"
         } else if has_anomalies && !self.has_evidence() && !self.without_evidence {
             "this entry has no evidence, so it accepts every bug with these anomalies; add \
-             `invariants`, `log`, `error` or `exception`, or else `without-evidence = true`"
+             `invariants`, `log`, `error`, `exception` or `known`, or else \
+             `without-evidence = true`"
         } else {
             return Ok(());
         };

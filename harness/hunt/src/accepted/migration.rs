@@ -64,10 +64,13 @@ impl Entry {
         let name = rule.or(self.conditions.iter().find(is_unknown));
 
         let (word, problem) = match name {
-            Some(name) => (name, format!("no incident has `{name}`, so this entry accepts nothing")),
+            Some(name) => (
+                name,
+                format!("no incident has `{name}`, so this entry accepts nothing"),
+            ),
             None => (
                 signature?,
-                "no likely cause has this text, so this entry accepts nothing unless a story has it"
+                "no likely cause has this text any more, so this entry probably accepts nothing"
                     .to_owned(),
             ),
         };

@@ -33,9 +33,7 @@ impl Accepted {
             logs: start.map(|start| (path, start)),
             suspicions: file.as_ref().map_or(&[], |file| &file.suspicions),
         };
-        let mut acceptance = self.acceptance(verdict, &context, aside);
-        // The rest of the run might have shown more.
-        acceptance.covers_all &= !file.as_ref().is_some_and(|file| file.interrupted);
+        let acceptance = self.acceptance(verdict, &context, aside);
         acceptance.label(&mut verdict.incidents);
         acceptance
     }
