@@ -18,11 +18,44 @@ const MOST_BUSY: f64 = 0.95;
 const MOST_CORES_OF_CLUSTER: f64 = 4.0;
 const LEAST_BYTES_OF_CLUSTER: f64 = 128e6;
 /// A plan's load comes in bursts, so a sample loses two thirds of its weight only after this time.
-const MEMORY_SECONDS: f64 = 30.0;
+const RECENT_SECONDS: f64 = 30.0;
+/// A cluster idles while it waits for a broker, which is no reason to add another.
+const USUAL_SECONDS: f64 = 300.0;
 /// A new cluster has shown its needs after this time.
 const SETTLES_WITHIN: Duration = Duration::from_secs(5);
 /// A cluster may have failed on a limit that is not measured, such as that of processes.
 const FAILURE_LIMITS_FOR: Duration = Duration::from_secs(300);
+
+/// Sums over the samples, in which older ones count less.
+#[derive(Default)]
+struct Load {
+    seconds: f64,
+    cpu_seconds: f64,
+    job_seconds: f64,
+}
+
+impl Load {
+    fn add(&mut self, latest: &Self, memory_seconds: f64) {
+        let weight = (-latest.seconds / memory_seconds).exp();
+        self.seconds = self.seconds * weight + latest.seconds;
+        self.cpu_seconds = self.cpu_seconds * weight + latest.cpu_seconds;
+        self.job_seconds = self.job_seconds * weight + latest.job_seconds;
+    }
+
+    fn running(&self) -> f64 {
+        self.job_seconds / self.seconds
+    }
+
+    fn cores_each(&self) -> f64 {
+        (self.cpu_seconds / self.job_seconds).clamp(f64::EPSILON, MOST_CORES_OF_CLUSTER)
+    }
+
+    /// The number of jobs with which so many cores would be busy.
+    fn jobs_on(&self, cores: f64) -> usize {
+        let idle = cores - self.cpu_seconds / self.seconds;
+        (self.running() + idle / self.cores_each()) as usize
+    }
+}
 
 pub(super) struct Capacity {
     jobs: usize,
@@ -30,10 +63,8 @@ pub(super) struct Capacity {
     most: Option<usize>,
     first: Option<Sample>,
     last: Option<Sample>,
-    /// Sums over the samples, in which older ones count less.
-    seconds: f64,
-    cpu_seconds: f64,
-    job_seconds: f64,
+    recent: Load,
+    usual: Load,
     adjusted_at: Option<Instant>,
     failed_at: Option<Instant>,
     announced: BTreeSet<usize>,
@@ -46,9 +77,8 @@ impl Capacity {
             most,
             first: None,
             last: None,
-            seconds: 0.0,
-            cpu_seconds: 0.0,
-            job_seconds: 0.0,
+            recent: Load::default(),
+            usual: Load::default(),
             adjusted_at: None,
             failed_at: None,
             announced: BTreeSet::new(),
@@ -72,31 +102,36 @@ impl Capacity {
             return;
         };
         let seconds = (sample.at - last.at).as_secs_f64();
-        let weight = (-seconds / MEMORY_SECONDS).exp();
-        self.seconds = self.seconds * weight + seconds;
-        self.cpu_seconds = self.cpu_seconds * weight + sample.cpu_seconds_since(&last);
-        self.job_seconds = self.job_seconds * weight + seconds * running as f64;
+        let latest = Load {
+            seconds,
+            cpu_seconds: sample.cpu_seconds_since(&last),
+            job_seconds: seconds * running as f64,
+        };
+        self.recent.add(&latest, RECENT_SECONDS);
+        self.usual.add(&latest, USUAL_SECONDS);
     }
 
     /// Changes the number of jobs, at most to twice as many. Returns what the user has not been
     /// told yet.
     pub fn adjust(&mut self) -> Option<String> {
-        let (first, last) = self.first.zip(self.last).filter(|_| self.seconds > 0.0)?;
+        let has_load = self.recent.seconds > 0.0;
+        let (first, last) = self.first.zip(self.last).filter(|_| has_load)?;
         if (self.adjusted_at).is_some_and(|earlier| last.at < earlier + SETTLES_WITHIN) {
             return None;
         }
         self.adjusted_at = Some(last.at);
-        let busy = self.cpu_seconds / self.seconds;
-        let running = self.job_seconds / self.seconds;
-        let cores_each = (busy / running).clamp(f64::EPSILON, MOST_CORES_OF_CLUSTER);
-        let by_cpu = |share: f64| (running + (last.cores * share - busy) / cores_each) as usize;
+        let running = self.recent.running();
+        let cores_each = self.recent.cores_each().max(self.usual.cores_each());
+        let grown = |load: &Load| load.jobs_on(last.cores * BUSY_AFTER_GROWTH);
+        let fewest = grown(&self.recent).min(grown(&self.usual));
+        let most = self.recent.jobs_on(last.cores * MOST_BUSY);
 
         let bytes_each = (first.free_bytes - last.free_bytes) / running.ceil();
         let bytes_each = bytes_each.max(LEAST_BYTES_OF_CLUSTER);
         // A later plan may need twice as much, and one cluster's share stays free.
         let by_memory = (running + (last.free_bytes / bytes_each - 1.0) / 2.0) as usize;
 
-        let carried = (self.jobs).clamp(by_cpu(BUSY_AFTER_GROWTH), by_cpu(MOST_BUSY));
+        let carried = self.jobs.clamp(fewest, most);
         let carried = carried.min(by_memory).max(1);
         let wanted = self.most.unwrap_or(usize::MAX);
         let may_grow = (self.failed_at).is_none_or(|failed| failed + FAILURE_LIMITS_FOR <= last.at);
@@ -151,8 +186,12 @@ mod tests {
         }
 
         /// The jobs after five minutes, if each needs these cores and GB, beside `other` cores.
-        fn settle(&mut self, (cores, gigabytes): (f64, f64), other: f64) -> usize {
-            for _ in 0..60 {
+        fn settle(&mut self, needs: (f64, f64), other: f64) -> usize {
+            self.run_for(5, needs, other)
+        }
+
+        fn run_for(&mut self, minutes: u32, (cores, gigabytes): (f64, f64), other: f64) -> usize {
+            for _ in 0..minutes * 12 {
                 let jobs = self.capacity.jobs();
                 let busy = (jobs as f64 * cores + other).min(self.sample.cores);
                 self.sample.at += Duration::from_secs(5);
@@ -171,7 +210,10 @@ mod tests {
         assert_eq!(Machine::new(2.0, 24.0, None).settle((1.6, 3.0), 0.0), 1);
         assert_eq!(Machine::new(2.0, 24.0, None).settle((0.3, 0.3), 0.0), 5);
         assert_eq!(Machine::new(32.0, 128.0, None).settle((0.3, 0.3), 0.0), 93);
-        assert_eq!(Machine::new(64.0, 128.0, None).settle((1.0, 0.3), 32.0), 22);
+        assert_eq!(
+            Machine::new(64.0, 128.0, None).run_for(30, (1.0, 0.3), 32.0),
+            22
+        );
     }
 
     #[test]
@@ -184,7 +226,14 @@ mod tests {
         let mut machine = Machine::new(2.0, 24.0, None);
         assert_eq!(machine.settle((0.3, 0.3), 0.0), 5);
         assert_eq!(machine.settle((0.3, 0.3), 4.0), 1);
-        assert_eq!(machine.settle((0.3, 0.3), 0.0), 5);
+        assert_eq!(machine.run_for(20, (0.3, 0.3), 0.0), 5);
+    }
+
+    #[test]
+    fn a_heavy_cluster_gets_no_neighbour_while_it_waits_for_a_broker() {
+        let mut machine = Machine::new(2.0, 24.0, None);
+        assert_eq!(machine.settle((1.9, 1.0), 0.0), 1);
+        assert_eq!(machine.run_for(2, (0.2, 1.0), 0.0), 1);
     }
 
     #[test]
