@@ -278,6 +278,19 @@ fn the_known_bugs_of_kafka_do_not_accept_another_loss_with_their_anomaly() {
     assert!(errors.contains(warning), "{errors}");
 }
 
+#[test]
+fn nor_do_they_accept_a_fencing_by_a_coordinator_that_has_lost_an_epoch() {
+    let dir = tempfile::tempdir().expect("a folder");
+    std::fs::write(dir.path().join("known.toml"), KNOWN_BUGS).expect("a file");
+    let hunt = "hunt --runtime sim --seed 5 --runs 1 --no-shrink --no-conform \
+                --seeded-bug acks-all-as-1 --accepted known.toml";
+    let (_, summary, _) = step(dir.path(), hunt);
+    let anomalies = summary["groups"][0]["anomalies"].to_string();
+    assert!(anomalies.contains("wrongly-fenced"), "{summary}");
+    let accepted = summary["accepted"].as_object().expect("the reasons");
+    assert!(accepted.values().all(|runs| runs == 0), "{accepted:?}");
+}
+
 /// A run with one fault at a point, and further lines of its `[run]` table.
 fn at_point(settings: &str, kind: &str, point: &str) -> String {
     let torn = match kind {

@@ -75,7 +75,7 @@ fn find(context: &Context, findings: &mut Findings) {
                     .read_details(search, record.offset)
                     .ops(&[record.op]);
                 details
-                    .json("timestamp", record.timestamp)
+                    .timestamp(record.timestamp)
                     .json("returned-timestamp", result.timestamp)
                     .finish()
             });

@@ -106,6 +106,10 @@ finding! {
     isolation: Isolation = "isolation",
     /// The offset that a search found.
     returned: i64 = "returned",
+    /// The offset, the timestamp or the epoch that a read asked for.
+    requested: i64 = "requested",
+    /// That of its record.
+    timestamp: i64 = "timestamp",
     /// A later read returned the message.
     returned_later: bool = "returned-later",
     /// How many offsets, sends or inputs it stands for.

@@ -188,6 +188,13 @@ fn a_commit_that_the_new_coordinator_refuses_is_not_the_bug_of_the_old_one() {
 }
 
 #[test]
+fn a_search_that_misses_only_an_equal_timestamp_is_another_bug() {
+    let edit = |history: String| history.replace("1799037980747", "1799037981546");
+    let run = Recorded::with_history("empty-search", edit);
+    assert!(run.verdict.anomalies.contains_key("search-skip") && !run.is_accepted());
+}
+
+#[test]
 fn a_fenced_retry_in_a_cleaned_log_needs_exactly_one_unused_epoch() {
     for successor in ["[1005,5]", "[1005,7]"] {
         let edit = |history: String| history.replace("[1005,6]", successor);

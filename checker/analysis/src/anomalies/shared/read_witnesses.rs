@@ -173,7 +173,7 @@ impl<'h> Context<'h> {
         };
         details
             .offset(offset)
-            .json("requested", read.value.at)
+            .requested(read.value.at)
             .returned(read.value.offset)
             .asked(read.value.asked)
             .json("version", read.value.version)

@@ -231,6 +231,11 @@ pub const OWN_EPOCH_STORED: Condition = Condition::new(
     "the producer's epoch was the newest in the coordinator's log",
     |circumstances| epochs_behind(circumstances) == Some(0),
 );
+pub const OWN_EPOCH_LOST: Condition = Condition::new(
+    "own-epoch-lost",
+    "the coordinator's log had only earlier epochs of the producer",
+    |circumstances| epochs_behind(circumstances).is_some_and(|behind| behind < 0),
+);
 /// This shows the same after the cleaner has removed that record from the coordinator's log.
 pub const SUCCESSOR_HAS_NEXT_EPOCH: Condition = Condition::new(
     "successor-has-next-epoch",

@@ -105,6 +105,16 @@ pub const FOUND_NOTHING: Condition = Condition::new(
     "the search found no record at all",
     |circumstances| circumstances.lead.finding.returned.is_none(),
 );
+/// A search that passes only equal timestamps has another bug.
+pub const LATER_TIMESTAMP: Condition = Condition::new(
+    "later-timestamp",
+    "the skipped record has a later timestamp than the one that was sought",
+    |circumstances| {
+        let finding = &circumstances.lead.finding;
+        let both = finding.requested.zip(finding.timestamp);
+        both.is_some_and(|(requested, timestamp)| requested < timestamp)
+    },
+);
 pub const NO_BEGINNING_DELETED: Condition = Condition::new(
     "no-beginning-deleted",
     "the log start offset had not moved before the search",

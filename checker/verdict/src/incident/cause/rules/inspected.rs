@@ -121,13 +121,15 @@ pub const RULES: &[Rule] = &[
             CLEAN_ELECTIONS,
         ],
         FENCED_CURRENT_EPOCH,
-    ),
+    )
+    .unless(&[OWN_EPOCH_LOST]),
     invariant(
         "previous-epoch-not-loaded",
         &[WronglyFenced],
         &[REQUESTED_EPOCH_SKIPPED, COORDINATOR_MOVED, LOGS_DURABLE],
         RETRY_FENCED,
-    ),
+    )
+    .unless(&[OWN_EPOCH_LOST]),
     invariant(
         "coordinator-forgot-abort",
         WRONGLY_ENDED,

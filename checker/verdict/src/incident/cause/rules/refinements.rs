@@ -50,7 +50,8 @@ pub const RULES: &[Rule] = &[
         &[FOUND_NOTHING, COMPACTED, NO_BEGINNING_DELETED],
         "The search stops at a segment whose matching records the cleaner has removed, instead of \
          going on to later records.",
-    ),
+    )
+    .distinguished_by(&[LATER_TIMESTAMP]),
     cause(
         "producer-state-lost-in-election",
         &[Duplicate],

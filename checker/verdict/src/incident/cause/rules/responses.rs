@@ -73,7 +73,8 @@ pub const RULES: &[Rule] = &[
         &[FOUND_NOTHING, BEGINNING_DELETED],
         "The search stops at a segment or batch whose matching records lie below the log start \
          offset, instead of going on to later records.",
-    ),
+    )
+    .distinguished_by(&[LATER_TIMESTAMP]),
     cause(
         "fetch-omits-batch",
         &[FetchSkip],
