@@ -39,7 +39,7 @@ pub struct Pool(Size);
 
 enum Size {
     Fixed(usize),
-    Measured(Mutex<Capacity>),
+    Measured(Box<Mutex<Capacity>>),
 }
 
 impl Pool {
@@ -49,7 +49,7 @@ impl Pool {
 
     /// Begins with one job, and has as many as the machine carries, or at `most` so many.
     pub fn measured(most: Option<usize>) -> Self {
-        Self(Size::Measured(Mutex::new(Capacity::new(most))))
+        Self(Size::Measured(Box::new(Mutex::new(Capacity::new(most)))))
     }
 
     /// The number of jobs that may run now.
