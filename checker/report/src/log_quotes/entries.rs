@@ -160,7 +160,7 @@ fn without_logger(line: &str) -> &str {
 
 /// The time and the rest of a line in Python's layout, `2026-01-31 02:17:00,123`, or in Go's,
 /// `2026/01/31 02:17:00`. They have no time zone, and are taken for UTC.
-fn time_in_other_layout(line: &str, start: i128) -> Option<(i64, &str)> {
+pub(super) fn time_in_other_layout(line: &str, start: i128) -> Option<(i64, &str)> {
     let is_timestamp = |at: &usize| {
         let candidate = line.as_bytes().get(*at..*at + DATE_AND_TIME.len());
         candidate.is_some_and(|bytes| {

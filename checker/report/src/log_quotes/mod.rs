@@ -8,6 +8,8 @@ mod excerpts;
 use checker_analysis::Kind;
 use checker_analysis::definition::Tag;
 use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::BufReader;
 use std::ops::RangeInclusive;
 use std::path::Path;
 
@@ -109,7 +111,7 @@ pub struct Logged {
     pub log: String,
     /// In ns since the run began; `None` if the log has no timestamps.
     pub time: Option<i64>,
-    /// The line of an exception follows the line that it continues.
+    /// A line without a timestamp follows the line that it continues.
     pub text: String,
 }
 
@@ -118,18 +120,25 @@ pub struct Logged {
 pub fn lines_with(texts: &[&str], dir: &Path, start: i128) -> Vec<Logged> {
     let mut found = Vec::new();
     for (log, path) in broker_log::files(dir) {
-        entries::for_each(&path, start, |entry| {
-            let lines = Vec::from_iter(entry.lines());
-            for (position, line) in lines.iter().enumerate() {
-                if texts.iter().any(|text| line.contains(text)) {
-                    let continued = if position == 1 { lines[0] } else { "" };
-                    found.push(Logged {
-                        log: log.clone(),
-                        time: entry.time,
-                        text: format!("{continued} {line}"),
-                    });
-                }
+        let Ok(file) = File::open(path) else {
+            continue;
+        };
+        let mut previous = String::new();
+        let mut time = None;
+        // What cannot be read is no evidence.
+        let _ = broker_log::for_each_line(BufReader::new(file), Some(start), |line| {
+            let of_other_layout = || Some(entries::time_in_other_layout(&line.text, start)?.0);
+            let own_time = line.time.or_else(of_other_layout);
+            time = own_time.or(time);
+            if texts.iter().any(|text| line.text.contains(text)) {
+                let continued = if own_time.is_some() { "" } else { &previous };
+                found.push(Logged {
+                    log: log.clone(),
+                    time,
+                    text: format!("{continued} {}", line.text),
+                });
             }
+            previous = line.text;
         });
     }
     found

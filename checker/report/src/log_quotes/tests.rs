@@ -165,3 +165,21 @@ fn the_fingerprint_of_a_dead_broker_has_the_exception_that_ended_it() {
     assert_eq!(class_in(&[survived, fatal].concat()), "RuntimeException");
     assert_eq!(class_in(survived), "IllegalStateException");
 }
+
+#[test]
+fn a_line_for_an_accepted_entry_is_as_it_was_logged() {
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::create_dir(folder.path().join("brokers")).unwrap();
+    let id = "0f8fad5b-d9cb-469f-a165-70867728950e";
+    let log = format!(
+        "1970-01-01T00:00:01Z INFO opened partition={id}-0 name=orders\n\
+         1970-01-01T00:00:02Z ERROR failed partition={id}-0\n\
+         \tat Log.append(Log.java:1)\n"
+    );
+    std::fs::write(folder.path().join("brokers/1.log"), log).unwrap();
+    let [line] = &super::lines_with(&["Log.append"], folder.path(), 0)[..] else {
+        panic!("one line has that text");
+    };
+    assert_eq!(line.time, Some(2_000_000_000));
+    assert!(line.text.contains(id) && !line.text.contains("orders"));
+}
