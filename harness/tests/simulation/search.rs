@@ -1,6 +1,7 @@
 //! `hunt`, `shrink` and `cause` in simulation. The tests limit runs, not time.
 
 use std::path::Path;
+use std::time::Duration;
 
 use harness_kafka::wire::odd::Oddity;
 use serde_json::{Value as Json, json};
@@ -56,6 +57,28 @@ fn a_consumer_skips_nothing_when_the_record_that_it_seeks_is_compacted() {
     let plan = include_str!("plans/seek-to-a-compacted-record.toml");
     std::fs::write(dir.path().join("plan.toml"), plan).expect("a schedule file");
     ok(dir.path(), "--schedule plan.toml --optional nemesis", 0);
+}
+
+#[test]
+fn processors_and_their_output_recover_although_transactional_ids_expire() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let plan = include_str!("plans/id-expires-during-a-join.toml");
+    std::fs::write(dir.path().join("plan.toml"), plan).expect("a schedule file");
+    ok(dir.path(), "--schedule plan.toml", 0);
+    let history = read(dir.path(), "results/latest/history.jsonl");
+    let parse = |line| serde_json::from_str::<Json>(line).expect("an event");
+    let events = Vec::from_iter(history.lines().map(parse));
+    let first = |f: &str, text: &str| {
+        let mut successes = events
+            .iter()
+            .filter(|it| it["f"] == f && it["type"] == "ok");
+        let event = successes.find(|it| it["value"].to_string().contains(text));
+        let nanoseconds = event.and_then(|it| it["time"].as_u64());
+        Duration::from_nanos(nanoseconds.expect(text))
+    };
+    let processed = first("txn", ".output");
+    assert!(first("recovered", ".output") < processed);
+    assert!(processed < first("phase", "healed") + Duration::from_secs(10));
 }
 
 #[test]

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::faults::Nemesis;
 use super::silence::Silences;
-use super::{Run, TICK};
+use super::{OUTPUT, Run, TICK};
 use crate::config::Branch;
 use crate::event::Event;
 use crate::flags;
@@ -109,6 +109,10 @@ impl<'a> Run<'a> {
         }
         let has_recovered =
             Box::pin(self.end_producers_and_recover(workload, producers, due)).await?;
+        // Processors write only while there is input, so the limit could expire with nobody trying.
+        if has_recovered && workload.spec.processors() > 0 {
+            self.recover(OUTPUT).await;
+        }
         if has_recovered && self.await_end_of_transactions(0).await {
             self.reach(Stage::Recovered, workload).await?;
         }

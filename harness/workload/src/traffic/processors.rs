@@ -47,6 +47,8 @@ pub(crate) struct Processor {
     pub churn: MemberChurn,
     /// Set if retention has deleted input that it had yet to read.
     pub is_overtaken: Arc<AtomicBool>,
+    /// Whether the coordinator has ever forgotten one of its producers.
+    pub was_forgotten: bool,
 }
 
 /// What becomes of a member after a transaction.
@@ -110,7 +112,13 @@ impl Processor {
         if fatal.is_some_and(|problem| problem.code == "_AUTO_OFFSET_RESET") {
             self.is_overtaken.store(true, Ordering::Relaxed);
         }
+        self.was_forgotten |= completed.is_forgotten;
         let can_go_on = completed.kind == Kind::Ok && session.is_usable() && fatal.is_none();
+        let has_joined = offsets.is_empty() && moved.iter().any(|change| change.assigned);
+        // Joining may outlast `transactional.id.expiration.ms`, and then does so for every successor.
+        if can_go_on && has_joined && self.was_forgotten {
+            session.initialise().await;
+        }
         match next {
             Next::Continue if !can_go_on => Next::Leave,
             next => next,

@@ -26,6 +26,7 @@ use harness_kafka::kafka::TransactionVersion;
 
 /// The error code of a transaction that the workload itself made fail.
 const ON_PURPOSE: &str = "_ABORTED";
+const FORGOTTEN: &str = "INVALID_PRODUCER_ID_MAPPING";
 
 /// One holder of a transactional id: a process of the history, and its producer.
 pub(super) struct Session {
@@ -152,6 +153,8 @@ pub(super) struct Completed {
     pub is_unexpected: bool,
     /// The producer's process was killed.
     pub is_gone: bool,
+    /// The coordinator did not know the producer, as when its transactional id has expired.
+    pub is_forgotten: bool,
 }
 
 impl Transaction<'_> {
@@ -320,6 +323,7 @@ impl Transaction<'_> {
             }
             None => (vec!["InitProducerId".to_owned()], false),
         };
+        let is_forgotten = (self.error.as_ref()).is_some_and(|error| error["code"] == FORGOTTEN);
         let error = match (self.purpose, self.error.take()) {
             _ if kind == Kind::Ok => None,
             (Some(purpose), cause) => {
@@ -354,6 +358,7 @@ impl Transaction<'_> {
             kind,
             is_unexpected: kind != Kind::Ok && self.purpose.is_none(),
             is_gone,
+            is_forgotten,
         }
     }
 

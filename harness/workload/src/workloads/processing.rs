@@ -103,6 +103,7 @@ impl Processing {
                 rng: seed::stream(seed, Use::Aborts, writer),
                 churn: MemberChurn::new(seed::stream(seed, Use::Whims, FIRST_STREAM + number)),
                 is_overtaken: is_overtaken.clone(),
+                was_forgotten: false,
             };
             let mut member = context.member(&input);
             let client = Client::Producer { number: writer };
