@@ -107,11 +107,11 @@ impl<'a> Run<'a> {
         if let Some(silence) = silence.filter(|_| !has_started_brokers) {
             due.wait = silence;
         }
-        let has_recovered =
+        let mut has_recovered =
             Box::pin(self.end_producers_and_recover(workload, producers, due)).await?;
         // Processors write only while there is input, so the limit could expire with nobody trying.
         if has_recovered && workload.spec.processors() > 0 {
-            self.recover(OUTPUT).await;
+            has_recovered = self.recover(OUTPUT).await;
         }
         if has_recovered && self.await_end_of_transactions(0).await {
             self.reach(Stage::Recovered, workload).await?;
