@@ -212,7 +212,7 @@ fn the_entry_that_check_prints_is_accepted_wherever_runs_are_judged() {
 fn one_bug_with_many_symptoms_is_one_finding_in_the_summary_and_in_the_index() {
     let dir = tempfile::tempdir().expect("a folder");
     let hunt = "hunt --runtime sim --seeded-bug read-past-lso --nemesis kill,partition \
-                --transactions --seed 1000 --runs 4 --no-shrink --no-conform";
+                --transactions --seed 1004 --runs 4 --no-shrink --no-conform";
     let groups = &ok(dir.path(), hunt, 1)["groups"];
     assert_eq!(groups.as_array().map(Vec::len), Some(1), "{groups}");
     assert!(groups[0]["variants"].is_array(), "{groups}");

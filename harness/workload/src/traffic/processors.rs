@@ -115,7 +115,7 @@ impl Processor {
         self.was_forgotten |= completed.is_forgotten;
         let can_go_on = completed.kind == Kind::Ok && session.is_usable() && fatal.is_none();
         let has_joined = offsets.is_empty() && moved.iter().any(|change| change.assigned);
-        // Joining may outlast `transactional.id.expiration.ms`, and then does so for every successor.
+        // Joining may outlast `transactional.id.expiration.ms`, for each successor too.
         // A processor that was replaced would close its successor's producer.
         if can_go_on && has_joined && self.was_forgotten && !self.input.stopping() {
             session.initialise().await;
