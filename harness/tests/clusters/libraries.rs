@@ -14,6 +14,7 @@ const FAULTY: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
     "/tests/clusters/libraries/faulty.py"
 );
+const JAVA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/adapters/java");
 const QUICK: &str = "--runtime local --brokers 1 --partitions 2 --producers 1 --nemesis none \
                      --time 2 --messages 50 --rate 200 --size 100..200 --no-restart";
 
@@ -50,6 +51,19 @@ fn librdkafka_as_an_adapter_is_valid() {
     let flags = "--random-records --transactions --processors 1 --members 1";
     let output = run(flags, &format!("'{HARNESS}' client"), dir.path());
     assert_exit(&output, 0, "The client library (librdkafka ");
+}
+
+/// Java's consumer returns a partition's first records in the poll that assigns it.
+#[needs(java)]
+#[test]
+fn a_library_is_not_blamed_for_a_transactional_id_that_expires_during_a_join() {
+    let dir = tempdir().unwrap();
+    let libs = std::env::var("KAFKA_LIBS").expect("KAFKA_LIBS names Kafka's jars");
+    let flags = "--transactions --processors 1 --members 0 --transaction-timeout 2000 \
+                 --broker-config transactional-id-expiration-ms=1000 \
+                 --broker-config group-initial-rebalance-delay-ms=2500";
+    let output = run(flags, &format!("'{JAVA}' '{libs}'"), dir.path());
+    assert_exit(&output, 0, "INVALID_PRODUCER_ID_MAPPING");
 }
 
 #[needs(python)]

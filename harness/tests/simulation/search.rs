@@ -71,9 +71,9 @@ fn processors_and_their_output_recover_although_transactional_ids_expire() {
     let first = |f: &str, text: &str| {
         let mut successes = events
             .iter()
-            .filter(|it| it["f"] == f && it["type"] == "ok");
-        let event = successes.find(|it| it["value"].to_string().contains(text));
-        let nanoseconds = event.and_then(|it| it["time"].as_u64());
+            .filter(|event| event["f"] == f && event["type"] == "ok");
+        let event = successes.find(|event| event["value"].to_string().contains(text));
+        let nanoseconds = event.and_then(|event| event["time"].as_u64());
         Duration::from_nanos(nanoseconds.expect(text))
     };
     let processed = first("txn", ".output");

@@ -114,10 +114,14 @@ impl Processor {
         }
         self.was_forgotten |= completed.is_forgotten;
         let can_go_on = completed.kind == Kind::Ok && session.is_usable() && fatal.is_none();
-        let has_joined = offsets.is_empty() && moved.iter().any(|change| change.assigned);
+        let awaits_first_records = match self.input.library_client {
+            // Its next poll may both assign a partition and return records.
+            Some(_) => session.begun == 0,
+            None => offsets.is_empty() && moved.iter().any(|change| change.assigned),
+        };
         // Joining may outlast `transactional.id.expiration.ms`, for each successor too.
         // A processor that was replaced would close its successor's producer.
-        if can_go_on && has_joined && self.was_forgotten && !self.input.stopping() {
+        if can_go_on && awaits_first_records && self.was_forgotten && !self.input.stopping() {
             session.initialise().await;
         }
         match next {
