@@ -149,17 +149,24 @@ def jobs(benchmark: Benchmark) -> None:
 
 
 def false_alarms(benchmark: Benchmark) -> None:
+    build = benchmark.newest()
+    minutes = benchmark.minutes * len(benchmark.seeds)
+    spin = [sys.executable, "-c", "while True: pass"]
+    loops = [subprocess.Popen(spin) for _ in range(BUSY_LOOPS)]
+    try:
+        seed = benchmark.seeds[0] + 1_000_000
+        loaded = benchmark.hunt(build, "busy-loops", seed, minutes, REFERENCE)
+    finally:
+        for loop in loops:
+            loop.kill()
+            loop.wait()
+    # These are also the hunts of `rates`.
+    idle = benchmark.hunts(build, "reference", benchmark.minutes, REFERENCE)
     rows = []
-    for seed, count in enumerate((0, BUSY_LOOPS), benchmark.seeds[0] + 1_000_000):
-        loops = [subprocess.Popen([sys.executable, "-c", "while True: pass"]) for _ in range(count)]
-        try:
-            minutes = benchmark.minutes * 3
-            hunt = benchmark.hunt(benchmark.newest(), f"loops-{count}", seed, minutes, REFERENCE)
-        finally:
-            for loop in loops:
-                loop.kill()
-                loop.wait()
-        rows.append([count, minutes, hunt.summary["drawn-plans"], len(hunt.summary["groups"])])
+    for count, hunts in ((0, idle), (BUSY_LOOPS, [loaded])):
+        plans = sum(hunt.summary["drawn-plans"] for hunt in hunts)
+        findings = sum(len(hunt.summary["groups"]) for hunt in hunts)
+        rows.append([count, minutes, plans, findings])
     print_table(["busy loops", "minutes", "plans", "findings"], rows)
 
 
@@ -191,7 +198,7 @@ def main() -> None:
         "--minutes",
         type=int,
         default=10,
-        help="of most hunts; those on Kafka take twice as long, and those for false alarms thrice",
+        help="of a hunt for each seed; one on Kafka takes twice as long",
     )
     parser.add_argument("--single-broker", type=Path, metavar="FILE", help="a further target file")
     arguments = parser.parse_args()
