@@ -33,6 +33,8 @@ pub const MALFORMED_RESPONSE: &str = "malformed-response";
 pub const WRONG_OFFSET_METADATA: &str = "wrong-offset-metadata";
 /// The `positions` from which a `follower` has fetched a partition from a `leader`.
 pub const REPLICA_FETCHES: &str = "replica-fetches";
+/// Where the leader epochs end in the logs of a partition's `replicas`, just after an election.
+pub const REPLICA_EPOCHS: &str = "replica-epochs";
 /// The leaders and ISRs that have changed in a `topic` in which coordinators keep their state.
 pub const COORDINATORS: &str = "coordinators";
 /// What the brokers reported after a final read: producers, transactions, groups, ISRs and quorum.
