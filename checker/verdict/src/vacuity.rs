@@ -41,6 +41,7 @@ pub fn criteria(history: &History, timeline: &Timeline) -> Vec<Criterion> {
     let partitions = Partitions::of(history, timeline);
     let mut criteria: Vec<_> = announced.asked(faults).into_iter().collect();
     criteria.extend(crate::topic_changes::criteria(history));
+    criteria.extend(clients_served(history));
     if announced.by_config {
         criteria.extend(partitions.in_use());
     }
@@ -140,6 +141,22 @@ impl Announced {
             says: format!("{asked}{} faults were started", of.unwrap_or_default()),
         })
     }
+}
+
+/// Unmet if a crashed or frozen client, or its replacement, completed nothing after the fault.
+fn clients_served(history: &History) -> Option<Criterion> {
+    let mut steps = history.nemesis.iter();
+    let client = steps.find_map(|step| step.value["measured"]["unserved"].as_str())?;
+    Some(Criterion {
+        name: "clients-served".to_owned(),
+        achieved: 0.0,
+        required: 1.0,
+        met: false,
+        says: format!(
+            "{} or its replacement completed no operation after its fault",
+            clip(client, 80)
+        ),
+    })
 }
 
 /// Availability outside faults. Not evaluated if faults covered the whole run.
@@ -505,6 +522,14 @@ mod tests {
         };
         assert!(met("_ABORTED"));
         assert!(!met("NOT_ENOUGH_REPLICAS"));
+    }
+
+    #[test]
+    fn a_client_that_was_not_served_after_its_fault() {
+        for (measured, expected) in [(r#""unserved":"producer-1""#, true), ("", false)] {
+            let history = script(&step("verified", &format!(r#","measured":{{{measured}}}"#)));
+            assert_eq!(clients_served(&history).is_some_and(|it| !it.met), expected);
+        }
     }
 
     #[test]

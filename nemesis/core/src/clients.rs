@@ -65,9 +65,8 @@ pub trait ClientControl: Send + Sync {
         Duration::ZERO
     }
 
-    /// Whether a replacement must succeed once before a fault counts as healed. A process can fail
-    /// to start, but a task fails only if the cluster does, which is for the checker to judge.
-    fn can_fail_to_start(&self) -> bool {
+    /// Whether a replacement takes time to start, so that the next fault waits for its success.
+    fn are_processes(&self) -> bool {
         true
     }
 

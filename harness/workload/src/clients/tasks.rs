@@ -212,7 +212,7 @@ impl ClientControl for TaskSlots {
         })
     }
 
-    fn can_fail_to_start(&self) -> bool {
+    fn are_processes(&self) -> bool {
         false
     }
 }

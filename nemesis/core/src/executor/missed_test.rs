@@ -106,3 +106,44 @@ async fn a_crash_of_a_client_that_goes_on_has_no_effect() {
     let execution = executor.run(&schedule, Instant::now(), fixture.stop.subscribe());
     assert_eq!(why_without_effect(execution.await), "producer-0 is Running");
 }
+
+/// The cluster serves none of its replacements.
+struct Unserved;
+
+#[async_trait]
+impl ClientControl for Unserved {
+    async fn strike(&self, _: &str, _: Client, _: ClientFault, _: u32) -> Result<bool, String> {
+        Ok(true)
+    }
+
+    async fn release(&self, _: &str) -> Result<(), String> {
+        Ok(())
+    }
+
+    async fn struck(&self, _: &str) -> Option<FaultedClient> {
+        Some(FaultedClient {
+            client: CLIENT,
+            state: NodeState::Stopped { code: None },
+            answered: false,
+            successes: 0,
+        })
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replacement_that_is_never_served_is_awaited_and_is_no_failure_of_the_test_bed() {
+    let fixture = Fixture::new(Defect::None, Some(1));
+    let mut executor = fixture.executor();
+    executor.clients = Some(Arc::new(Unserved));
+    let schedule = schedule(&[Action::ClientCrash {
+        client: CLIENT,
+        after_ms: 1,
+    }]);
+    let execution = executor.run(&schedule, Instant::now(), fixture.stop.subscribe());
+    let execution = execution.await;
+    assert!(execution.error.is_none(), "{:?}", execution.error);
+    let fault = &execution.faults[0];
+    assert!(fault.verified_ms >= fault.healed_ms.map(|ms| ms + 15_000));
+    let step = fixture.value(1, StepKind::Verified);
+    assert_eq!(step["measured"]["unserved"], "producer-0");
+}

@@ -3,9 +3,11 @@
 //! The fault is active when a client was interrupted during an operation and its process is gone or
 //! frozen. A frozen client is resumed after its replacement has completed an operation, which makes
 //! it a zombie: its in-flight requests arrive late. The fault is healed when the replacement has
-//! succeeded and the zombie's operation has completed, with any outcome.
+//! succeeded and the zombie's operation has completed, with any outcome. Both depend on the
+//! cluster, so after its healing limit the fault is over anyway. The checker then looks for a
+//! stall, and does not call the run valid.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -61,6 +63,7 @@ pub(super) const ZOMBIE_CLIENT: Definition = Definition {
 const AFTER_MS: std::ops::RangeInclusive<u32> = 1..=30;
 /// A replacement completes an operation within this time, if the cluster is available.
 const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(5);
+const LAST_MEASUREMENT_WITHIN: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 fn draw_client(draw: &mut Draw, without_group: fn(&mut ChaCha8Rng) -> Client) -> Client {
@@ -84,6 +87,7 @@ impl Behavior for ClientCrash {
             client: self.client,
             fault: ClientFault::Crash,
             after_ms: self.after_ms,
+            first_measured: OnceLock::new(),
         }))
     }
 }
@@ -101,6 +105,7 @@ impl Behavior for ZombieClient {
             client: self.client,
             fault: ClientFault::Freeze,
             after_ms: self.after_ms,
+            first_measured: OnceLock::new(),
         }))
     }
 }
@@ -110,6 +115,7 @@ struct ClientEffect {
     client: Client,
     fault: ClientFault,
     after_ms: u32,
+    first_measured: OnceLock<Instant>,
 }
 
 impl ClientEffect {
@@ -125,11 +131,15 @@ impl ClientEffect {
     }
 }
 
+fn startup_time(context: &Context) -> Duration {
+    let clients = context.clients.as_ref();
+    clients.map_or(Duration::ZERO, |it| it.startup_time())
+}
+
 #[async_trait]
 impl Effect for ClientEffect {
     fn extra_healing_time(&self, context: &Context) -> Duration {
-        let clients = context.clients.as_ref();
-        clients.map_or(Duration::ZERO, |it| it.startup_time())
+        startup_time(context) + LAST_MEASUREMENT_WITHIN
     }
 
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
@@ -187,19 +197,20 @@ impl Effect for ClientEffect {
             return Ok(json!({"client": "none"}));
         };
         let client = struck.client;
-        let measured =
+        let mut measured =
             json!({"successors-operations": struck.successes, "its-own-ended": struck.answered});
-        if !self.clients(context)?.can_fail_to_start() {
+        let waited = self.first_measured.get_or_init(Instant::now).elapsed();
+        let limit = context.cluster.healing_limit() + startup_time(context);
+        let has_ended = self.fault == ClientFault::Crash || struck.answered;
+        let is_served = struck.successes > 0 && has_ended;
+        if is_served || !self.clients(context)?.are_processes() {
             return Ok(measured);
         }
-        if struck.successes == 0 {
-            let why = format!("the replacement of {client} has not completed an operation yet");
-            return Err(Failure::Measured(why));
+        if waited >= limit {
+            measured["unserved"] = json!(client.to_string());
+            return Ok(measured);
         }
-        if self.fault == ClientFault::Freeze && !struck.answered {
-            let why = format!("{client} was resumed, but its operation has not finished");
-            return Err(Failure::Measured(why));
-        }
-        Ok(measured)
+        let why = format!("{client} or its replacement has not completed an operation yet");
+        Err(Failure::Measured(why))
     }
 }
