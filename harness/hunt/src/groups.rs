@@ -5,7 +5,7 @@
 //! has. A failure can link two findings, so the result does not depend on the order.
 //!
 //! Without evidence, two bugs with an anomaly in common can become one finding. So the first run
-//! with each further anomaly, fingerprint or likely cause is stored and listed, as a *variant*.
+//! with each further anomaly or fingerprint is stored and listed, as a *variant*.
 
 use std::collections::BTreeSet;
 
@@ -87,8 +87,8 @@ impl Symptoms {
     /// All that makes a run worth storing the first time.
     fn aspects(&self) -> BTreeSet<String> {
         let fingerprints = self.incidents.iter().flat_map(|one| &one.fingerprint);
-        let captioned = fingerprints.map(|one| format!("{one} {}", one.rule));
-        captioned.chain(self.anomalies.iter().cloned()).collect()
+        let texts = fingerprints.map(Fingerprint::to_string);
+        texts.chain(self.anomalies.iter().cloned()).collect()
     }
 }
 
@@ -301,12 +301,11 @@ mod tests {
     }
 
     #[test]
-    fn another_likely_cause_is_a_variant_and_no_finding() {
+    fn another_likely_cause_is_no_news() {
         let captioned = |rule: &str| incident(&["vanished"], json!({"rule": rule}));
         let (first, other) = (captioned("dirty-read"), captioned("hole-in-log"));
         let earlier = findings(std::slice::from_ref(&first));
-        assert!(!is_news(&earlier, &failure(&first).first));
-        assert!(is_news(&earlier, &failure(&other).first));
+        assert!(!is_news(&earlier, &failure(&other).first));
         assert_eq!(findings(&[first, other]).len(), 1);
     }
 

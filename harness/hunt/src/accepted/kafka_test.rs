@@ -6,7 +6,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use checker_base::Options;
-use checker_verdict::{Incident, Verdict};
+use checker_verdict::{Incident, Rule, Verdict};
 use harness_run::results::stored::Suspicion;
 use ruzstd::decoding::StreamingDecoder;
 use tempfile::TempDir;
@@ -98,6 +98,48 @@ impl Recorded {
 fn names_of_runs() -> BTreeSet<String> {
     let folders = children(Path::new(RUNS)).filter(|path| path.is_dir());
     folders.map(|path| name_of(&path).to_owned()).collect()
+}
+
+/// Whether it gave an incident its likely cause, or the one that further evidence has superseded.
+fn has_applied(rule: &Rule, incident: &Incident) -> bool {
+    let fingerprint = incident.fingerprint.as_ref().expect("a fingerprint");
+    let mut conditions = fingerprint.conditions.iter();
+    let is_caption = fingerprint.rule == rule.name
+        && conditions.all(|name| rule.conditions.contains(&name.as_str()));
+    let mut fixed_parts = rule.says.split(['{', '}']).step_by(2);
+    let is_superseded = fixed_parts.all(|part| incident.superseded.contains(part));
+    rule.anomalies.contains(&fingerprint.anomaly.as_str()) && (is_caption || is_superseded)
+}
+
+#[test]
+fn each_rule_has_a_stored_history_that_reaches_it() {
+    let of_checker = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../checker/tests");
+    let folders = [
+        "hard-cases",
+        "trials",
+        "trials/causes",
+        "trials/excuses",
+        "trials/rules",
+    ];
+    let mut files = Vec::from_iter(folders.iter().flat_map(|it| children(&of_checker.join(it))));
+    let examples = children(&of_checker.join("gallery/kafka")).filter(|path| path.is_dir());
+    files.extend(examples.flat_map(|example| children(&example)));
+    let runs = names_of_runs().into_iter();
+    files.extend(runs.map(|run| Path::new(RUNS).join(run).join("history.jsonl.zst")));
+    let mut unreached = Rule::all();
+    unreached.retain(|rule| !rule.anomalies.is_empty());
+    for file in files.iter().filter(|file| name_of(file).contains(".jsonl")) {
+        // Some are stored because they are refused.
+        let verdict = checker_verdict::check_path(file, &Options::default());
+        for incident in verdict.iter().flat_map(|verdict| &verdict.incidents) {
+            unreached.retain(|rule| !has_applied(rule, incident));
+        }
+    }
+    assert_eq!(
+        unreached,
+        [],
+        "add a history to checker/tests/trials/rules, or delete the rule"
+    );
 }
 
 #[test]

@@ -10,6 +10,8 @@ use super::{CLIENT_LIBRARY, NO_RULE, all_rules};
 pub struct Rule {
     /// Rules that describe one mechanism share it.
     pub name: &'static str,
+    /// The anomalies to which it applies.
+    pub anomalies: Vec<&'static str>,
     /// The names of its conditions.
     pub conditions: Vec<&'static str>,
     /// The likely cause, or the candidates.
@@ -26,6 +28,7 @@ impl Rule {
             let conditions = rule.conditions.iter().chain(rule.distinctions);
             Self {
                 name: rule.name,
+                anomalies: rule.kinds.iter().map(|kind| kind.name()).collect(),
                 conditions: conditions.map(|condition| condition.name).collect(),
                 says: rule.says,
                 is_invariant: rule.is_invariant,

@@ -21,13 +21,6 @@ pub const SOME_NOT_SERVED: Condition = Condition::new(
     "some of the records are still in the log",
     |circumstances| circumstances.rewrite(|records| records.fates.contains_key(&Fate::NotServed)),
 );
-pub const NOT_ON_LEADER: Condition = Condition::new(
-    "not-on-leader",
-    "the leader's log was read, and lacks them",
-    |circumstances| {
-        circumstances.rewrite(|records| records.is_audited) && !SOME_NOT_SERVED.holds(circumstances)
-    },
-);
 pub const OFFSET_WAS_TAKEN: Condition = Condition::new(
     "offset-was-taken",
     "the offset held another record before the send began, and still does",
@@ -120,11 +113,6 @@ pub const LOG_WAS_EMPTIED: Condition = Condition::new(
             })
         })
     },
-);
-pub const YOUNG_TOMBSTONE: Condition = Condition::new(
-    "young-tombstone",
-    "the first is a tombstone, younger than delete.retention.ms",
-    |circumstances| circumstances.lead.finding.tombstone == Some(true),
 );
 
 pub const ONLY_RECREATED_LOST: Condition = Condition::new(

@@ -16,15 +16,6 @@ pub const PLAIN_SEND: Condition = Condition::new(
     "the send was no transaction",
     |circumstances| circumstances.writer().is_some_and(|op| !op.transactional),
 );
-/// Without an abort marker, consumers take the producer's later transactions for aborted too.
-pub const NO_MARKER_COMPACTED: Condition = Condition::new(
-    "no-marker-compacted",
-    "compaction cannot have removed a marker of their producer",
-    |circumstances| {
-        let is_transaction = circumstances.writer().is_some_and(|op| op.transactional);
-        !(is_transaction && circumstances.history.compacts())
-    },
-);
 pub const COMMITTED: Condition = Condition::new(
     "committed",
     "the transaction's commit was acknowledged",

@@ -68,13 +68,6 @@ pub const RULES: &[Rule] = &[
         "The partition has no commit marker for the transaction. Its producer's next marker there is \
          an abort, which hides the records.",
     ),
-    cause(
-        "fetch-omits-batch",
-        REWRITE,
-        &[SOME_NOT_SERVED, HOLE, NO_MARKER_COMPACTED],
-        "Fetch responses leave out batches that the log holds.",
-    )
-    .unless(&[NEXT_MARKER_ABORTS, IN_DOUBT]),
     invariant(
         "overtaken-first-batch",
         REWRITE,
@@ -123,12 +116,6 @@ pub const RULES: &[Rule] = &[
          dropped them at startup.",
     )
     .unless(&[COMPACTED]),
-    cause(
-        "tombstone-removed-early",
-        REWRITE,
-        &[COMPACTED, HOLE, NOT_ON_LEADER, WAS_POLLED, YOUNG_TOMBSTONE],
-        "The cleaner removed a tombstone before it had expired.",
-    ),
     cause(
         "acknowledged-before-fsync",
         REWRITE,

@@ -75,12 +75,6 @@ pub const RULES: &[Rule] = &[
          offset, instead of going on to later records.",
     )
     .distinguished_by(&[LATER_TIMESTAMP]),
-    cause(
-        "fetch-omits-batch",
-        &[FetchSkip],
-        &[PLAIN_SEND, POLLED_LATER],
-        "A Fetch response left out records that the log holds.",
-    ),
     invariant(
         "abort-listed-twice",
         &[IntPollSkip, PollSkip],

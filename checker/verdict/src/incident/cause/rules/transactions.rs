@@ -103,13 +103,6 @@ pub const RULES: &[Rule] = &[
          markers after them in each log tell which.",
     ),
     cause(
-        "previous-epoch-not-loaded",
-        &[WronglyFenced],
-        &[RESTART_BETWEEN, LOGS_DURABLE],
-        "A coordinator that takes over loads a state that lacks the epoch with which the producer \
-         retries.",
-    ),
-    cause(
         "old-epoch-accepted",
         &[ZombieWrite],
         &[],
