@@ -15,7 +15,7 @@ use super::cause::{Circumstances, Diagnosis};
 use super::draft::{Draft, OUTCOME, What, partition, plural};
 use super::faults::{self, Doubt, Suspects};
 use super::groups::{Family, Group};
-use super::inspected::Inspected;
+use super::inspected::{Inspected, election};
 use super::library::{self, Attribution};
 use super::records::{Fate, Sightings};
 use super::scope::Scope;
@@ -346,6 +346,9 @@ impl Joined<'_> {
         let replicas = log.map(|key| replicas::compare(sources.facts, key, first_offset));
         let replicas = replicas.unwrap_or_default();
         let fetches = log.map(|key| fetches::tell(history, key, first_offset));
+        let elected = log.zip(scope.change.and_then(|change| change.new.epoch));
+        let election =
+            elected.and_then(|(key, epoch)| election::tell(sources.inspection, &name(key), epoch));
         let mut subjects = Vec::from_iter(key.map(name));
         let coordinator = inspected.coordinator.as_ref();
         subjects.extend(
@@ -367,6 +370,7 @@ impl Joined<'_> {
             story: steps.into_iter().map(step).collect(),
             likely_cause: first.diagnosis.likely.clone(),
             fetches: fetches.unwrap_or_default(),
+            election: election.unwrap_or_default(),
             caveat: super::caveats::before(sources, first.draft.scope.to),
             ticket: first.diagnosis.ticket.clone(),
             preconditions: first.diagnosis.preconditions.clone(),

@@ -128,6 +128,9 @@ pub struct Incident {
     /// How far its followers' logs reached, according to those of their fetches that were seen.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub fetches: String,
+    /// Where the leader epochs ended in each replica's log, just after its election.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub election: String,
     /// Who coordinated its group or transaction, and in what state the coordinator's partition was.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub coordinator: String,
@@ -233,9 +236,10 @@ impl Incident {
         let mut parts = vec![
             ("Stuck", self.stuck.clone()),
             ("Followers' fetches that were seen", self.fetches.clone()),
+            ("Replicas after the election", self.election.clone()),
             ("Replicas at the end", self.replicas.clone()),
             ("Coordinator", self.coordinator.clone()),
-            ("Stored at the end", self.stored.clone()),
+            ("Stored", self.stored.clone()),
             ("Reported by the brokers", self.reported.clone()),
             ("Likely cause", self.likely_cause.clone()),
             ("Because", self.preconditions.join("; ") + "."),

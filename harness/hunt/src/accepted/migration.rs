@@ -106,6 +106,7 @@ fn has_signature(incident: &Incident, signature: &str) -> bool {
     let mut told = incident.clone();
     told.stuck.clear();
     told.replicas.clear();
+    told.election.clear();
     told.coordinator.clear();
     told.stored.clear();
     told.reported.clear();

@@ -45,7 +45,7 @@ pub use consumer_group::ConsumerAssignment;
 pub use coordinator::{CoordinatorKey, find_coordinator};
 pub use errors::name_of;
 pub use group::{Coordinator, GroupError, Membership};
-pub use inspection::Inspector;
+pub use inspection::{CoordinatorRecords, FollowedTopic, Inspector, IsOfRun};
 pub use membership::Assignment;
 pub use offsets::{OffsetSpec, PartitionOffsets, list_offsets, offset_at};
 pub use pool::{Brokers, most_common, newest};

@@ -1,16 +1,20 @@
 //! Stores what an engineer would ask the cluster after a failure. The verdict is not known until
 //! the cluster is gone, so every run does that.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use checker_history::observation::{CLUSTER_STATE, COORDINATOR_RECORDS, LOG_BATCHES};
+use checker_history::observation::{
+    CLUSTER_STATE, COORDINATOR_RECORDS, LOG_BATCHES, REPLICA_EPOCHS,
+};
 use checker_history::requests::Requests;
-use harness_kafka::kafka::Inspector;
 use harness_kafka::kafka::requests::RequestLog;
+use harness_kafka::kafka::{CoordinatorRecords, FollowedTopic, Inspector, IsOfRun};
 use harness_workload::workloads::CLIENT_COMMAND;
 use nemesis_core::NodeState;
 use serde_json::json;
+use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -31,7 +35,54 @@ pub(super) enum Occasion {
     AfterRestart,
 }
 
+/// The logs that are read while the clients run.
+#[derive(Default)]
+pub(super) struct Followers {
+    tasks: JoinSet<()>,
+    /// By name. Its task holds each topic until it is aborted.
+    topics: BTreeMap<String, Arc<Mutex<FollowedTopic>>>,
+}
+
 impl Run<'_> {
+    /// A simulation reads its logs only at the end: further requests would change what its seed
+    /// does, and one that fails can be repeated.
+    pub(super) fn follow_logs(&mut self) {
+        if self.config.is_simulated() {
+            return;
+        }
+        for (name, topic) in self.topics_to_read() {
+            let topic = Arc::new(Mutex::new(topic));
+            self.followers.topics.insert(name, topic.clone());
+            let direct = &self.testbed.direct;
+            let brokers = direct.outside_run(&direct.ids());
+            let recorder = self.session.recorder.clone();
+            let note = move |logs| {
+                recorder.observe_with(REPLICA_EPOCHS, "a partition has a new leader epoch", logs);
+            };
+            self.followers.tasks.spawn(async move {
+                Inspector::follow(&brokers, &mut *topic.lock().await, note).await;
+            });
+        }
+    }
+
+    fn topics_to_read(&self) -> Vec<(String, FollowedTopic)> {
+        let mut topics = Vec::new();
+        if self.workload.existing_topic().is_none() {
+            let names = self.topics.iter().map(|clients| &*clients.topic);
+            topics.extend(names.map(|name| (name.to_owned(), FollowedTopic::of_run(name))));
+        }
+        // The internal topics of an external cluster hold the records of others.
+        if !self.config.is_external() {
+            for name in coordinators::topics_of(&self.workload) {
+                let elapsed = self.session.recorder.elapsed();
+                let records = CoordinatorRecords::new(self.is_of_run(), elapsed);
+                let topic = FollowedTopic::of_coordinators(name, records);
+                topics.push((name.to_owned(), topic));
+            }
+        }
+        topics
+    }
+
     /// Records the coordinators' moves until the result is dropped.
     pub(super) fn follow_coordinators(&self) -> JoinSet<()> {
         let mut task = JoinSet::new();
@@ -44,7 +95,8 @@ impl Run<'_> {
         task
     }
 
-    pub(super) async fn inspect(&self, occasion: Occasion) {
+    pub(super) async fn inspect(&mut self, occasion: Occasion) {
+        self.followers.tasks.abort_all();
         if self.is_aborted() {
             return;
         }
@@ -65,9 +117,8 @@ impl Run<'_> {
         let inspector = Inspector::of(&self.testbed.direct).await;
         let recorder = &self.session.recorder;
         let topics = Vec::from_iter(self.topics.iter().map(|clients| clients.topic.to_string()));
-        let is_of_run = |name: &str| self.is_of_run(name);
 
-        let mut state = inspector.state(&topics, &is_of_run).await;
+        let mut state = inspector.state(&topics, &*self.is_of_run()).await;
         state["after-restart"] = json!(occasion == Occasion::AfterRestart);
         state["stopped-services"] = json!(self.stopped_services().await);
         recorder.observe_with(CLUSTER_STATE, "the brokers reported their state", state);
@@ -75,37 +126,34 @@ impl Run<'_> {
             return;
         }
 
-        for topic in topics.iter().filter(|_| self.needs_batches()) {
-            for log in inspector.batches(topic).await {
-                recorder.observe_with(LOG_BATCHES, "a leader's log was read", log);
-            }
-        }
-        // The internal topics of an external cluster hold the records of others.
-        if self.config.is_external() {
-            return;
-        }
-        for topic in coordinators::topics_of(&self.workload) {
-            let reading = inspector.coordinator_records(topic, &is_of_run, recorder.elapsed());
-            for log in reading.await {
-                recorder.observe_with(COORDINATOR_RECORDS, "a coordinator's log was read", log);
+        for (name, unread) in self.topics_to_read() {
+            let (kind, message) = match unread.is_internal() {
+                true => (COORDINATOR_RECORDS, "a coordinator's log was read"),
+                false if self.needs_batches() => (LOG_BATCHES, "a leader's log was read"),
+                false => continue,
+            };
+            let followed = self.followers.topics.get(&name).cloned();
+            let topic = followed.unwrap_or_else(|| Arc::new(Mutex::new(unread)));
+            let mut topic = topic.lock().await;
+            inspector.read_to_end(&mut topic).await;
+            for log in topic.observations() {
+                recorder.observe_with(kind, message, log);
             }
         }
     }
 
-    /// Whether a group or a transactional id is this run's. An application chooses its own names.
-    fn is_of_run(&self, name: &str) -> bool {
+    /// An application chooses its own names.
+    fn is_of_run(&self) -> IsOfRun {
         let has_own_cluster = self.workload.command().is_some() && !self.config.is_external();
-        let mut topics = self.topics.iter();
-        has_own_cluster || topics.any(|clients| name.starts_with(&**clients.stem()))
+        let stems = Vec::from_iter(self.topics.iter().map(|clients| clients.stem().clone()));
+        Arc::new(move |name| has_own_cluster || stems.iter().any(|stem| name.starts_with(&**stem)))
     }
 
-    /// Reading the logs once more is worth its time only where markers or sequence numbers may
+    /// The batches are worth their place in the history only where markers or sequence numbers may
     /// decide an incident.
     fn needs_batches(&self) -> bool {
         let has_library = self.workload.text(&CLIENT_COMMAND).is_some();
-        let is_own_topic = self.workload.existing_topic().is_none();
-        is_own_topic
-            && (self.workload.get(&flags::TRANSACTIONS) || has_library || self.violations.has_any())
+        self.workload.get(&flags::TRANSACTIONS) || has_library || self.violations.has_any()
     }
 
     async fn stopped_services(&self) -> Vec<String> {

@@ -133,6 +133,7 @@ impl Session<'_> {
             socket: None,
             returns: faults::Returns::default(),
             exits: exits::ExitWatch::default(),
+            followers: inspection::Followers::default(),
             upgrades: UpgradeReminders::new(self.config.is_external()),
         };
         if let Err(error) = Box::pin(run.phases(began)).await {
@@ -218,6 +219,7 @@ struct Run<'a> {
     upgrades: UpgradeReminders,
     returns: faults::Returns,
     exits: exits::ExitWatch,
+    followers: inspection::Followers,
 }
 
 impl<'a> Run<'a> {
@@ -254,6 +256,7 @@ impl<'a> Run<'a> {
             false => self.sampler(0).spawn(stopped),
         };
         let coordinators = self.follow_coordinators();
+        self.follow_logs();
         // Without optimisation, every caller would keep several copies of this future on its stack.
         let result = Box::pin(self.test(&workload)).await;
         drop(coordinators);

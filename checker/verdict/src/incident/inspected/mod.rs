@@ -2,9 +2,11 @@
 //! incident. Older and foreign histories have none of these observations, and get no such parts.
 //!
 //! [`coordinator`] follows the coordinator of the incident's group or transaction, [`stored`] looks
-//! the incident's records up in the logs, and [`state`] tells what the brokers reported at the end.
+//! the incident's records up in the logs, [`election`] compares the replicas after an election, and
+//! [`state`] tells what the brokers reported at the end.
 
 pub(super) mod coordinator;
+pub(super) mod election;
 mod epoch;
 mod observations;
 pub(super) mod state;

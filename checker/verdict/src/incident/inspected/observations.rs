@@ -4,11 +4,13 @@
 use std::collections::BTreeMap;
 
 use checker_history::observation::{
-    CLUSTER_STATE, COORDINATOR_RECORDS, LOG_BATCHES, TRANSACTIONS_TOPIC,
+    CLUSTER_STATE, COORDINATOR_RECORDS, LOG_BATCHES, REPLICA_EPOCHS, TRANSACTIONS_TOPIC,
 };
 use checker_history::{History, Moment};
 use serde::Deserialize;
 use serde_json::Value as Json;
+
+use super::election::Election;
 
 #[derive(Default)]
 pub(crate) struct Inspection {
@@ -18,6 +20,8 @@ pub(crate) struct Inspection {
     pub(super) logs: BTreeMap<String, Log>,
     pub(super) transaction_logs: Vec<CoordinatorLog<TransactionChange>>,
     pub(super) offset_logs: Vec<CoordinatorLog<Commit>>,
+    /// In the order of time.
+    pub(super) elections: Vec<(Moment, Election)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
@@ -93,15 +97,17 @@ pub struct Log {
     pub broker: i64,
     pub log_start: i64,
     pub read_to_end: bool,
+    /// Those that it had at the end.
     pub batches: Vec<Batch>,
+    /// Those, and the ones that retention or the cleaner removed after they had been read.
+    #[serde(default, rename = "earlier")]
+    pub all_batches: Vec<Batch>,
 }
 
-impl Log {
-    pub(crate) fn transactional_batch_at(&self, offset: i64) -> Option<&Batch> {
-        let position = self.batches.partition_point(|it| it.offsets.last < offset);
-        let batch = self.batches.get(position)?;
-        (batch.offsets.first <= offset && batch.kind == BatchKind::Transactional).then_some(batch)
-    }
+pub fn transactional_batch_at(batches: &[Batch], offset: i64) -> Option<&Batch> {
+    let position = batches.partition_point(|it| it.offsets.last < offset);
+    let batch = batches.get(position)?;
+    (batch.offsets.first <= offset && batch.kind == BatchKind::Transactional).then_some(batch)
 }
 
 #[derive(Clone, Copy, Deserialize)]
@@ -205,7 +211,7 @@ impl Inspection {
 
     /// The producer id and epoch of the transactional batch that a partition has at an offset.
     pub(crate) fn transactional_producer_at(&self, key: &str, offset: i64) -> Option<(i64, i64)> {
-        let batch = self.logs.get(key)?.transactional_batch_at(offset)?;
+        let batch = transactional_batch_at(&self.logs.get(key)?.batches, offset)?;
         Some((batch.producer.id, batch.producer.epoch))
     }
 
@@ -214,13 +220,16 @@ impl Inspection {
         match kind {
             CLUSTER_STATE => self.states.push((at, State::deserialize(value)?)),
             LOG_BATCHES => {
-                let log = Log::deserialize(value)?;
+                let mut log = Log::deserialize(value)?;
+                log.all_batches.extend(&log.batches);
+                log.all_batches.sort_by_key(|batch| batch.offsets.first);
                 self.logs.insert(log.key.clone(), log);
             }
             COORDINATOR_RECORDS if key.starts_with(TRANSACTIONS_TOPIC) => {
                 self.transaction_logs.push(Deserialize::deserialize(value)?);
             }
             COORDINATOR_RECORDS => self.offset_logs.push(Deserialize::deserialize(value)?),
+            REPLICA_EPOCHS => self.elections.push((at, Election::deserialize(value)?)),
             _ => {}
         }
         Ok(())

@@ -77,7 +77,7 @@ impl<'a> Reported<'a> {
         let keys = transaction.keys.iter();
         let mut logs = keys.filter_map(|key| inspection.logs.get(key));
         logs.any(|log| {
-            let batches = log.batches.iter();
+            let batches = log.all_batches.iter();
             let of_epoch = batches.filter(|batch| batch.producer == transaction.producer);
             let mut from_marker = of_epoch.skip_while(|batch| !batch.is_marker());
             from_marker.any(|batch| !batch.is_marker())

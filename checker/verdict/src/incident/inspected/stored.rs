@@ -9,7 +9,8 @@ use checker_history::{Function, History, KeyId, Op, OpId, RunKind};
 use super::coordinator::Coordinator;
 use super::epoch::FencedProducer;
 use super::observations::{
-    Batch, BatchKind, Commit, CoordinatorRecord, Log, Producer, TransactionChange, TransactionPhase,
+    Batch, BatchKind, Commit, CoordinatorRecord, Log, Producer, TransactionChange,
+    TransactionPhase, transactional_batch_at,
 };
 use super::place;
 use crate::incident::Sources;
@@ -164,9 +165,9 @@ fn last_offsets(history: &History, op: &Op) -> BTreeMap<KeyId, Option<i64>> {
 
 impl<'a> Ending<'a> {
     fn after(log: &'a Log, offset: i64) -> Option<Self> {
-        let own = log.transactional_batch_at(offset)?;
-        let next = (log.batches).partition_point(|it| it.offsets.first <= own.offsets.first);
-        let later = log.batches[next..].iter();
+        let own = transactional_batch_at(&log.all_batches, offset)?;
+        let next = (log.all_batches).partition_point(|it| it.offsets.first <= own.offsets.first);
+        let later = log.all_batches[next..].iter();
         let mut later = later.filter(|batch| batch.producer.id == own.producer.id);
         let next = later.clone().next();
         let marker = later.find(|batch| batch.is_marker());
@@ -404,7 +405,8 @@ fn commit<'a>(
         Some(record) => {
             Some(record.leader_epoch) <= coordinator.epoch_at(history.op(earlier).completed)
         }
-        None => log.complete,
+        // With a wrong clock, the run's records may have been taken for older ones.
+        None => log.complete && !sources.timeline.has_wrong_clock(),
     };
     is_certain.then_some(StoredCommit {
         offset,

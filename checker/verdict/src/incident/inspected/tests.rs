@@ -349,6 +349,66 @@ fn without_an_audit_the_batches_show_that_a_lost_transaction_is_stored() {
 }
 
 #[test]
+fn a_marker_counts_after_its_removal_but_a_removed_record_is_not_stored() {
+    let history = include_str!("../../../../tests/trials/rules/aborted-left-out.jsonl");
+    let mut events: Vec<Json> = Vec::from_iter(history.lines().flat_map(serde_json::from_str));
+    let expected = first_incident(events.clone());
+    assert!(expected.stored.contains("by an abort marker"));
+    let remove_batches = |events: &mut [Json]| {
+        for event in events
+            .iter_mut()
+            .filter(|it| it["value"]["kind"] == "log-batches")
+        {
+            event["value"]["earlier"] = event["value"]["batches"].take();
+            event["value"]["batches"] = json!([]);
+        }
+    };
+    remove_batches(&mut events);
+    assert_eq!(first_incident(events).stored, expected.stored);
+
+    let history =
+        include_str!("../../../../tests/trials/rules/committed-after-a-late-marker.jsonl");
+    let mut events: Vec<Json> = Vec::from_iter(history.lines().flat_map(serde_json::from_str));
+    assert!(
+        first_incident(events.clone())
+            .headline
+            .contains("not served")
+    );
+    remove_batches(&mut events);
+    assert!(!first_incident(events).headline.contains("not served"));
+}
+
+#[test]
+fn the_replicas_epochs_are_those_after_the_election_that_lost_the_record() {
+    let mut events = Vec::new();
+    for (ms, leader, epoch, end) in [(3, 1, 0, 1), (10, 2, 1, 0)] {
+        let offsets = json!({"t-0": {"high-watermark": end, "leader": leader, "epoch": epoch}});
+        let sample = [Json::Null, offsets];
+        for mut event in operation((ms, ms + 1), 0, "list-offsets", sample, &json!({})) {
+            event["process"] = json!("sampler");
+            events.push(event);
+        }
+    }
+    for (ms, value) in [(1, 1), (12, 2)] {
+        let sends = [
+            json!([["send", "t-0", value]]),
+            json!([["send", "t-0", [0, value]]]),
+        ];
+        events.extend(operation((ms, ms + 1), 0, "send", sends, &json!({})));
+    }
+    for (ms, epoch) in [(20, 1), (30, 2)] {
+        let replicas = json!([[1, [[0, 1]]], [2, [[0, 0], [epoch, 1]]]]);
+        let election = json!({"key": "t-0", "epoch": epoch, "replicas": replicas});
+        events.push(observed(ms, "replica-epochs", election));
+    }
+    assert_eq!(
+        first_incident(events).election,
+        "At 0.02 s, in leader epoch 1, broker 1 had epoch 0 until offset 1; broker 2 had epoch 0 \
+         until offset 0 and epoch 1 until offset 1."
+    );
+}
+
+#[test]
 fn a_stale_offset_is_looked_up_in_the_coordinators_log() {
     for (stored, epoch, is_complete, cause) in [
         (&[5][..], 0, true, "has not loaded"),

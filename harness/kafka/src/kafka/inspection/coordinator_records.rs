@@ -1,18 +1,16 @@
 //! Decodes the records in which coordinators keep transactions and committed offsets. Their format
 //! is Apache Kafka's, so nothing is found on a broker that keeps its state otherwise.
 
-use std::ops::ControlFlow;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
 use checker_history::observation::TRANSACTIONS_TOPIC;
 use serde_json::{Value as Json, json};
 
-use super::Inspector;
+use super::tail::Contents;
 use crate::kafka::{Batch, Stored};
 
-/// The most records that are kept of one partition.
-const RECORDS_MAX: usize = 10_000;
 /// Stands for the offset in a record without a value.
 const TOMBSTONE: i64 = -1;
 /// Kafka's `TransactionState`, by its id.
@@ -30,53 +28,44 @@ const STATES: [&str; 8] = [
 /// A record's group or transactional id, and what else its row has.
 type Decoded = (String, Json);
 
-impl Inspector {
-    /// The value of a `coordinator-records` observation for each partition of an internal topic
-    /// that has records of the run. `elapsed` is the time on the history's clock.
-    pub async fn coordinator_records(
-        &self,
-        topic: &str,
-        is_of_run: &dyn Fn(&str) -> bool,
-        elapsed: Duration,
-    ) -> Vec<Json> {
-        let began_ms = broker_runtime::clock::unix_millis() - elapsed.as_millis() as i64;
+/// Whether a group or a transactional id is the run's.
+pub type IsOfRun = Arc<dyn Fn(&str) -> bool + Send + Sync>;
+
+/// Turns the run's records in an internal topic into rows of `coordinator-records`.
+pub struct CoordinatorRecords {
+    is_of_run: IsOfRun,
+    began_ms: i64,
+}
+
+impl CoordinatorRecords {
+    /// `elapsed` is the time on the history's clock.
+    pub fn new(is_of_run: IsOfRun, elapsed: Duration) -> Self {
+        Self {
+            is_of_run,
+            began_ms: broker_runtime::clock::unix_millis() - elapsed.as_millis() as i64,
+        }
+    }
+
+    pub(super) fn of(&self, topic: &str, batch: &Batch) -> Contents {
         let decode = match topic {
             TRANSACTIONS_TOPIC => transaction,
             _ => commit,
         };
-        let row_of = |stored: Stored| {
-            let (name, state) =
-                decode(stored.record.key?, stored.record.value.unwrap_or_default())?;
-            let ms = stored.timestamp.saturating_sub(began_ms);
-            is_of_run(&name).then(|| json!([stored.offset, stored.leader_epoch, ms, name, state]))
+        let row_of = |stored: &Stored| {
+            let value = stored.record.value.clone().unwrap_or_default();
+            let (name, state) = decode(stored.record.key.clone()?, value)?;
+            let ms = stored.timestamp.saturating_sub(self.began_ms);
+            let row = json!([stored.offset, stored.leader_epoch, ms, name, state]);
+            (self.is_of_run)(&name).then_some(row)
         };
-        let mut values = Vec::new();
-        for log in self.logs(topic).await {
-            let mut rows = Vec::new();
-            // Compaction leaves fewer records than offsets.
-            let mut count = 0;
-            let keep = |batch: &Batch| {
-                let records = batch.records().unwrap_or_default();
-                count += records.len() as i64;
-                if !batch.is_control() {
-                    rows.extend(records.into_iter().filter_map(row_of));
-                }
-                match rows.len() < RECORDS_MAX {
-                    true => ControlFlow::Continue(()),
-                    false => ControlFlow::Break(()),
-                }
-            };
-            let is_read_to_end = self.read(&log, keep).await;
-            if !rows.is_empty() {
-                values.push(json!({
-                    "key": log.key(),
-                    "broker": log.leader,
-                    "complete": is_read_to_end && count >= log.offsets.end,
-                    "records": rows,
-                }));
-            }
+        let records = batch.records().unwrap_or_default();
+        let of_data = records.iter().filter(|_| !batch.is_control());
+        let span = batch.last_offset().saturating_sub(batch.base_offset());
+        Contents {
+            rows: of_data.filter_map(row_of).collect(),
+            lacks_records: records.len() as i64 <= span,
+            is_older_than_run: (records.last()).is_some_and(|last| last.timestamp < self.began_ms),
         }
-        values
     }
 }
 

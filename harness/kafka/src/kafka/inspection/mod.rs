@@ -1,12 +1,14 @@
-//! Asks a cluster what an engineer would ask after a failure, while the cluster still exists.
+//! Asks a cluster what an engineer would ask after a failure, while the evidence still exists.
 //!
 //! The results are the values of observations, which `docs/history-format.md` describes. They are
 //! evidence for incidents, and no finding rests on them. So whatever a broker does not advertise,
 //! or does not tell soon, is left out without an error.
 
 mod coordinator_records;
+mod follow;
 mod logs;
 mod state;
+mod tail;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,6 +19,8 @@ use serde_json::Value as Json;
 
 use super::{Brokers, PartitionView, newest};
 use crate::schema::Message;
+pub use coordinator_records::{CoordinatorRecords, IsOfRun};
+pub use logs::FollowedTopic;
 
 const WITHIN: Duration = Duration::from_secs(2);
 
