@@ -7,6 +7,7 @@ machine must be idle. All tables take about eleven hours for two builds.
 
 import argparse
 import json
+import math
 import shutil
 import statistics
 import subprocess
@@ -75,8 +76,8 @@ class Benchmark:
             command = [self.builds[build], "hunt", "--no-conform", "--no-shrink", "--json"]
             command += [f"--seed={seed}", f"--for={minutes}m", f"--out={folder}", *flags]
             process = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False)
-            # The other exit codes say that a hunt did not test the cluster.
-            if process.returncode not in (0, 1, 4):
+            # A hunt whose runs all stall until its end has no verdict, and has found nothing.
+            if process.returncode not in (0, 1, 2, 4):
                 sys.exit(f"error: the hunt in {folder} exited with {process.returncode}")
             result.write_text(process.stdout)
         return Hunt(json.loads(result.read_text()))
@@ -112,21 +113,22 @@ def rates(benchmark: Benchmark) -> None:
 
 
 def seeded_bugs(benchmark: Benchmark) -> None:
-    def seconds(build: str, bug: str) -> float:
+    def hunt(build: str, bug: str) -> Hunt:
         flags = [*REFERENCE, f"--seeded-bug={bug}", "--fail-fast"]
-        hunt = benchmark.hunt(build, bug, benchmark.seeds[0], benchmark.minutes, flags)
-        return hunt.seconds_to_finding()
+        return benchmark.hunt(build, bug, benchmark.seeds[0], benchmark.minutes, flags)
 
     def shown(time: float) -> str:
-        return "not found" if time == float("inf") else f"{time:.0f} s"
+        return "not found" if time == math.inf else f"{time:.0f} s"
 
-    times = {build: [seconds(build, bug) for bug in SEEDED_BUGS] for build in benchmark.builds}
-    rows = [
-        [f"`{bug}`", *(shown(of_build[place]) for of_build in times.values())]
-        for place, bug in enumerate(SEEDED_BUGS)
-    ]
-    rows.append(["median", *(shown(statistics.median(of_build)) for of_build in times.values())])
-    print_table(["seeded bug", *benchmark.builds], rows)
+    columns = []
+    for build in benchmark.builds:
+        hunts = [hunt(build, bug) for bug in SEEDED_BUGS]
+        times = [one.seconds_to_finding() for one in hunts]
+        found = sum(time < math.inf for time in times)
+        median = statistics.median(times)
+        columns.append([*map(shown, times), shown(median), str(found), mean_rate(hunts)])
+    names = [*(f"`{bug}`" for bug in SEEDED_BUGS), "median", "bugs found", "faults in an hour"]
+    print_table(["seeded bug", *benchmark.builds], list(zip(names, *columns, strict=True)))
 
 
 def kafka(benchmark: Benchmark) -> None:
