@@ -348,7 +348,7 @@ impl Joined<'_> {
         let fetches = log.map(|key| fetches::tell(history, key, first_offset));
         let elected = log.zip(scope.change.and_then(|change| change.new.epoch));
         let election =
-            elected.and_then(|(key, epoch)| election::tell(sources.inspection, &name(key), epoch));
+            elected.and_then(|(key, epoch)| election::tell(&sources.inspection.elections, &name(key), epoch));
         let mut subjects = Vec::from_iter(key.map(name));
         let coordinator = inspected.coordinator.as_ref();
         subjects.extend(

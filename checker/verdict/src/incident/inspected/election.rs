@@ -1,9 +1,9 @@
 //! Where each replica's leader epochs ended just after an election. A later truncation erases that.
 
 use checker_base::text::moment;
+use checker_history::Moment;
 use serde::Deserialize;
 
-use super::Inspection;
 use crate::phrase::joined;
 
 #[derive(Deserialize)]
@@ -27,8 +27,8 @@ struct EpochEnd {
 }
 
 /// Tells the first observation of a partition from a leader epoch on.
-pub fn tell(inspection: &Inspection, key: &str, epoch: i64) -> Option<String> {
-    let mut elections = inspection.elections.iter();
+pub fn tell(elections: &[(Moment, Election)], key: &str, epoch: i64) -> Option<String> {
+    let mut elections = elections.iter();
     let (at, election) = elections.find(|(_, one)| one.key == key && one.epoch >= epoch)?;
     let describe = |replica: &ReplicaEpochs| {
         let end = |end: &EpochEnd| format!("epoch {} until offset {}", end.epoch, end.offset);
@@ -36,7 +36,8 @@ pub fn tell(inspection: &Inspection, key: &str, epoch: i64) -> Option<String> {
         format!("broker {} had {}", replica.broker, joined(&ends))
     };
     let clauses = Vec::from_iter(election.replicas.iter().map(describe));
-    let (time, epoch) = (moment(at.time), election.epoch);
+    let time = moment(at.time);
+    let epoch = election.epoch;
     let sentence = format!(
         "At {time}, in leader epoch {epoch}, {}.",
         clauses.join("; ")

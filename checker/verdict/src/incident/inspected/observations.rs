@@ -21,7 +21,7 @@ pub(crate) struct Inspection {
     pub(super) transaction_logs: Vec<CoordinatorLog<TransactionChange>>,
     pub(super) offset_logs: Vec<CoordinatorLog<Commit>>,
     /// In the order of time.
-    pub(super) elections: Vec<(Moment, Election)>,
+    pub elections: Vec<(Moment, Election)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
