@@ -165,10 +165,6 @@ fn write_report(
         let digest = folder.digest();
         write_digest(dir, &digest)?;
         conformance::write_scripts(dir, &verdict.cases)?;
-        write(
-            &dir.join(ci::junit::FILE),
-            &ci::junit::of_cases(&digest, &verdict.cases),
-        )?;
         return write(&html, &page?).map(|()| RenderedFiles {
             html,
             images: Vec::new(),

@@ -2,18 +2,17 @@
 //!
 //! A broker anomaly is a `failure`, with one test case per type, because GitLab shows only one
 //! failure per case. An inconclusive run is an `error`. What does not fail the job is `skipped`.
+//! A regression test and a conformance case are each one test case, whose name never changes.
 //! There is no `system-out`, because CI servers scan it for directives to attach files.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use checker_analysis::Kind;
 use checker_base::text::{capitalised, escape};
-use checker_history::conformance::{CaseResult, Status};
 use checker_verdict::{Conclusion, Incident};
 
 use super::MARK;
-use crate::conformance::transcript;
-use crate::digest::{Digest, Excused, Finding};
+use crate::digest::{Case, CaseStatus, Digest, Excused, Finding};
 
 /// The file's name.
 pub const FILE: &str = "junit.xml";
@@ -21,6 +20,9 @@ pub const FILE: &str = "junit.xml";
 /// The budget for stories in one file, in bytes: GitLab rejects a file of 30 MB. Further failures
 /// get only their first witness and their command.
 const STORIES: usize = 8_000_000;
+
+/// The class of the conformance cases.
+const CONFORM: &str = "harness.conform";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Blame {
@@ -34,6 +36,17 @@ struct Problem<'a> {
     kind: &'a str,
     message: String,
     story: String,
+}
+
+impl Problem<'_> {
+    fn skipped(message: String) -> Self {
+        Self {
+            blame: Blame::Skipped,
+            kind: "skipped",
+            message,
+            story: String::new(),
+        }
+    }
 }
 
 #[derive(Default)]
@@ -71,28 +84,33 @@ pub fn of_job(suites: &[(&str, Vec<&Digest>)], is_red: &dyn Fn(&Digest) -> bool)
     let (mut body, mut all, mut room) = (String::new(), Sums::default(), STORIES);
     for (suite, runs) in suites {
         let (mut cases, mut sums) = (String::new(), Sums::default());
-        // Jenkins treats everything before the last dot as a package.
-        let class = attribute(&format!("harness.{}", suite.replace('.', "_")));
         let mut seen: BTreeMap<String, u32> = BTreeMap::new();
         for run in runs {
             // GitLab keeps only one of several cases with the same name.
-            let times = seen.entry(run.label()).and_modify(|n| *n += 1).or_insert(1);
-            let label = match *times {
-                1 => run.label(),
-                times => format!("{} (run {times})", run.label()),
+            let identity = match run.cases.is_empty() {
+                true => run.label(),
+                false => CONFORM.to_owned(),
             };
-            let problems = problems_in_job(run, is_red(run));
-            for at in 0..problems.len().max(1) {
-                let (problem, took_ms) = (problems.get(at), if at == 0 { run.took_ms } else { 0 });
+            let times = seen.entry(identity).and_modify(|n| *n += 1).or_insert(1);
+            let suffix = match *times {
+                1 => String::new(),
+                times => format!(" (run {times})"),
+            };
+            // Jenkins treats everything before the last dot as a package.
+            let class = match run.cases.is_empty() {
+                true => attribute(&format!("harness.{}", suite.replace('.', "_"))),
+                false => CONFORM.to_owned(),
+            };
+            let mut took_ms = run.took_ms;
+            for (name, problem) in test_cases(run, &suffix, is_red(run)) {
                 for sums in [&mut sums, &mut all] {
-                    sums.add(problem.map(|problem| problem.blame), took_ms);
+                    sums.add(problem.as_ref().map(|problem| problem.blame), took_ms);
                 }
-                let name = problem.map_or(label.clone(), |one| format!("{label}: {}", one.kind));
-                let inside = problem.map(|problem| element(run, problem, &mut room));
+                let inside = problem.map(|problem| element(run, &problem, &mut room));
                 cases += &format!(
                     "    <testcase classname=\"{class}\" name=\"{}\" time=\"{}\">{}</testcase>\n",
                     attribute(&name),
-                    seconds(took_ms),
+                    seconds(std::mem::take(&mut took_ms)),
                     inside.unwrap_or_default()
                 );
             }
@@ -108,58 +126,43 @@ pub fn of_job(suites: &[(&str, Vec<&Digest>)], is_red: &dyn Fn(&Digest) -> bool)
     with_root(&all, &body)
 }
 
-/// The document of a conformance run, with a test case for each of its cases.
-pub(crate) fn of_cases(run: &Digest, cases: &[CaseResult]) -> String {
-    let each = cases.iter().map(|case| {
-        let blame = match case.status {
-            _ if case.is_failure() => Some(Blame::Failure),
-            Status::Passes | Status::Differs => None,
-            _ => Some(Blame::Skipped),
-        };
-        let message = case
-            .accepted
-            .as_ref()
-            .map_or(case.explanation(), |it| format!("accepted: {it}"));
-        (
-            &*case.name,
-            blame.map(|blame| Problem {
-                blame,
-                kind: Kind::Nonconformance.name(),
-                message,
-                story: transcript(case),
-            }),
-        )
-    });
-    let of_the_run = problems(run)
-        .into_iter()
-        .filter(|it| it.kind != Kind::Nonconformance.name());
-    let (mut body, mut sums, mut room) = (
-        String::new(),
-        Sums {
-            took_ms: run.took_ms,
-            ..Sums::default()
-        },
-        STORIES,
-    );
-    for (name, problem) in each.chain(of_the_run.map(|it| (it.kind, Some(it)))) {
-        let blame = problem.as_ref().map(|it| it.blame);
-        sums.add(blame, 0);
-        let inside = problem
-            .map(|it| element(run, &it, &mut room))
-            .unwrap_or_default();
-        body += &format!(
-            "    <testcase classname=\"harness.conform\" name=\"{}\" time=\"0\">{inside}</testcase>\n",
-            attribute(name)
-        );
+/// The name of each test case of a run, and what is wrong in it.
+fn test_cases<'a>(
+    run: &'a Digest,
+    suffix: &str,
+    is_red: bool,
+) -> Vec<(String, Option<Problem<'a>>)> {
+    let mut problems = problems_in_job(run, is_red);
+    if !run.cases.is_empty() {
+        let of_case = |case: &Case| (format!("{}{suffix}", case.name), problem_of(case, is_red));
+        problems.retain(|problem| problem.kind != Kind::Nonconformance.name());
+        let of_run = |problem: Problem<'a>| (format!("{}{suffix}", problem.kind), Some(problem));
+        let others = problems.into_iter().map(of_run);
+        return run.cases.iter().map(of_case).chain(others).collect();
     }
-    let (name, counts) = (attribute(&run.title), sums.attributes());
-    let skipped = sums.skipped;
-    with_root(
-        &sums,
-        &format!(
-            "  <testsuite name=\"{name}\" {counts} skipped=\"{skipped}\">\n{body}  </testsuite>\n"
-        ),
-    )
+    let label = format!("{}{suffix}", run.label());
+    if run.test.is_some() && run.has_only_known_findings() {
+        let message = format!("An expected failure. {}", run.sentence);
+        return vec![(label, Some(Problem::skipped(message)))];
+    }
+    if run.test.is_some() || problems.is_empty() {
+        return vec![(label, problems.into_iter().next())];
+    }
+    let named = |problem: Problem<'a>| (format!("{label}: {}", problem.kind), Some(problem));
+    problems.into_iter().map(named).collect()
+}
+
+fn problem_of(case: &Case, is_red: bool) -> Option<Problem<'static>> {
+    match case.status.clone() {
+        CaseStatus::Passed => None,
+        CaseStatus::Failed { why, transcript } if is_red => Some(Problem {
+            blame: Blame::Failure,
+            kind: Kind::Nonconformance.name(),
+            message: why,
+            story: transcript,
+        }),
+        CaseStatus::Failed { why, .. } | CaseStatus::Skipped { why } => Some(Problem::skipped(why)),
+    }
 }
 
 fn with_root(all: &Sums, body: &str) -> String {

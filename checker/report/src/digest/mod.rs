@@ -1,6 +1,7 @@
 //! A run's summary in a few kilobytes: everything that `junit.xml`, `summary.md` and the run index
 //! need. It is stored as `digest.json`, so that ten thousand runs load without their histories.
 
+mod cases;
 mod excused;
 mod figures;
 mod findings;
@@ -13,6 +14,7 @@ use checker_verdict::{Conclusion, Incident, Verdict};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
+pub use cases::{Case, CaseStatus};
 pub use excused::Excused;
 pub use figures::{FaultCost, Figures, main_phase};
 pub use findings::Finding;
@@ -82,6 +84,12 @@ pub struct Digest {
     /// The conformance cases that make it invalid.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failed_cases: Vec<String>,
+    /// All its conformance cases.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub cases: Vec<Case>,
+    /// The name of the regression test for whose runs it stands.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub test: Option<String>,
     /// It is an inconclusive run of a hunt. A drawn plan need not be conclusive, so this verdict
     /// does not fail the hunt by itself.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -154,6 +162,10 @@ impl Digest {
                 .filter_map(|incident| incident.known_bug.clone())
                 .collect(),
             failed_cases: failed_cases.map(|case| case.name.clone()).collect(),
+            cases: (verdict.iter().flat_map(|verdict| &verdict.cases))
+                .map(Case::of)
+                .collect(),
+            test: None,
             tolerated: false,
             unmet: unmet.map(|criterion| criterion.name.clone()).collect(),
             notes: notes.take(NOTES).map(|note| clip(note, 600)).collect(),
@@ -177,8 +189,11 @@ impl Digest {
         Vec::from_iter(incidents.map(text)).join("\n\n")
     }
 
-    /// `seed 42`, or the folder's name where there is no seed.
+    /// The name of its test, or `seed 42`, or the folder's name where there is no seed.
     pub fn label(&self) -> String {
+        if let Some(test) = &self.test {
+            return test.clone();
+        }
         match (self.seed, self.name.as_str()) {
             (Some(seed), _) => format!("seed {seed}"),
             (None, "") => "all runs".to_owned(),

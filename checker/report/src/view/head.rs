@@ -272,6 +272,8 @@ fn settings(facts: &Facts<'_>) -> Vec<(String, String)> {
         "seed",
         "acks",
         "runtime",
+        "label",
+        "build",
     ];
     let known = names.iter().filter_map(|name| {
         let value = clip(&in_words(facts.setting(name)?), 60);

@@ -347,8 +347,9 @@ impl Joined<'_> {
         let replicas = replicas.unwrap_or_default();
         let fetches = log.map(|key| fetches::tell(history, key, first_offset));
         let elected = log.zip(scope.change.and_then(|change| change.new.epoch));
-        let election =
-            elected.and_then(|(key, epoch)| election::tell(&sources.inspection.elections, &name(key), epoch));
+        let election = elected.and_then(|(key, epoch)| {
+            election::tell(&sources.inspection.elections, &name(key), epoch)
+        });
         let mut subjects = Vec::from_iter(key.map(name));
         let coordinator = inspected.coordinator.as_ref();
         subjects.extend(

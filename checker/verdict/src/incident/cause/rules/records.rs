@@ -190,8 +190,8 @@ pub const RULES: &[Rule] = &[
         "hole-in-log",
         REWRITE,
         &[HOLE],
-        "The records were never stored, were removed, or are not served. A dump of the broker's \
-         log at those offsets tells which.",
+        "The records were never stored, were removed, or are not served. The broker's data at \
+         those offsets tells which.",
     ),
     cause(
         "producer-state-lost-in-election",
