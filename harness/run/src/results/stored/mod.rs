@@ -27,6 +27,9 @@ pub struct Found {
 pub const ACCEPTED: &str = "Accepted";
 /// The folder, in that of a run, of the smallest run that is known to fail like it.
 pub const SHRUNK: &str = "shrunk";
+/// The folder, in that of a failed run, with a copy of each broker's data. It is hidden, because
+/// GitHub uploads no hidden files.
+pub const BROKER_DATA: &str = ".broker-data";
 /// The folder of the runs that a hunt has stopped. They have no verdict, and no index counts them.
 pub const INTERRUPTED: &str = "interrupted-runs";
 /// The folder of the runs that a hunt keeps although their findings are accepted. No index counts

@@ -32,6 +32,12 @@ pub struct RunFile {
     pub setup: Option<Json>,
     /// The program of the reference broker, if that was under test.
     pub broker: Option<Json>,
+    /// The id of the brokers' image, or the checksum of their program, if the harness started them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub build: Option<String>,
+    /// The user's name for that build.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub label: Option<String>,
     /// Whether this build repeats a simulated seed exactly; absent for a real run.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub repeats_exactly: Option<bool>,
