@@ -13,6 +13,8 @@
 //! target = { role = "leader", partition = 0 }
 //! ```
 //!
+//! A regression test also has a table `[test]`, which only `harness test` reads.
+//!
 //! A fault has the same fields as in `schedule.json`. This module does not list the fault kinds:
 //! [`nemesis_core::Action`] decides which fields exist and which values are valid.
 
@@ -135,6 +137,7 @@ impl ScheduleFile {
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 struct Outline {
+    test: IgnoredAny,
     run: IgnoredAny,
     fault: Vec<IgnoredAny>,
     chain: Vec<IgnoredAny>,
@@ -164,11 +167,21 @@ pub fn to_toml(
     chains: &[Chain],
     settings: &[(String, toml::Value)],
 ) -> String {
-    let mut text = format!(
+    let heading = format!(
         "# The fault schedule of seed {}. `harness run --schedule FILE` executes it.\n# Times are \
          milliseconds since the main phase began.\n",
         schedule.seed
     );
+    heading + &without_heading(schedule, chains, settings)
+}
+
+/// The tables of [`to_toml`].
+pub fn without_heading(
+    schedule: &Schedule,
+    chains: &[Chain],
+    settings: &[(String, toml::Value)],
+) -> String {
+    let mut text = String::new();
     let mut line = |line: String| {
         writeln!(text, "{line}").expect("writing to a string cannot fail");
     };
