@@ -43,6 +43,8 @@ mod inputs;
 mod limits;
 #[path = "simulation/reassignments.rs"]
 mod reassignments;
+#[path = "simulation/regression.rs"]
+mod regression;
 #[path = "simulation/released/mod.rs"]
 mod released;
 #[path = "simulation/reproduction.rs"]

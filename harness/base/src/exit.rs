@@ -26,10 +26,12 @@ pub enum Exit {
     BadInput = 65,
     /// A defect of the harness itself.
     Internal = 70,
+    /// Tells `git bisect run` that this build cannot be judged. Only `replay --bisect` has it.
+    Untestable = 125,
 }
 
 impl Exit {
-    /// Every exit, in the order of its code.
+    /// Those of all commands, in the order of their codes.
     pub const ALL: &'static [Exit] = &[
         Exit::Valid,
         Exit::Invalid,
@@ -60,7 +62,7 @@ impl Exit {
             Exit::Vacuous => Some(Conclusion::Vacuous),
             Exit::Stalled => Some(Conclusion::Stalled),
             Exit::Infrastructure => Some(Conclusion::Infrastructure),
-            Exit::Usage | Exit::BadInput | Exit::Internal => None,
+            Exit::Usage | Exit::BadInput | Exit::Internal | Exit::Untestable => None,
         }
     }
 
@@ -83,6 +85,7 @@ impl Exit {
             Exit::Usage => "usage: the command line is wrong",
             Exit::BadInput => "bad input: a file is malformed",
             Exit::Internal => "internal error: a bug in the harness",
+            Exit::Untestable => "untestable: a bisection must skip this build",
         }
     }
 }

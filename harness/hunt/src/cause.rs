@@ -129,8 +129,8 @@ fn measure_in_random_order(
         trials.push(Trial::new(plans[plan].clone(), experiments.fresh_seed()));
     }
     let mut results_by_plan = vec![Vec::new(); plans.len()];
-    for (plan, result) in order.into_iter().zip(experiments.run(&trials, false)) {
-        results_by_plan[plan].push(result);
+    for (plan, attempt) in order.into_iter().zip(experiments.run(&trials)) {
+        results_by_plan[plan].push(attempt.shows);
     }
     results_by_plan.into_iter().map(Rate::of).collect()
 }
@@ -221,7 +221,8 @@ impl Brancher<'_> {
                 ..self.failing.clone()
             });
         }
-        let rate = Rate::of(self.experiments.run(&trials, false));
+        let attempts = self.experiments.run(&trials);
+        let rate = Rate::of(attempts.iter().map(|attempt| attempt.shows));
         (rate.runs > 0).then_some(Point { ms, rate })
     }
 

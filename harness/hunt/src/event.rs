@@ -93,8 +93,6 @@ pub struct Progress {
 #[derive(Clone, Copy, Debug)]
 pub enum Estimate {
     Shrinking {
-        runs: u64,
-        time_per_run: Duration,
         limit: Duration,
     },
     Cause {

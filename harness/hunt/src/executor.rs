@@ -29,7 +29,8 @@ use nemesis_core::{FaultKind, Schedule};
 
 use crate::runner::pool_for;
 use crate::{Event, Observer, Plan, Ran, Subject, Trial};
-use cluster::Terms;
+pub(crate) use cluster::kinds_for;
+use cluster::{Lease, Terms};
 use job::JobProcess;
 
 pub(crate) struct Executor {
@@ -118,17 +119,23 @@ impl Executor {
     }
 
     /// Lets no trial have the cluster of an earlier one, if the harness starts the clusters.
-    /// Returns whether that is a change.
-    pub fn renew_cluster_for_each_run(&self) -> bool {
-        let is_possible = matches!(self.site, Site::Clusters(_));
-        !std::mem::replace(&mut lock(&self.terms).renews_cluster, is_possible) && is_possible
+    pub fn renew_cluster_for_each_run(&self) {
+        self.set_lease(Lease::Renewed);
     }
 
-    /// Ends the warm-ups and the renewals.
+    /// The same, and each cluster has only what its trial needs, as in a run of `--schedule`.
+    pub fn isolate_runs(&self) {
+        self.set_lease(Lease::Isolated);
+    }
+
     pub fn reuse_clusters(&self) {
-        let mut terms = lock(&self.terms);
-        terms.warm_up = None;
-        terms.renews_cluster = false;
+        self.set_lease(Lease::Reused);
+    }
+
+    fn set_lease(&self, lease: Lease) {
+        if let Site::Clusters(_) = self.site {
+            lock(&self.terms).lease = lease;
+        }
     }
 
     /// Starts or joins a real cluster for plans with these settings, and asks what it supports. A

@@ -1,5 +1,7 @@
 //! What shrinking and the search for a cause need from whoever runs their plans.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use crate::Plan;
@@ -51,14 +53,53 @@ impl Trial {
     }
 }
 
+/// What one run has shown.
+#[derive(Clone, Copy, Debug)]
+pub struct Attempt {
+    /// Whether it had the anomaly; `None` if it says nothing either way.
+    pub shows: Option<bool>,
+    /// On its own clock, real or simulated.
+    pub took: Duration,
+}
+
+/// The runs of one plan.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Tally {
+    pub failed: u64,
+    pub runs: u64,
+    pub seconds: f64,
+}
+
+impl Tally {
+    pub fn add(&mut self, attempt: Attempt) {
+        self.failed += u64::from(attempt.shows == Some(true));
+        self.runs += 1;
+        self.seconds += attempt.took.as_secs_f64();
+    }
+
+    pub fn rate(self) -> Rate {
+        Rate::new(self.failed, self.runs)
+    }
+
+    pub fn seconds_per_run(self) -> f64 {
+        self.seconds / self.runs.max(1) as f64
+    }
+
+    pub fn seconds_per_failure(self) -> f64 {
+        match self.failed {
+            0 => f64::INFINITY,
+            failed => self.seconds / failed as f64,
+        }
+    }
+}
+
 /// Runs plans, and looks for one anomaly.
 pub trait Experiments {
     /// Whether the plan can be run, and the cluster promises to survive it.
     fn admits(&self, plan: &Plan) -> bool;
 
-    /// Returns for each trial, in order, whether it showed the anomaly; `None` if it says nothing
-    /// either way. The results end early when time is up, or `until_failure` after a failure.
-    fn run(&mut self, trials: &[Trial], until_failure: bool) -> Vec<Option<bool>>;
+    /// Returns an attempt for each trial, in order. They end early when time is up.
+    fn run(&mut self, trials: &[Trial]) -> Vec<Attempt>;
 
     /// The number of trials that run at once.
     fn jobs(&self) -> usize {
@@ -68,35 +109,24 @@ pub trait Experiments {
     /// The share of the time that is left, from 1 down to 0. It is 0 after an interrupt.
     fn time_left(&self) -> f64;
 
-    /// Takes note that the last failure is of the best plan so far.
+    /// Takes note that this plan is the best so far. It has just failed, or is the first.
     fn accept(&mut self, trial: &Trial);
-
-    /// Gives each further run a new cluster. Returns whether that changes anything.
-    fn use_new_clusters(&mut self) -> bool {
-        false
-    }
 
     /// Returns a seed that no earlier trial had.
     fn fresh_seed(&mut self) -> u64;
-
-    /// Measures how often a plan fails on up to `runs` fresh seeds.
-    fn measure(&mut self, plan: &Plan, runs: u64) -> Rate {
-        let trials = Vec::from_iter((0..runs).map(|_| Trial::new(plan.clone(), self.fresh_seed())));
-        Rate::of(self.run(&trials, false))
-    }
 }
 
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
 
-    /// Decides each trial by a function.
+    /// Decides each trial by a function. A run takes two seconds longer than its plan.
     pub struct Model<F> {
         pub fails: F,
         pub runs_left: u64,
         pub seed: u64,
-        /// Every run fails, until the runs get new clusters.
-        pub fails_when_reused: bool,
+        /// The plans that it has run.
+        pub plans: Vec<Plan>,
     }
 
     pub fn model<F: Fn(&Trial) -> bool>(fails: F) -> Model<F> {
@@ -104,7 +134,7 @@ pub(crate) mod tests {
             fails,
             runs_left: 100_000,
             seed: 0,
-            fails_when_reused: false,
+            plans: Vec::new(),
         }
     }
 
@@ -113,16 +143,17 @@ pub(crate) mod tests {
             true
         }
 
-        fn run(&mut self, trials: &[Trial], until_failure: bool) -> Vec<Option<bool>> {
-            let mut results = Vec::new();
+        fn run(&mut self, trials: &[Trial]) -> Vec<Attempt> {
+            let mut attempts = Vec::new();
             for trial in trials.iter().take(self.runs_left as usize) {
                 self.runs_left -= 1;
-                results.push(Some(self.fails_when_reused || (self.fails)(trial)));
-                if until_failure && results.last() == Some(&Some(true)) {
-                    break;
-                }
+                self.plans.push(trial.plan.clone());
+                attempts.push(Attempt {
+                    shows: Some((self.fails)(trial)),
+                    took: Duration::from_millis(trial.plan.time_ms + 2_000),
+                });
             }
-            results
+            attempts
         }
 
         fn time_left(&self) -> f64 {
@@ -130,10 +161,6 @@ pub(crate) mod tests {
         }
 
         fn accept(&mut self, _: &Trial) {}
-
-        fn use_new_clusters(&mut self) -> bool {
-            std::mem::take(&mut self.fails_when_reused)
-        }
 
         fn fresh_seed(&mut self) -> u64 {
             self.seed += 1;

@@ -6,8 +6,9 @@
 //! * [`Subject`], `executor`: the cluster under test, and how a plan becomes a run on it
 //! * [`groups`]: which failures probably have one cause; [`Accepted`]: those that a user knows
 //! * [`investigation`]: runs a failed plan again, for a replay and for the next two
-//! * [`shrink`]: a smaller plan with the same failure
+//! * `shrink`: a plan that has the same failure sooner
 //! * [`cause`]: which parts of a plan matter, and when its failure became certain
+//! * [`regression`]: the test that shrinking leaves, and how a folder of those is run
 //! * [`situations`]: the states of a partition that a run's faults reached
 //! * [`index`]: the index of a folder of runs, and a command's exit code
 //!
@@ -55,9 +56,10 @@ pub mod hunt;
 pub mod index;
 pub mod investigation;
 pub mod ledger;
+pub mod regression;
 pub mod runner;
 mod service;
-pub mod shrink;
+mod shrink;
 pub mod situations;
 pub mod statistics;
 mod subject;
@@ -70,7 +72,7 @@ use harness_base::exit::Exit;
 pub use accepted::{Acceptance, Accepted, Exposure, name_of_bug};
 pub use event::{Estimate, Event, Observer, Progress};
 pub use executor::job::serve as serve_as_job;
-pub use experiment::{Experiments, Trial};
+pub use experiment::{Attempt, Experiments, Trial};
 pub use harness_options::Facts;
 pub use harness_options::{Plan, Step};
 pub use service::Service;

@@ -154,7 +154,8 @@ impl Subject {
         args.set(&flags::TIME, Duration::from_millis(plan.time_ms));
         args.set_faults(plan.faults.clone());
         args.chains.clone_from(&plan.chains);
-        let drawn = plan.settings.iter().map(|setting| setting.flag.name);
+        let drawn = plan.settings.iter().filter(|_| !plan.requires_settings);
+        let drawn = drawn.map(|setting| setting.flag.name);
         args.make_optional(drawn.chain([flags::NEMESIS.name, flags::TIME.name]));
         args.validate()?;
         args.resolve(seed).check_broker_config()?;

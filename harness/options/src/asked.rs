@@ -6,7 +6,9 @@ use std::time::Duration;
 use checker_history::note::Asked;
 use harness_base::flag::{Scope, Settings};
 
-use super::flags::{MEMBERS, NEMESIS, OPTIONAL, PARTITIONS, REQUESTS, Requests, SCHEDULE, TIME};
+use super::flags::{
+    LABEL, MEMBERS, NEMESIS, OPTIONAL, PARTITIONS, REQUESTS, Requests, SCHEDULE, TIME,
+};
 use super::{Choice, RunOptions, schedule_spec};
 
 impl RunOptions {
@@ -14,6 +16,7 @@ impl RunOptions {
         let mut optional = self.get(&OPTIONAL).unwrap_or_default();
         // A replay spells these differently, and must have the same history.
         optional.extend([OPTIONAL.name, SCHEDULE.name, PARTITIONS.name, MEMBERS.name]);
+        optional.insert(LABEL.name);
         // A replay has named kinds in force, even if `all` has drawn them.
         let given: Settings = self.iter().cloned().collect();
         if given

@@ -23,6 +23,7 @@ pub static ALL: Registry = &[
     &LEADERLESS, &COORDINATORS_ON_DISK, &VISIBILITY_DELAY, &SEARCH_TOLERANCE,
     &FAST_AGING, &COMPACTION,
     &REPLICATION_FACTOR, &MIN_INSYNC_REPLICAS, &SEEDED_BUG, &BROKER_BINARY, &ODD, &SECURE, &KEEP,
+    &LABEL,
     &SEED, &SEEDS, &JOBS, &FAIL_FAST, &JSON, &OUT, &KEEP_GOING, &TUI, &FAIL_ON, &ACCEPTED,
     &OPTIONAL, &SHARD,
     &BOOTSTRAP, &COMPOSE, &COMPOSE_PROJECT, &DURABLE_SERVICES,
@@ -96,6 +97,17 @@ pub fn is_of_conform(flag: &flag::Definition) -> bool {
     flag.scope == Scope::Cluster
         && ![TOPIC.name, ODD.name, DURABLE_SERVICES.name].contains(&flag.name)
         || further.contains(&flag.name)
+}
+
+/// Whether a flag says which cluster is tested, or how its brokers are set up.
+pub fn describes_cluster(flag: &flag::Definition) -> bool {
+    let of_brokers = [BROKERS.name, BROKER_CONFIG.name, DURABILITY.name];
+    flag.scope == Scope::Cluster || of_brokers.contains(&flag.name)
+}
+
+/// Whether a flag names one of the user's programs, or its file.
+pub fn names_program(flag: &flag::Definition) -> bool {
+    flag.is_command() || flag.name == APPLICATION.name
 }
 
 /// Whether a flag can leave out a step at the end of a run that disturbs the cluster. Every command

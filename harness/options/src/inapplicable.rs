@@ -109,7 +109,10 @@ impl RunOptions {
             }
             // The mistake may be in its [container], and has its own error.
             "application" if self.read_application().is_err() => return None,
-            "application" | "proxy" if !has_command && !self.protocols().stays_up() => {
+            "proxy" if self.runtime() == RuntimeName::Sim && !has_command => {
+                "a simulation has only the harness's own client, whose requests are all recorded"
+            }
+            "application" if !has_command && !self.protocols().stays_up() => {
                 "it needs an application: harness exec ... -- COMMAND"
             }
             "guarantee" | "exit-within" if !has_command => {

@@ -19,6 +19,8 @@ pub struct Plan {
     /// In order of time, with ids counted from 1.
     pub faults: Vec<Fault>,
     pub chains: Vec<Chain>,
+    /// Whether a run is vacuous if it leaves out one of the settings. Drawn ones are optional.
+    pub requires_settings: bool,
 }
 
 /// A fault of a chain that is being built.

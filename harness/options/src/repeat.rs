@@ -42,6 +42,8 @@ pub fn replay_command(args: &RunOptions, seed: u64, folder: &str) -> String {
     }
     let nemesis = args.nemesis();
     let mut settings = lasting(args);
+    // The command may be run on another build.
+    settings.retain(|setting| !setting.is(&flags::LABEL));
     let is_conform = settings
         .iter()
         .all(|it| it.is(&flags::CONFORM) || flags::is_of_conform(it.flag));
@@ -72,6 +74,12 @@ pub fn flags(args: &RunOptions, seed: u64) -> Vec<String> {
 
 /// Formats a schedule and its run's settings as a file for `--schedule`.
 pub fn to_toml(args: &RunOptions, schedule: &Schedule) -> String {
+    let settings = table_of_run(args, schedule);
+    schedules::to_toml(schedule, &chains_of(args, schedule.seed), &settings)
+}
+
+/// The table `[run]` of that file.
+pub fn table_of_run(args: &RunOptions, schedule: &Schedule) -> Vec<(String, toml::Value)> {
     use toml::Value;
     // TOML's integers are signed.
     let integer = |number: u64| {
@@ -106,12 +114,12 @@ pub fn to_toml(args: &RunOptions, schedule: &Schedule) -> String {
             settings.push((flag.to_owned(), as_toml(of_flag)));
         }
     }
-    schedules::to_toml(schedule, &chains_of(args, schedule.seed), &settings)
+    settings
 }
 
 /// Whether the table `[run]` of a schedule has this flag, if the run was given it.
 pub fn is_for_file(flag: &str) -> bool {
-    !OF_FAULTS.contains(&flag) && !flags::is_allowance(flag)
+    !OF_FAULTS.contains(&flag) && !flags::is_allowance(flag) && flag != flags::LABEL.name
 }
 
 fn as_toml(values: &[Setting]) -> toml::Value {

@@ -66,6 +66,12 @@ impl RunOptions {
         (parsed.and_then(|it| Self::from_arg_matches(&it))).map_err(|error| error.to_string())
     }
 
+    /// The part of the command line against which the table `[run]` of a schedule is checked.
+    pub fn command() -> clap::Command {
+        let with_flags = |name| Self::augment_args(clap::Command::new(name));
+        with_flags("harness").subcommand(with_flags("run"))
+    }
+
     pub fn clients(&self) -> ClientArgs {
         ClientArgs::of(self, self.access.clone())
     }

@@ -51,6 +51,8 @@ pub fn run_file(args: &RunOptions, seed: u64, start: &Start, outcome: &Outcome) 
     file.config = summary.settings.clone();
     file.setup.clone_from(&summary.setup);
     file.broker.clone_from(&summary.broker);
+    file.build.clone_from(&summary.build);
+    file.label = args.get(&flags::LABEL);
     file.repeats_exactly = outcome.history.as_ref().map(|_| IS_DETERMINISTIC);
     file.interrupted = summary.interrupted;
     file.environment = environment::describe();

@@ -131,11 +131,6 @@ impl RunOptions {
             }
         }
         let in_container = self.runs_image();
-        if self.get(&flags::KEEP) && !in_container {
-            return Err(
-                "--keep needs containers: namespaces are removed when the harness exits".to_owned(),
-            );
-        }
         if self.get(&flags::IMAGE).is_some() && !in_container {
             return Err("--image cannot be applied: --runtime namespaces runs no image".to_owned());
         }

@@ -272,13 +272,6 @@ impl RunOptions {
         self.validate_protocols()?;
         self.validate_clients()?;
         self.validate_programs()?;
-        if self.get(&flags::KEEP) && self.runtime().kind().is_some_and(|kind| !kind.can_keep()) {
-            return Err(
-                "--keep needs Docker: in the other runtimes, the cluster stops when the harness \
-                 exits"
-                    .to_owned(),
-            );
-        }
         if self
             .get(&flags::DURABILITY)
             .is_some_and(|flag| flag != self.durability())

@@ -47,10 +47,12 @@ pub struct MemoryHistory {
 pub struct Summary {
     /// The history's `config` event.
     pub settings: Json,
-    /// What the run shares with runs that differ only in their seed; see [`crate::setup`].
+    /// What the run shares with runs that differ only in their seed; see `setup.rs`.
     pub setup: Option<Json>,
     /// The program of the reference broker, if that was under test.
     pub broker: Option<Json>,
+    /// See [`RunFile::build`](crate::results::stored::RunFile::build).
+    pub build: Option<String>,
     /// The faults as they were executed; `None` if the run ended before the nemesis started.
     pub executed: Option<Vec<ExecutedFault>>,
     pub testbed_failures: Vec<String>,

@@ -12,6 +12,7 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context as _, bail};
 use async_trait::async_trait;
 use checker_history::observation::TESTBED_FAILURE;
+use checker_verdict::{Conclusion, Verdict};
 use futures_util::future::OptionFuture;
 use harness_base::capture;
 use harness_base::containers::Deployment;
@@ -25,7 +26,7 @@ use harness_base::threads::lock;
 use harness_cluster::artifacts::Artifacts;
 use harness_cluster::runtime::docker::application::{self, Deployed};
 use harness_cluster::runtime::driver::{Driven, DriverRun};
-use harness_cluster::runtime::{ClusterSpec, RuntimeError};
+use harness_cluster::runtime::{ClusterSpec, RuntimeError, RuntimeKind, namespaces};
 use harness_cluster::target::Target;
 use harness_kafka::secure::claim::Claim;
 use harness_kafka::secure::concealed;
@@ -47,13 +48,14 @@ use crate::outcome::{self, Outcome, Summary};
 use crate::phases::Session;
 use crate::points::Watch;
 use crate::proxies::Proxies;
+use crate::results::stored::BROKER_DATA;
 use crate::safety::{ALLOW_OUTSIDE_ACCESS, Restarts};
 use crate::settings::{self, ConfigEvent};
 use crate::sharing::Sharing;
 use crate::shutdown::{Shutdown, ShutdownSignal};
 use crate::source::ClusterSource;
 use crate::testbed::{self, Testbed, Topic};
-use crate::{footprint, setup, suspicions};
+use crate::{build, footprint, setup, suspicions};
 
 pub const METRICS: &str = "metrics.jsonl";
 const REMOVED_WITHIN: Duration = Duration::from_secs(10);
@@ -129,12 +131,6 @@ pub async fn run_on(
         .filter(|it| sharing.is_primary() || Sharing::covers(it))
         .count();
     let planned = settings::planned(config, Some(source), faults);
-    // The checksums take a while, so they are computed during the run.
-    let setup = tokio::task::spawn_blocking({
-        let (config, schedule) = (config.clone(), schedule.clone());
-        let broker = source.broker().map(|it| it.broker.path().to_owned());
-        move || setup::setup(&config, &schedule, &Json::Null, broker.as_deref())
-    });
     let session = Session {
         config,
         schedule,
@@ -162,7 +158,10 @@ pub async fn run_on(
         run.tidy_up(&mut summary).await;
         ended.map_err(anyhow::Error::msg)
     };
-    let result = session.supervise(work, || violation.borrow().clone()).await;
+    let supervised = session.supervise(work, || violation.borrow().clone());
+    // The checksums take a while, so they are computed during the run.
+    let of_harness = tokio::task::spawn_blocking(build::of_harness);
+    let (result, build) = tokio::join!(supervised, build::of_brokers(config, source));
     summary.settings = session.config_event.recorded().clone();
     if let Err(error) = result {
         let why = format!("{error:#}");
@@ -193,21 +192,29 @@ pub async fn run_on(
         summary.testbed_failures.push(error.to_string());
     }
     (session.observer)(Event::Checking(&summary.testbed_failures));
-    let check = tokio::task::spawn_blocking(move || outcome::check(&path));
+    // The primary may have to wait for this run before it goes on.
+    session.sharing.leave();
+    let checked = tokio::task::spawn_blocking(move || outcome::check(&path)).await;
+    let is_kept = config.get(&flags::KEEP);
+    let is_held = is_kept && cluster.iter().any(RealCluster::ends_with_harness);
+    if let (Some(cluster), Ok(Ok(verdict))) = (&cluster, &checked) {
+        cluster.save_data_of_failure(verdict, &folder).await;
+        if is_held && !session.shutdown.is_requested() {
+            cluster.hold(verdict, &session).await;
+        }
+    }
     let driven = cluster
         .as_ref()
         .and_then(|cluster| cluster.testbed.driven.as_deref());
     let earlier_lines = driven.map(suspicions::EarlierLines::of).unwrap_or_default();
     // The history has ended, so a failure to clean up is only a warning.
     if let Some(cluster) = cluster
-        && let Err(error) = cluster.leave(config.get(&flags::KEEP)).await
+        && let Err(error) = cluster.leave(is_kept && !is_held).await
     {
         warning!(LeftBehind, "{error:#}");
         summary.note("warnings", json!([format!("{error:#}")]));
     }
-    // The primary may have to wait for this run before it goes on.
-    session.sharing.leave();
-    let checked = check.await?;
+    let checked = checked?;
     written.context("the history is incomplete")?;
     capture::catch_up();
     let executed = summary.executed.as_deref().unwrap_or_default();
@@ -215,11 +222,12 @@ pub async fn run_on(
     summary
         .suspicions
         .extend(suspicions::in_logs(config, folder.path(), &earlier_lines));
-    let mut setup = setup.await?;
-    setup["settings"] = setup::compared(config, schedule, &summary.settings);
+    of_harness.await?;
+    let setup = setup::setup(config, schedule, &summary.settings, build.as_deref());
     summary.setup = Some(setup);
+    summary.build = build;
     summary.broker = source.broker().map(Artifacts::describe);
-    summary.interrupted |= session.shutdown.is_requested() && !stays_up;
+    summary.interrupted |= session.shutdown.is_requested() && !stays_up && !is_held;
     summary.elapsed = began.elapsed();
     summary.began_at = Some(began_at);
     let mut outcome = Outcome::in_folder(checked?, folder, summary);
@@ -339,6 +347,42 @@ impl RealCluster {
         testbed.is_leaderless = config.is_leaderless();
         testbed.client_access.access.report();
         Ok(Self { testbed, journal })
+    }
+
+    /// Copies the brokers' data into the folder of a run that blames them.
+    pub async fn save_data_of_failure(&self, verdict: &Verdict, folder: &Folder) {
+        let is_failure = matches!(verdict.verdict, Conclusion::Invalid | Conclusion::Stalled);
+        let Some(runtime) = self.testbed.runtime.as_ref().filter(|_| is_failure) else {
+            return;
+        };
+        for node in runtime.nodes() {
+            let copy = folder.file(BROKER_DATA).join(node.0.to_string());
+            if let Err(error) = runtime.save_data(node, &copy).await {
+                warning!(
+                    IllustrationMissing,
+                    "the data of {node:#} was not kept: {error}"
+                );
+            }
+        }
+    }
+
+    fn ends_with_harness(&self) -> bool {
+        let runtime = self.testbed.runtime.as_ref();
+        runtime.is_some_and(|runtime| !runtime.kind().can_keep())
+    }
+
+    /// Keeps such a cluster up until a signal.
+    async fn hold(&self, verdict: &Verdict, session: &Session<'_>) {
+        if let Err(error) = self.testbed.start_stopped().await {
+            warning!(Occurrence, "not every broker serves clients: {error:#}");
+        }
+        notice!("{}", verdict.headline());
+        let runtime = self.testbed.runtime.as_ref();
+        if runtime.is_some_and(|runtime| runtime.kind() == RuntimeKind::Namespaces) {
+            notice!("to reach the brokers, run: {}", namespaces::entry_command());
+        }
+        (session.observer)(Event::StaysUp(&self.testbed.bootstrap));
+        session.shutdown.reached(Shutdown::Graceful).await;
     }
 
     /// Takes the cluster down, or leaves it running for the user.

@@ -22,7 +22,7 @@ use harness_kafka::kafka::Requirement;
 use harness_kafka::secure::concealed;
 use kafka_protocol::messages as api;
 use nemesis_core::wire::Request;
-use nemesis_core::{Fault, FaultKind, NodeState, Schedule};
+use nemesis_core::{Fault, FaultKind, Schedule};
 use rand::SeedableRng as _;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
@@ -70,6 +70,7 @@ pub struct ReusedCluster {
     /// The brokers' default of `min.insync.replicas`, which internal topics have. It is the first
     /// run's, so that no later run's topic weakens what the others are promised.
     min_isr: Option<i32>,
+    is_single_use: bool,
 }
 
 struct Running {
@@ -95,12 +96,26 @@ impl ReusedCluster {
             observer,
             running: None,
             min_isr: None,
+            is_single_use: false,
         }
     }
 
-    /// Gives the brokers of all clusters this default, and not that of the first run.
-    pub fn set_min_isr(&mut self, min_isr: Option<i32>) {
+    /// Equips the next runs' cluster for these faults. Its brokers get this default of
+    /// `min.insync.replicas`, or else that of its first run.
+    pub fn equip(&mut self, kinds: Vec<FaultKind>, min_isr: Option<i32>) {
+        if let Some(running) = &mut self.running {
+            running.is_worn_out |= kinds != self.kinds;
+        }
+        self.kinds = kinds;
         self.min_isr = min_isr;
+    }
+
+    /// Whether each further run gets a cluster that serves no other.
+    pub fn set_single_use(&mut self, is_single_use: bool) {
+        if let Some(running) = &mut self.running {
+            running.is_worn_out |= is_single_use && running.runs > 0;
+        }
+        self.is_single_use = is_single_use;
     }
 
     /// Whether a signal or the end of a run's time has asked for a shutdown.
@@ -153,13 +168,6 @@ impl ReusedCluster {
         })
     }
 
-    /// Gives the next run a cluster that has served none.
-    pub fn renew(&mut self) {
-        if let Some(running) = &mut self.running {
-            running.is_worn_out |= running.runs > 0;
-        }
-    }
-
     /// Whether the next run may have the cluster of the last one.
     pub fn is_reusable(&self) -> bool {
         self.running.iter().any(|running| !running.is_worn_out)
@@ -186,7 +194,8 @@ impl ReusedCluster {
         let notices = crate::event::sink_for(observer.clone());
         let _redirection = notice::redirect(Scope::Process, notices);
         // An application's topics, groups and transactional ids have the same names in each run.
-        let is_reusable = config.workload.command().is_none() || config.is_external();
+        let has_own_names = config.workload.command().is_none() || config.is_external();
+        let is_reusable = has_own_names && !self.is_single_use;
         let (tokio, shutdown, running) = self.provide(config, schedule)?;
         let earlier_runs = running.runs;
         let age_seconds = running.started.elapsed().as_secs();
@@ -221,6 +230,10 @@ impl ReusedCluster {
         let ended = tokio.block_on(shutdown.request_at(stop, join_all(each)));
         running.is_worn_out = true;
         let mut outcomes = ended.into_iter().collect::<anyhow::Result<Vec<_>>>()?;
+        for run in &outcomes {
+            let folder = run.folder.as_ref().context("a real run has a folder")?;
+            tokio.block_on(running.cluster.save_data_of_failure(&run.verdict, folder));
+        }
 
         if is_reusable && !shutdown.is_requested() && outcomes.iter().all(Outcome::has_recovered) {
             let topics = Vec::from_iter(outcomes.iter().flat_map(|run| run.summary.topics.clone()));
@@ -282,6 +295,10 @@ impl ReusedCluster {
         let of_run = config.resolved(&flags::MIN_INSYNC_REPLICAS);
         let of_cluster = *self.min_isr.get_or_insert(of_run);
         config.derive(&flags::MIN_INSYNC_REPLICAS, Some(of_cluster));
+        if !config.is_external() {
+            // Any run may fail, and only the proxy sees the requests of every kind of client.
+            config.derive(&flags::PROXY, true);
+        }
         let config = &config;
         let settings = Self::settings_of(config);
         let is_unfit = |running: &Running| running.is_worn_out || running.settings != settings;
@@ -357,15 +374,10 @@ impl Running {
     /// Starts the brokers that the audit has stopped, and deletes the last run's topics.
     async fn reset(&self, topics: &[String]) -> anyhow::Result<()> {
         let testbed = &self.cluster.testbed;
-        let (Some(runtime), None) = (&testbed.runtime, &testbed.claim) else {
+        if testbed.runtime.is_none() || testbed.claim.is_some() {
             return Ok(());
-        };
-        for node in runtime.nodes() {
-            if matches!(runtime.state(node).await?, NodeState::Stopped { .. }) {
-                runtime.start(node).await?;
-            }
         }
-        testbed.restarted().await?;
+        testbed.start_stopped().await?;
         // Topics that stay only cost time, and some brokers cannot delete any.
         let _ = testbed.direct.delete_topics(topics, WITHIN).await;
         Ok(())

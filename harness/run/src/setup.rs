@@ -1,23 +1,24 @@
 //! The setup of a run: everything but its seed that could make it find what another run cannot.
 //! Only runs of one setup share a confidence bound.
 
-use std::path::{Path, PathBuf};
-use std::sync::LazyLock;
+use std::path::PathBuf;
 
 use crate::results::stored::is_drawn;
 use harness_base::secrets;
-use harness_cluster::artifacts::Executable;
 use nemesis_core::Schedule;
 use serde_json::{Value as Json, json};
 
 use crate::config::Config;
-use crate::flags;
+use crate::{build, flags};
 
 /// The setup, as `run.json` stores it under `sort`. `settings` is the history's `config` event, and
-/// `broker` the program of the reference broker. It reads whole programs for their checksums.
-pub fn setup(config: &Config, schedule: &Schedule, settings: &Json, broker: Option<&Path>) -> Json {
-    static HARNESS: LazyLock<Option<String>> =
-        LazyLock::new(|| build(&harness_base::invocation::executable().ok()?));
+/// `broker` the build of the brokers.
+pub(crate) fn setup(
+    config: &Config,
+    schedule: &Schedule,
+    settings: &Json,
+    broker: Option<&str>,
+) -> Json {
     // A schedule that equals the one drawn from the seed is no different setup.
     let drawn = Schedule::generate(schedule.seed, &schedule.spec);
     let is_written = !drawn.is_ok_and(|drawn| drawn.faults == schedule.faults);
@@ -31,7 +32,7 @@ pub fn setup(config: &Config, schedule: &Schedule, settings: &Json, broker: Opti
     json!({
         "settings": compared(config, schedule, settings),
         "faults": is_written.then(faults),
-        "builds": {"harness": *HARNESS, "broker": broker.and_then(build)},
+        "builds": {"harness": build::of_harness(), "broker": broker},
     })
 }
 
@@ -77,10 +78,4 @@ fn digest_of_confidential_settings(config: &Config) -> Option<u8> {
 
 fn checksum(bytes: &[u8]) -> String {
     format!("{:08x}", crc32c::crc32c(bytes))
-}
-
-/// Identifies a build of a program by its checksum and length.
-fn build(program: &Path) -> Option<String> {
-    let bytes = Executable::open(program).ok()?.mapped().ok()?;
-    Some(format!("{}-{}", checksum(&bytes), bytes.len()))
 }

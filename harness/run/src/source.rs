@@ -166,9 +166,6 @@ impl ManagedRuntime {
             selected = with_localhost(selected, choice, faults)?;
         }
         let (kind, name, why) = (selected.kind, selected.kind.name(), &selected.why);
-        if config.get(&flags::KEEP) && !kind.can_keep() {
-            bail!("--keep needs Docker: a cluster in {name} stops when the harness exits ({why})");
-        }
         let missing = |fault: &&FaultKind| fault.fidelity(kind.platform()).is_none();
         if let Some(fault) = faults.iter().find(missing) {
             bail!(

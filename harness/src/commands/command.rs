@@ -93,8 +93,13 @@ pub(crate) enum Command {
     /// Tell the incidents of a run, and explain a finding step by step.
     #[command(mut_args = latest_by_default)]
     Explain(Explain),
-    /// Find a smaller schedule with the same finding, and measure how often it fails.
+    /// Turn a finding into a test that fails as quickly as possible.
     Shrink(OnRunArgs),
+    /// Run regression tests, each as often as its failure rate requires.
+    ///
+    /// See docs/regression-tests.md.
+    #[command(after_long_help = hunt::regression::EXIT_CODES)]
+    Test(Box<hunt::regression::TestArgs>),
     /// Find which faults and settings a failure needs, and when it became certain.
     Cause(OnRunArgs),
     /// Pack a failed run into one small archive for a bug report.
@@ -106,7 +111,7 @@ pub(crate) enum Command {
     #[command(after_help = exit::table(), after_long_help = exit::table())]
     Replay {
         #[command(flatten)]
-        args: ReplayArgs,
+        args: Box<ReplayArgs>,
         #[command(flatten)]
         repetition: Repetition,
         #[command(flatten)]

@@ -45,7 +45,7 @@ pub fn examples() -> String {
 /// The subcommands by task.
 #[rustfmt::skip]
 const TASKS: [(&str, &[&str]); 4] = [
-    ("Commands that test", &["conform", "hunt", "run", "bench", "exec", "fault"]),
+    ("Commands that test", &["conform", "hunt", "test", "run", "bench", "exec", "fault"]),
     ("Commands for a failed run", &["explain", "replay", "shrink", "cause", "bundle"]),
     ("Commands for stored runs", &["check", "report", "diff", "index", "confidence", "collect"]),
     ("Commands for your setup", &["doctor", "heal", "image", "config", "list", "completions"]),

@@ -123,6 +123,7 @@ fn dispatch(command: Command, origins: &Origins) -> Result<Exit, (Exit, String)>
         },
         Command::Shrink(args) => hunt::shrink(&args)?,
         Command::Cause(args) => hunt::cause(&args)?,
+        Command::Test(args) => hunt::regression::main(&args, origins)?,
         Command::Explain(args) => check::explain(&args)?,
         Command::Bundle(args) => bundle::main(&args).map(|()| Exit::Valid)?,
         Command::Replay {
@@ -202,7 +203,7 @@ fn log_filter(command: &Command) -> &'static str {
         Command::Run(options) if options.runtime() == RuntimeName::Sim => "off",
         Command::Conform(args) if args.is_simulated() => "off",
         Command::Hunt { .. } | Command::Shrink(_) | Command::Cause(_) => "off",
-        Command::Replay { .. } | Command::Job => "off",
+        Command::Replay { .. } | Command::Test(_) | Command::Job => "off",
         Command::Doctor { .. } | Command::List { .. } => "off",
         _ => "warn,librdkafka=off,rdkafka=off",
     }

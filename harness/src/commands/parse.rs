@@ -304,6 +304,7 @@ impl Line<'_> {
                 command,
                 Command::Hunt { .. }
                     | Command::Conform(_)
+                    | Command::Test(_)
                     | Command::Heal { .. }
                     | Command::Replay { .. }
             );

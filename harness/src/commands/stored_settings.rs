@@ -57,7 +57,7 @@ impl Taker<'_> {
             _ if is_one_of(&of_pods) => true,
             _ if stops_brokers(flag, setting) => false,
             Command::Hunt { .. } => self.is_for_hunts(flag, setting),
-            Command::Conform(_) => flag.in_hunts == InHunts::Anywhere,
+            Command::Conform(_) | Command::Test(_) => flag.in_hunts == InHunts::Anywhere,
             Command::Heal { .. } => is_one_of(&[flags::OUT.name, flags::JSON.name]),
             Command::Collect(_) => {
                 is_one_of(&[flags::OUT.name, flags::JSON.name, flags::KUBERNETES.name])
@@ -108,6 +108,7 @@ impl Taker<'_> {
             Command::Replay { .. } | Command::Shrink(_) | Command::Cause(_) => {
                 "the stored run has its own cluster, settings and faults"
             }
+            Command::Test(_) => "each test has its own settings and faults",
             Command::Bench(_) => {
                 "a benchmark has its own workloads, and kills brokers only in a cluster that it \
                  starts (--deaths)"

@@ -12,7 +12,8 @@ use harness_options::flags;
 use harness_options::settings::{Origin, Origins, Setting, Surroundings};
 
 /// The commands that start runs with other flags than those of `run`.
-const STARTING_RUNS: [&str; 7] = [
+const STARTING_RUNS: [&str; 8] = [
+    "test folder",
     "hunt",
     "hunt --driver driver.toml",
     "conform",
@@ -118,7 +119,13 @@ fn each_stored_setting_reaches_each_command_or_draws_a_warning() {
 
 #[test]
 fn what_spares_a_cluster_is_applied_by_every_command_that_could_harm_it() {
-    for line in ["hunt", "replay folder", "shrink folder", "cause folder"] {
+    for line in [
+        "hunt",
+        "test folder",
+        "replay folder",
+        "shrink folder",
+        "cause folder",
+    ] {
         for (flag, value) in [("no-restart", "true"), ("compare-replicas", "off")] {
             let (command, _) = parsed(line, flag, value);
             assert!(

@@ -15,7 +15,7 @@ use harness_run::results::ci::FailOn;
 use super::Cli;
 
 /// The commands that publish their results in `--out`.
-const PUBLISHING: [&str; 5] = [RUN, "exec", "hunt", "conform", "replay"];
+const PUBLISHING: [&str; 6] = [RUN, "exec", "hunt", "conform", "replay", "test"];
 
 /// Says in the index of the command's folder, if that has one, that the command was refused.
 pub fn publish_refusal(arguments: &[OsString], around: &Surroundings, why: &str) {

@@ -70,6 +70,10 @@ pub struct Repetition {
     /// cluster gets its other workloads, a warm cluster, and the faults as they were executed.
     #[arg(long)]
     pub plain: bool,
+    /// Exit as `git bisect run` expects: with 1 if this finding shows, with 0 after as many runs
+    /// without it as its rate requires, and with 125 if the build cannot be judged.
+    #[arg(long, conflicts_with_all = ["for", "keep", "dry_run", "fail_on", "accepted", "json"])]
+    pub bisect: bool,
     #[command(flatten)]
     pub jobs: Jobs,
 }

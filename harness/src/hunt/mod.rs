@@ -5,12 +5,15 @@
 //! * `progress`: their events on the terminal; `summary`: the result of a hunt
 //! * `coverage`: what it has covered
 //! * `stored_failure`: `shrink` and `cause`; `replay`: whether a stored finding shows again
+//! * `regression`: `test`; `bisect`: `replay --bisect`
 
 mod args;
+mod bisect;
 mod coverage;
 mod dry_run;
 pub(crate) mod help;
 mod progress;
+pub(crate) mod regression;
 mod replay;
 mod setup;
 mod stored_failure;

@@ -250,15 +250,8 @@ impl Terminal {
 
 fn show_estimate(estimate: Estimate) {
     match estimate {
-        Estimate::Shrinking {
-            runs,
-            time_per_run,
-            limit,
-        } => to_stderr!(
-            "shrinking takes about {runs} runs of {}, or {}; it stops after {} (--for), and \
-             Ctrl-C keeps the best plan so far",
-            shown_time(time_per_run),
-            shown_time(time_per_run * runs as u32),
+        Estimate::Shrinking { limit } => to_stderr!(
+            "shrinking for up to {} (--for); Ctrl-C keeps the best plan so far",
             shown_time(limit)
         ),
         Estimate::Cause {

@@ -25,6 +25,9 @@ pub(crate) fn replay(
     moved: &MovedFiles,
     sparing: &Sparing,
 ) -> Result<Exit, Refusal> {
+    if repetition.bisect {
+        return Ok(super::bisect::main(args, repetition, moved, sparing));
+    }
     let again = again(args).map_err(|error| (Exit::Usage, format!("{error:#}")))?;
     let is_edited = !again.edits.is_empty();
     let mut options = sparing.options_of_replay(again, moved)?;
@@ -46,7 +49,8 @@ pub(crate) fn replay(
         true => follow_execution(&mut options, &args.dir)?,
         false => Vec::new(),
     };
-    let restores_circumstances = restores && stored.has_circumstances();
+    let restores_circumstances =
+        restores && stored.has_circumstances() && !options.get(&flags::KEEP);
     if repetition.time.is_none() && !restores_circumstances {
         mention_restored(&restored);
         return runs::try_carry_out(options, Some(reproduction));

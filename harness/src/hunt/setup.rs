@@ -330,6 +330,7 @@ fn open(
 fn command(settings: &Settings, turned_off: &[&str], accepted: Option<&Path>) -> String {
     // Hunts with the same command share a confidence bound, however their flags were ordered.
     let mut settings = Vec::from_iter(settings.iter());
+    settings.retain(|setting| !setting.is(&flags::LABEL));
     settings.sort_by_key(|setting| setting.flag.name);
     let mut words =
         Vec::from_iter((settings.iter()).map(|setting| concealed::word(&setting.to_string())));

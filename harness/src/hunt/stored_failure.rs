@@ -18,7 +18,7 @@ use super::args::OnRunArgs;
 use super::{dry_run, progress};
 use crate::dry_run::Footprint;
 use crate::runs::replay::Again;
-use crate::runs::{ReplayArgs, ReplayTargets, ReplayTimes, replay};
+use crate::runs::{OtherCluster, ReplayArgs, ReplayTargets, ReplayTimes, replay};
 
 /// The most elections and ISR changes that are printed.
 const CHANGES_SHOWN: usize = 20;
@@ -122,6 +122,7 @@ pub(crate) fn stored_options(run: &Path) -> Result<Again, Refusal> {
         accepted: None,
         json: false,
         out: PathBuf::new(),
+        cluster: OtherCluster::default(),
     });
     options.map_err(|error| (Exit::Usage, format!("{error:#}")))
 }
@@ -184,8 +185,8 @@ fn describe(args: &OnRunArgs, purpose: &str, form: Form) -> Result<Exit, Refusal
     let footprint = Footprint::new(&options, subject.driver.as_ref(), kinds);
     let mut description = footprint.of_runs(&format!("each of the runs that {purpose} may"));
     description.steps.push(
-        "leave out faults, and set flags back to their defaults, but keep --no-restart, \
-         --compare-replicas, --rate and --size"
+        "leave out faults and final steps, shorten waits, lower the load, and set flags back to \
+         their defaults, but keep --no-restart and --compare-replicas"
             .to_owned(),
     );
     description.print(form, args.json);

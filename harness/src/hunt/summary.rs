@@ -131,7 +131,7 @@ fn write_accepted(f: &mut Formatter<'_>, summary: &Summary) -> fmt::Result {
 
 fn lines_on_shrinking(shrunk: &ShrinkFile) -> Vec<String> {
     match shrunk.faults.len() > FAULTS_LISTED {
-        true => vec![shrunk.headline(), format!("replay: {}", shrunk.replay)],
+        true => [vec![shrunk.headline()], shrunk.next_steps()].concat(),
         false => shrunk.lines(),
     }
 }

@@ -7,6 +7,7 @@ use std::path::Path;
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
+use harness_run::results::stored::BROKER_DATA;
 
 pub fn compress(bytes: &[u8]) -> io::Result<Vec<u8>> {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
@@ -36,7 +37,7 @@ pub fn is_name_of_run(name: &str) -> bool {
 }
 
 /// Packs the entry `name` of `parent`, without files of more than `largest_bytes`. Reports and
-/// their pictures are left out too, because they are drawn again.
+/// their pictures are left out too, because they are drawn again, and so is the brokers' data.
 pub fn pack(parent: &Path, name: &str, largest_bytes: u64) -> io::Result<Vec<u8>> {
     check_name(name)?;
     let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::new(4)));
@@ -48,7 +49,7 @@ pub fn pack(parent: &Path, name: &str, largest_bytes: u64) -> io::Result<Vec<u8>
             continue;
         };
         let is_drawn = path.ends_with("report.html") || path.extension() == Some("png".as_ref());
-        if metadata.is_dir() {
+        if metadata.is_dir() && !path.ends_with(BROKER_DATA) {
             archive.append_dir(&relative, &path)?;
             for entry in fs::read_dir(&path)? {
                 pending.push(relative.join(entry?.file_name()));

@@ -14,6 +14,7 @@ use harness_base::folder::Folder;
 use harness_base::invocation::program_name;
 use harness_base::program::quoted;
 use harness_base::threads::block_on;
+use harness_run::results::stored::BROKER_DATA;
 use harness_run::{Event, Observer, Shutdown};
 use nemesis_core::Schedule;
 use tokio::sync::watch;
@@ -113,7 +114,7 @@ impl Console {
                 to_stderr!(
                     "the cluster stays up until Ctrl-C; the verdict covers only the run so far"
                 );
-                if self.schedule.faults.is_empty() {
+                if self.schedule.faults.is_empty() || !self.args.protocols().stays_up() {
                     self.print_addresses(bootstrap);
                 }
             }
@@ -291,12 +292,15 @@ pub fn print_next_steps(verdict: &Verdict, folder: &Folder) {
     if verdict.incidents.is_empty() {
         return;
     }
+    if folder.file(BROKER_DATA).is_dir() {
+        to_stdout!("data: {}", folder.shown(BROKER_DATA));
+    }
     let report = folder.shown("report.html");
     let folder = quoted(report.trim_end_matches("/report.html"));
     to_stdout!("next:");
     for (command, purpose) in [
         ("explain", "the first incident, step by step"),
-        ("shrink", "the fewest faults that cause it"),
+        ("shrink", "a quick test that shows it"),
         ("bundle", "an archive for a bug report"),
     ] {
         if command == "bundle"

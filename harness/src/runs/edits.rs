@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use anyhow::bail;
-use clap::{Args as _, Command};
 use harness_base::flag::Scope;
 use harness_options::settings::{self, Origin, Setting};
 use harness_options::{RunOptions, defaults_of_programs, flags, repeat};
@@ -30,7 +29,7 @@ impl Edits {
     /// Compares the table in `path` with what the run has written there. `schedule` is the run's
     /// `schedule.json`. A file without that table changes no setting.
     pub fn read(path: &Path, stored: &RunFile, schedule: &Json) -> anyhow::Result<Self> {
-        let layer = settings::schedule_layer(&command_line_of_run(), &path.to_string_lossy())?;
+        let layer = settings::schedule_layer(&RunOptions::command(), &path.to_string_lossy())?;
         let mut edits = Self::default();
         if layer.is_empty() {
             return Ok(edits);
@@ -114,12 +113,6 @@ impl Edits {
         let removed = self.removed.iter().map(|flag| format!("omits `{flag}`"));
         changed.chain(removed).collect()
     }
-}
-
-/// The part of the command line against which the table is checked.
-fn command_line_of_run() -> Command {
-    let with_flags = |name| RunOptions::augment_args(Command::new(name));
-    with_flags("harness").subcommand(with_flags("run"))
 }
 
 /// Whether this is the value that the run came to, which need not be among its flags.

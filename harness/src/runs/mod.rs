@@ -28,5 +28,5 @@ pub(crate) use console::print_verdict;
 pub use housekeeping::doctor;
 pub(crate) use housekeeping::{doctor_with, heal_after};
 pub(crate) use record::Record;
-pub use replay_args::{ReplayArgs, ReplayTargets, ReplayTimes};
+pub use replay_args::{OtherCluster, ReplayArgs, ReplayTargets, ReplayTimes};
 pub(crate) use sparing::Sparing;

@@ -164,7 +164,12 @@ fn settings(
     let edited = edits
         .has("runtime")
         .then(|| edited.unwrap_or(RuntimeName::Auto));
-    let runtime = args.runtime.or(edited).unwrap_or(there);
+    let other = &args.cluster;
+    let is_still_ours = other.has(flags::TARGET.name)
+        && RunOptions::new(other.0.clone()).is_our_broker()
+        && there != RuntimeName::External;
+    let of_other = (other.is_whole() && !is_still_ours).then_some(RuntimeName::Auto);
+    let runtime = args.runtime.or(of_other).or(edited).unwrap_or(there);
     let ignored = there == RuntimeName::Sim && config["profile"].is_null();
     let otherwise = |word: &&str| {
         let flag = flag_of(word);
@@ -181,7 +186,7 @@ fn settings(
             _ => ignored && ["--batch=5000", "--trickles=6", "--size=100..10240"].contains(word),
         };
         let is_replaced = ["runtime", "partitions", "members", "schedule"].contains(&flag);
-        !is_replaced && !elsewhere && !edits.has(flag)
+        !is_replaced && !elsewhere && !edits.has(flag) && !other.replaces(word)
     };
     let words = words.iter().map(String::as_str).filter(otherwise);
     let mut words: Vec<String> = match checkouts {
@@ -201,7 +206,8 @@ fn settings(
         config["members"].as_u64().unwrap_or(0)
     ));
     edits.apply(&mut words);
-    words.retain(|word| flag_of(word) != "runtime");
+    words.retain(|word| flag_of(word) != "runtime" && !other.replaces(word));
+    words.extend(other.0.words());
     if let Some(file) = &args.client_config_file {
         words.retain(|word| flag_of(word) != "client-config-file");
         words.push(format!("--client-config-file={}", file.display()));
@@ -212,9 +218,16 @@ fn settings(
     let run = RunOptions::parsed(words);
     let run = run.map_err(|said| anyhow::anyhow!("{dir}: its stored flags are invalid: {said}"))?;
     let mut run = run.sized();
-    run.drop_inapplicable(|flag| edits.origin(flag))
-        .map_err(anyhow::Error::msg)?;
-    edits.check_applied(&run)?;
+    let origin = |flag: &str| {
+        other
+            .has(flag)
+            .then_some(Origin::Flag)
+            .or(edits.origin(flag))
+    };
+    run.drop_inapplicable(origin).map_err(anyhow::Error::msg)?;
+    if !other.is_whole() {
+        edits.check_applied(&run)?;
+    }
     // The default length depends on the release that has drawn the faults.
     let seconds = config["time-seconds"].as_f64();
     let time = seconds.and_then(|seconds| std::time::Duration::try_from_secs_f64(seconds).ok());

@@ -4,8 +4,11 @@ use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 
-use harness_options::{Form, RuntimeName};
+use harness_base::flag::{Definition, Scope, Settings};
+use harness_options::{Form, RuntimeName, flags};
 use harness_run::results::ci::FailOn;
+
+use super::edits::flag_of;
 
 /// Whom the faults of a replay hit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -63,4 +66,68 @@ pub struct ReplayArgs {
     /// The folder for the new run's results.
     #[arg(long, default_value = "results", value_name = "DIR")]
     pub out: PathBuf,
+    #[command(flatten)]
+    pub cluster: OtherCluster,
+}
+
+/// The flags that replace those of the stored run's cluster.
+#[derive(Clone, Debug, Default)]
+pub struct OtherCluster(pub Settings);
+
+flags::clap_args!(
+    OtherCluster,
+    flags::ALL
+        .iter()
+        .copied()
+        .filter(|flag| is_replaceable(flag)),
+    |flag, arg| {
+        let common = [flags::TARGET.name, flags::IMAGE.name, flags::KEEP.name];
+        let arg = arg.help_heading("Another cluster or build than the stored run had");
+        let arg = arg.hide_short_help(!common.contains(&flag.name));
+        match flag.name == flags::KEEP.name {
+            true => arg.conflicts_with("for"),
+            false => arg.hide_default_value(true),
+        }
+    },
+    |settings| Ok(Self(settings))
+);
+
+fn is_replaceable(flag: &Definition) -> bool {
+    let declared_apart = [
+        flags::RUNTIME.name,
+        flags::CLIENT_CONFIG_FILE.name,
+        flags::BROKER_CONFIG_FILE.name,
+    ];
+    let is_of_cluster = flags::describes_cluster(flag) || flag.name == flags::KEEP.name;
+    is_of_cluster && !declared_apart.contains(&flag.name) && !flags::is_allowance(flag.name)
+}
+
+impl OtherCluster {
+    /// Whether it names a whole cluster, to which nothing of the stored one belongs.
+    pub(crate) fn is_whole(&self) -> bool {
+        let names: [&Definition; 5] = [
+            &flags::TARGET,
+            &flags::BOOTSTRAP,
+            &flags::COMPOSE,
+            &flags::DRIVER,
+            &flags::SELECTOR,
+        ];
+        names.iter().any(|flag| self.0.is_given(flag))
+    }
+
+    pub(crate) fn has(&self, flag: &str) -> bool {
+        self.0.iter().any(|setting| setting.flag.name == flag)
+    }
+
+    /// Whether a word of the stored run's command line no longer applies.
+    pub(crate) fn replaces(&self, word: &str) -> bool {
+        let name = flag_of(word);
+        if name == flags::BROKER_CONFIG.name {
+            let mut keys = self.0.get(&flags::BROKER_CONFIG).into_iter();
+            return keys.any(|(key, _)| word.starts_with(&format!("--{name}={key}=")));
+        }
+        let is_of_cluster = flags::named(name).is_some_and(|flag| flag.scope == Scope::Cluster);
+        // The label names the build of the stored run.
+        self.has(name) || name == flags::LABEL.name || is_of_cluster && self.is_whole()
+    }
 }

@@ -1,5 +1,6 @@
 //! The commands of a target file's nodes, where they run as processes of this machine.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -161,4 +162,31 @@ pub fn missing(launch: &Launch, dir: &Path) -> Vec<String> {
     checked
         .filter_map(|it| program::check_exists(&program::quoted(&it)).err())
         .collect()
+}
+
+/// The files that a node's command names. `DIR/*` in a class path stands for the files in `DIR`.
+pub fn files_of(launch: &Launch, dir: &Path) -> Vec<PathBuf> {
+    let mut words = launch.entrypoint.iter().chain(&launch.command);
+    let mut files = Vec::new();
+    if let Some(program) = words.next() {
+        let path = std::env::var_os("PATH").unwrap_or_default();
+        let mut places = std::env::split_paths(&path).map(|place| place.join(program));
+        match program.contains('/') {
+            true => files.push(dir.join(program)),
+            false => files.extend(places.find(|file| file.is_file())),
+        }
+    }
+    for name in words.flat_map(|word| word.split([':', ' '])) {
+        match name.strip_suffix("/*") {
+            Some(folder) => {
+                let entries = fs::read_dir(dir.join(folder)).into_iter().flatten();
+                files.extend(BTreeSet::from_iter(
+                    entries.flatten().map(|entry| entry.path()),
+                ));
+            }
+            None => files.push(dir.join(name)),
+        }
+    }
+    files.retain(|file| file.is_file());
+    files
 }

@@ -3,9 +3,11 @@
 
 use std::fs;
 use std::io::{self, Read as _, Seek as _};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use harness_base::capture;
+use harness_base::threads::on_thread;
 use nemesis_core::NodeId;
 
 use super::{Healed, RuntimeError, disks};
@@ -14,6 +16,10 @@ use super::{Healed, RuntimeError, disks};
 const DATA: &str = "data";
 const MARK: &str = ".data-of-a-harness-run";
 const LOGS: &str = "brokers";
+/// The most that a failed run keeps of one broker's data.
+pub const SAVED_BYTES: u64 = 128 << 20;
+/// Lists the files for which that has left no room.
+const LEFT_OUT: &str = "LEFT-OUT.txt";
 const TAIL_BYTES: u64 = 64 << 10;
 const TAIL_LINES: usize = 10;
 const TAIL_COLUMNS: usize = 300;
@@ -63,6 +69,57 @@ pub fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Creates a directory that only this user can read, because a broker may store credentials.
+pub fn make_private(dir: &Path) -> io::Result<()> {
+    fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(dir)
+}
+
+/// Copies the smallest files below `from` that together fit into [`SAVED_BYTES`].
+pub async fn save(from: PathBuf, to: &Path) -> io::Result<()> {
+    let to = to.to_owned();
+    on_thread("saving data", move || save_up_to(&from, &to, SAVED_BYTES)).await
+}
+
+fn save_up_to(from: &Path, to: &Path, most_bytes: u64) -> io::Result<()> {
+    let mut files = Vec::new();
+    let mut pending = vec![PathBuf::new()];
+    while let Some(dir) = pending.pop() {
+        // A running broker may remove its files at any time.
+        for entry in fs::read_dir(from.join(&dir))
+            .into_iter()
+            .flatten()
+            .flatten()
+        {
+            let path = dir.join(entry.file_name());
+            match entry.metadata() {
+                Ok(metadata) if metadata.is_dir() => pending.push(path),
+                Ok(metadata) if metadata.is_file() => files.push((metadata.len(), path)),
+                _ => {}
+            }
+        }
+    }
+    files.sort_unstable();
+
+    make_private(to)?;
+    let mut total = 0;
+    let mut left_out = String::new();
+    for (bytes, path) in files {
+        total += bytes;
+        let copy = to.join(&path);
+        fs::create_dir_all(copy.parent().unwrap_or(to))?;
+        if total > most_bytes || fs::copy(from.join(&path), copy).is_err() {
+            left_out += &format!("{}\t{bytes} bytes\n", path.display());
+        }
+    }
+    match left_out.is_empty() {
+        true => Ok(()),
+        false => fs::write(to.join(LEFT_OUT), left_out),
+    }
 }
 
 /// Removes everything in a directory, durably. Returns the bytes that its files held.
@@ -168,4 +225,24 @@ pub fn log_file(run_dir: &Path, node: NodeId) -> PathBuf {
 
 pub fn of_node(run_dir: &Path, node: NodeId) -> PathBuf {
     run_dir.join(DATA).join(node.0.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn saved_data_stays_within_its_limit_and_names_what_is_missing() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let [from, to] = ["from", "to"].map(|name| dir.path().join(name));
+        fs::create_dir_all(from.join("topic")).expect("a folder");
+        for (name, bytes) in [("topic/0.log", 60), ("topic/0.index", 100), ("meta", 40)] {
+            fs::write(from.join(name), vec![7; bytes]).expect("a file");
+        }
+        save_up_to(&from, &to, 100).expect("a copy");
+        assert_eq!(fs::read(to.join("topic/0.log")).expect("a file"), [7; 60]);
+        assert!(to.join("meta").exists() && !to.join("topic/0.index").exists());
+        let left_out = fs::read_to_string(to.join(LEFT_OUT)).expect("a list");
+        assert_eq!(left_out, "topic/0.index\t100 bytes\n");
+    }
 }

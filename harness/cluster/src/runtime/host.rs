@@ -143,6 +143,11 @@ pub trait Facilities: Host {
     /// See [`super::Runtime::copy_data`].
     async fn copy_out(&self, node: NodeId, to: &Path) -> Result<(), ClusterError>;
 
+    /// See [`super::Runtime::save_data`].
+    async fn save_out(&self, _node: NodeId, _to: &Path) -> std::io::Result<()> {
+        Ok(())
+    }
+
     /// A node's data, if that is readable here, but on another mount than the run's folder.
     async fn volume_here(&self, _node: NodeId) -> Option<PathBuf> {
         None
@@ -154,7 +159,9 @@ pub trait Facilities: Host {
     }
 
     /// See [`super::Runtime::keep`].
-    fn mark_as_kept(&self) -> Result<(), RuntimeError>;
+    fn mark_as_kept(&self) -> Result<(), RuntimeError> {
+        Ok(())
+    }
 
     /// Ends all nodes, and removes their network.
     async fn remove_nodes(&self) -> Result<(), RuntimeError>;

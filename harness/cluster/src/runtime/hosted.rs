@@ -365,6 +365,10 @@ where
         self.copy_out(node, to).await
     }
 
+    async fn save_data(&self, node: NodeId, to: &Path) -> std::io::Result<()> {
+        self.save_out(node, to).await
+    }
+
     async fn data_in_place(&self, node: NodeId) -> Option<PathBuf> {
         self.require_stopped(node, "reading the data").await.ok()?;
         self.volume_here(node).await

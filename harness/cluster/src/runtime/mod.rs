@@ -281,6 +281,12 @@ pub trait Runtime: Cluster {
         None
     }
 
+    /// Copies what a broker has stored to the new directory `to`, up to a limit. The
+    /// broker may be running.
+    async fn save_data(&self, _node: NodeId, _to: &Path) -> std::io::Result<()> {
+        Ok(())
+    }
+
     /// Whether brokers can be killed and started again.
     fn restarts(&self) -> bool {
         true
@@ -336,6 +342,27 @@ pub async fn missing_programs(
         }
     }
     missing
+}
+
+/// What the brokers of a cluster run.
+pub enum Build {
+    /// The id of the image.
+    Image(String),
+    /// The program, and the files that its arguments name, such as scripts and jars.
+    Files(Vec<PathBuf>),
+}
+
+pub async fn build_of(
+    target: &TargetCluster,
+    in_container: bool,
+    image: Option<&str>,
+) -> Option<Build> {
+    let launches = target.rehearse(1, in_container, image, &[]).ok()?;
+    let broker = launches.first()?;
+    match broker.image.as_ref().filter(|_| in_container) {
+        Some(image) => docker::check_image(image).await.ok().map(Build::Image),
+        None => Some(Build::Files(commands::files_of(broker, &target.file.dir))),
+    }
 }
 
 /// Chooses a runtime by probing. Inside the namespaces of [`enter`], it returns those.

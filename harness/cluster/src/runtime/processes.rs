@@ -45,8 +45,6 @@ pub trait Network: Send + Sync + 'static {
     /// The address of clients, as the brokers see it.
     const CLIENTS: Ipv4Addr;
     const SUPPORTS_DISK_FAULTS: bool;
-    /// The explanation with which `--keep` is refused.
-    const NOT_KEPT: &'static str;
 
     /// Connects the nodes. [`Network::close`] is called even if this fails.
     async fn open(&mut self, nodes: &[Node]) -> Result<(), RuntimeError>;
@@ -397,8 +395,8 @@ impl<N: Network> Facilities for ProcessCluster<N> {
         copied.map_err(|error| refused("copying the data directory", node, error))
     }
 
-    fn mark_as_kept(&self) -> Result<(), RuntimeError> {
-        Err(RuntimeError::failed("keeping the cluster", N::NOT_KEPT))
+    async fn save_out(&self, node: NodeId, to: &Path) -> io::Result<()> {
+        data::save(data::of_node(&self.layout.spec.dir, node), to).await
     }
 
     async fn remove_nodes(&self) -> Result<(), RuntimeError> {

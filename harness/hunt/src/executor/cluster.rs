@@ -7,10 +7,31 @@ use anyhow::Context as _;
 use harness_base::flag::Setting;
 use harness_options::flags;
 use harness_run::{Features, Outcome, ReusedCluster};
-use nemesis_core::FaultKind;
+use nemesis_core::{FaultKind, Schedule};
 use serde::{Deserialize, Serialize};
 
 use crate::{Plan, Subject, Trial, is_failure};
+
+/// Whether trials share a cluster.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Lease {
+    #[default]
+    Reused,
+    /// Each gets a new one, which is equipped like the others.
+    Renewed,
+    /// Each gets a new one, which is equipped for its own faults and settings.
+    Isolated,
+}
+
+/// The kinds of fault for which the cluster of a schedule must be equipped.
+pub(crate) fn kinds_for(schedule: &Schedule) -> Vec<FaultKind> {
+    let mut kinds = Vec::from_iter(schedule.faults.iter().map(|fault| fault.action.kind()));
+    // That kind gives a cluster the proxies between its brokers.
+    kinds.extend(schedule.needs_peer_proxy().then_some(FaultKind::Reset));
+    kinds.sort_unstable();
+    kinds.dedup();
+    kinds
+}
 
 /// How a trial gets its cluster.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -22,7 +43,7 @@ pub(super) struct Terms {
     pub min_isr: Option<i32>,
     /// How long clients use a new cluster before a trial runs on it.
     pub warm_up: Option<Duration>,
-    pub renews_cluster: bool,
+    pub lease: Lease,
     pub time_until_stop: Option<Duration>,
     /// Where the folders of its runs go.
     pub folder: PathBuf,
@@ -43,7 +64,7 @@ pub(super) fn features(
     terms: &Terms,
     trial: &Trial,
 ) -> anyhow::Result<Features> {
-    cluster.set_min_isr(terms.min_isr);
+    cluster.equip(terms.kinds.clone(), terms.min_isr);
     let (args, schedule) = subject.prepare_with_secrets(trial)?;
     cluster.features(&subject.config_of(&args, trial), &schedule)
 }
@@ -56,11 +77,12 @@ pub(super) fn run(
     trial: Trial,
 ) -> anyhow::Result<Vec<Outcome>> {
     let stop = terms.time_until_stop.map(|time| Instant::now() + time);
-    cluster.set_min_isr(terms.min_isr);
-    if terms.renews_cluster {
-        cluster.renew();
-    }
     let (_, runs) = subject.prepare_together(trial.clone())?;
+    match terms.lease {
+        Lease::Isolated => cluster.equip(kinds_for(&runs[0].1), None),
+        Lease::Reused | Lease::Renewed => cluster.equip(terms.kinds.clone(), terms.min_isr),
+    }
+    cluster.set_single_use(terms.lease != Lease::Reused);
     if let Some(time) = terms.warm_up
         && !cluster.is_warm_for(&runs[0].0)
     {

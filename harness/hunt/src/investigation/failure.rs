@@ -19,7 +19,7 @@ use super::execution::Execution;
 use super::files::{SHRUNK, ShrinkFile};
 use super::finding::{Finding, anomalies};
 use crate::circumstances::Circumstances;
-use crate::executor::Executor;
+use crate::executor::{Executor, kinds_for};
 use crate::ledger::narrow_points;
 use crate::subject::main_phase_ms;
 use crate::{Observer, Plan, Refusal, Subject, Trial, bad_input, infrastructure, usage};
@@ -31,7 +31,7 @@ pub struct SmallestRun {
     original: PathBuf,
     pub folder: PathBuf,
     pub verdict: Verdict,
-    pub(super) finding: Finding,
+    pub(crate) finding: Finding,
 }
 
 impl SmallestRun {
@@ -128,7 +128,7 @@ impl Failure {
     }
 
     /// The same with only what `args` say, and with its clusters' files in `out`.
-    pub(super) fn open(
+    pub(crate) fn open(
         run: SmallestRun,
         args: &RunOptions,
         out: &Path,
@@ -183,18 +183,20 @@ impl Failure {
             && !has_own_clients(&self.trial.plan.settings)
     }
 
-    /// Starts or joins a cluster like the one that the failure had.
-    pub(super) fn executor(&self, observer: &Observer) -> Result<Executor, Refusal> {
+    /// An executor for its faults, which has started no cluster yet.
+    pub(super) fn idle_executor(&self, observer: &Observer) -> Result<Executor, Refusal> {
         let prepared = self.subject.prepare_with_secrets(&self.trial);
         let (_, schedule) = prepared.map_err(usage)?;
-        let mut kinds = self.trial.plan.kinds();
-        // That kind gives a cluster the proxies between its brokers.
-        kinds.extend(schedule.needs_peer_proxy().then_some(FaultKind::Reset));
+        let mut kinds = kinds_for(&schedule);
         kinds.extend(self.kinds_of_its_cluster());
         kinds.sort_unstable();
         kinds.dedup();
+        Executor::new(&self.subject, kinds, observer).map_err(infrastructure)
+    }
 
-        let executor = Executor::new(&self.subject, kinds, observer).map_err(infrastructure)?;
+    /// Starts or joins a cluster like the one that the failure had.
+    pub(super) fn executor(&self, observer: &Observer) -> Result<Executor, Refusal> {
+        let executor = self.idle_executor(observer)?;
         executor.set_warm_up(self.warm_up());
         let circumstances = self.trial.circumstances.as_ref();
         let min_isr = circumstances.and_then(|stored| stored.cluster.min_insync_replicas);
@@ -241,6 +243,7 @@ fn trial_of(args: &RunOptions) -> anyhow::Result<Trial> {
         time_ms: args.get(&flags::TIME).as_millis() as u64,
         faults: schedule_of(args, seed)?.faults,
         chains,
+        requires_settings: false,
     };
     Ok(Trial::new(plan, seed))
 }

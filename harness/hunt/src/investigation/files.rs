@@ -40,6 +40,12 @@ pub struct ShrinkFile {
     pub needs: Vec<FaultKind>,
     /// How often the shrunk plan fails on fresh runs.
     pub rate: Rate,
+    /// How long those took on average, in real or simulated time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub seconds_per_run: Option<f64>,
+    /// The path of its test, if one of them has failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub test: Option<String>,
     /// False if time ran out, or it was interrupted.
     pub finished: bool,
     pub replay: String,
@@ -64,7 +70,7 @@ impl ShrinkFile {
         let mut faults = plural(self.faults.len() as u64, "fault", "faults");
         if self.unchanged {
             let runs = plural(self.runs, "run", "runs");
-            faults = format!("no other plan showed the finding in {runs}");
+            faults = format!("no other plan showed the finding sooner in {runs}");
         } else if self.faults_before > 0 && self.faults.len() >= self.faults_before {
             faults = format!("still {faults}");
         } else {
@@ -76,6 +82,10 @@ impl ShrinkFile {
         let rate = match self.rate.runs {
             0 => "the time for shrinking ran out before its failure rate was measured".to_owned(),
             _ => format!("fails in {} fresh runs", self.rate),
+        };
+        let rate = match self.seconds_per_run {
+            Some(seconds) => format!("{rate} of {seconds:.1} s"),
+            None => rate,
         };
         let end = if self.finished {
             "not reduced further"
@@ -99,15 +109,19 @@ impl ShrinkFile {
 
     pub fn lines(&self) -> Vec<String> {
         let mut lines = vec![self.headline()];
-        if self.unchanged {
-            lines.push(format!("replay: {}", self.replay));
-            return lines;
+        if !self.unchanged {
+            lines.extend(self.faults.iter().map(|fault| format!("  {fault}")));
+            if !self.settings.is_empty() {
+                lines.push(format!("  settings: {}", self.settings.join(" ")));
+            }
         }
-        lines.extend(self.faults.iter().map(|fault| format!("  {fault}")));
-        if !self.settings.is_empty() {
-            lines.push(format!("  settings: {}", self.settings.join(" ")));
-        }
-        lines.push(format!("replay: {}", self.replay));
+        lines.extend(self.next_steps());
+        lines
+    }
+
+    pub fn next_steps(&self) -> Vec<String> {
+        let mut lines = vec![format!("replay: {}", self.replay)];
+        lines.extend(self.test.iter().map(|path| format!("test: {path}")));
         lines
     }
 }

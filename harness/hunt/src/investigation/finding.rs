@@ -25,7 +25,7 @@ pub(crate) struct Finding {
 /// What a run says about a finding. A later variant is closer to the finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub(super) enum Recurrence {
+pub(crate) enum Recurrence {
     /// The run was neither valid nor a failure.
     Inconclusive,
     Clean,
@@ -90,12 +90,12 @@ impl Finding {
     }
 
     /// Its fingerprint, if that says more than its anomaly.
-    pub(super) fn evidence(&self) -> Option<&Fingerprint> {
+    pub(crate) fn evidence(&self) -> Option<&Fingerprint> {
         self.fingerprint.as_ref().filter(|own| own.is_specific())
     }
 
     /// Decides whether a run has shown the same finding.
-    pub(super) fn recurrence_in(&self, verdict: &Verdict) -> Recurrence {
+    pub(crate) fn recurrence_in(&self, verdict: &Verdict) -> Recurrence {
         if verdict.verdict == Conclusion::Valid {
             return Recurrence::Clean;
         }

@@ -1,5 +1,5 @@
 //! Runs a failed plan again and again, within a time limit: to replay it, to shrink it, and to find
-//! its cause. [`crate::shrink`] and [`crate::cause`] decide which plans to try, and `finding`
+//! its cause. `crate::shrink` and [`crate::cause`] decide which plans to try, and `finding`
 //! whether a run has shown the same finding.
 
 mod broker_logs;
@@ -20,16 +20,16 @@ use checker_verdict::Conclusion;
 use crate::draw::Validator as _;
 use crate::executor::Executor;
 use crate::testbed::Testbed;
-use crate::{Event, Experiments, Observer, Plan, Ran, Subject, Trial};
+use crate::{Attempt, Event, Experiments, Observer, Plan, Ran, Subject, Trial};
 pub use broker_logs::Line;
 pub use causes::{CauseFile, find_cause};
 pub use execution::follow_execution;
 pub use failure::{Failure, SmallestRun};
 pub use files::{SHRINK_FILE, SHRUNK, ShrinkFile, shrunk_verdict};
-pub(crate) use finding::Finding;
-use finding::Recurrence;
+pub(crate) use finding::{Finding, Recurrence};
 pub use replays::{Closest, Replay};
 pub use reproduction::Reproduction;
+pub(crate) use reproduction::lacks_only_availability;
 pub(crate) use shrinking::shrink_with;
 pub use shrinking::{Shrunk, shrink};
 
@@ -39,7 +39,7 @@ pub(crate) fn usual_time(is_simulated: bool) -> Duration {
 }
 
 /// Far from the seeds of a hunt, and the same each time.
-fn first_fresh_seed(stored_seed: u64) -> u64 {
+pub(crate) fn first_fresh_seed(stored_seed: u64) -> u64 {
     stored_seed.wrapping_mul(1_000_003) % (1 << 40)
 }
 
@@ -66,7 +66,9 @@ struct Investigation<'a> {
     last_seed: u64,
     runs: u64,
     testbed: Testbed,
-    last_failure: Option<Ran>,
+    given_plan: &'a Plan,
+    /// The latest failure of the given plan, and of each other plan since one was accepted.
+    failures: Vec<Ran>,
     on_accept: Option<OnAccept<'a>>,
     /// The first error, after which nothing is run.
     error: Option<anyhow::Error>,
@@ -93,7 +95,8 @@ impl<'a> Investigation<'a> {
             last_seed: first_fresh_seed(failure.trial.seed),
             runs: 0,
             testbed: Testbed::default(),
-            last_failure: None,
+            given_plan: plan,
+            failures: Vec::new(),
             on_accept: None,
             error: None,
         }
@@ -123,7 +126,7 @@ impl Experiments for Investigation<'_> {
         !self.is_promised || self.subject.facts_of(&args).promises(plan)
     }
 
-    fn run(&mut self, trials: &[Trial], until_failure: bool) -> Vec<Option<bool>> {
+    fn run(&mut self, trials: &[Trial]) -> Vec<Attempt> {
         let mut results = Vec::new();
         if self.time_left() == 0.0 {
             return results;
@@ -139,7 +142,10 @@ impl Experiments for Investigation<'_> {
             .run_in_order(self.subject, in_time.cloned().map(Ok), |ran| {
                 let result = shows(&ran, &self.finding);
                 let fails = result == Some(true);
-                results.push(result);
+                results.push(Attempt {
+                    shows: result,
+                    took: ran.outcome.summary.elapsed,
+                });
                 self.runs += 1;
                 (self.observer)(Event::Tried {
                     runs: self.runs,
@@ -150,13 +156,12 @@ impl Experiments for Investigation<'_> {
                     is_simulated: self.subject.is_simulated(),
                 });
                 self.testbed.note(&ran)?;
-                if fails {
-                    self.last_failure = Some(ran);
+                if fails && self.on_accept.is_some() {
+                    let plan = &ran.trial.plan;
+                    self.failures.retain(|earlier| earlier.trial.plan != *plan);
+                    self.failures.push(ran);
                 }
-                match fails && until_failure {
-                    true => Ok(ControlFlow::Break(())),
-                    false => Ok(ControlFlow::Continue(())),
-                }
+                Ok(ControlFlow::Continue(()))
             });
         self.error = ended.err();
         results
@@ -175,17 +180,16 @@ impl Experiments for Investigation<'_> {
         (1.0 - self.began.elapsed().div_duration_f64(self.time)).max(0.0)
     }
 
-    fn accept(&mut self, _: &Trial) {
-        let failure = self.last_failure.take();
+    fn accept(&mut self, trial: &Trial) {
+        let is_it = |ran: &mut Ran| ran.trial.plan == trial.plan;
+        let failure = self.failures.extract_if(.., is_it).last();
+        self.failures
+            .retain(|ran| ran.trial.plan == *self.given_plan);
         if let Some((on_accept, failure)) = self.on_accept.as_mut().zip(failure)
             && let Err(error) = on_accept(failure)
         {
             self.error = Some(error);
         }
-    }
-
-    fn use_new_clusters(&mut self) -> bool {
-        self.executor.renew_cluster_for_each_run()
     }
 
     fn fresh_seed(&mut self) -> u64 {

@@ -169,7 +169,7 @@ impl Reproduction {
         let Some(earlier) = self.earlier_rate else {
             sentences.push(
                 "How often this schedule failed before is not known, so that proves no fix. \
-                 `shrink` measures it, on the build that has the bug."
+                 `shrink` measures it, on the build that has the bug, and writes a test."
                     .to_owned(),
             );
             return sentences;
@@ -188,7 +188,7 @@ impl Reproduction {
 
 /// A shrunk run is hardly more than its faults, and a fix may rightly refuse the writes that meet
 /// them. Its schedule is known to provoke the bug, so it is enough that the faults took effect.
-fn lacks_only_availability(verdict: &Verdict) -> bool {
+pub(crate) fn lacks_only_availability(verdict: &Verdict) -> bool {
     let is_enough = |criterion: &Criterion| match criterion.name.as_str() {
         "acks-in-faults" => true,
         "available-outside-faults" => criterion.achieved >= LEAST_AVAILABILITY,

@@ -1,7 +1,10 @@
-//! Shrinks a failure, and stores the smaller run in `RUN/shrunk` and its rate in `shrink.json`.
+//! Shrinks a failure, and stores the quickest run in `RUN/shrunk`, its rate in `shrink.json`, and
+//! its test beside them.
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
+use anyhow::Context as _;
 use checker_analysis::Kind;
 use harness_base::folder::Folder;
 use harness_base::invocation::program_name;
@@ -14,8 +17,9 @@ use super::files::{CAUSE_FILE, SHRINK_FILE, SHRUNK, ShrinkFile, publish, shrunk_
 use super::finding::Finding;
 use super::{Failure, Investigation, usual_time};
 use crate::executor::Executor;
+use crate::regression;
 use crate::shrink::story::Story;
-use crate::shrink::{Effort, frequent, rounds};
+use crate::shrink::{self, Effort, rounds};
 use crate::statistics::Rate;
 use crate::timetable::Timetable;
 use crate::{Estimate, Event, Observer, Plan, Ran, Refusal, Trial, infrastructure};
@@ -25,6 +29,8 @@ use crate::{Estimate, Event, Observer, Plan, Ran, Refusal, Trial, infrastructure
 const FEW_FAULTS: usize = 2;
 /// However short the time is, no run is stopped before so many usual ones could have ended.
 const RUNS_BEFORE_STOP: u32 = 3;
+/// A usual run takes as long as the stored one, and at least this long.
+const USUAL_RUN: Duration = Duration::from_secs(60);
 
 /// The result of shrinking.
 pub struct Shrunk {
@@ -40,21 +46,12 @@ pub fn shrink(
     time: Option<Duration>,
     observer: &Observer,
 ) -> Result<Shrunk, Refusal> {
-    let executor = failure.executor(observer)?;
+    let executor = failure.idle_executor(observer)?;
     let is_simulated = failure.subject.is_simulated();
     let time = time.unwrap_or(usual_time(is_simulated));
     if !is_simulated {
-        let plan = &failure.trial.plan;
-        let (runs, time_per_run) = match is_of_application(failure) {
-            true => (effort(failure).runs_for(plan), failure.took),
-            false => (frequent::usual_runs(plan), frequent::USUAL_RUN),
-        };
-        observer(Event::Estimated(Estimate::Shrinking {
-            runs,
-            time_per_run,
-            limit: time,
-        }));
-        let time_until_stop = time.max(time_per_run * RUNS_BEFORE_STOP);
+        observer(Event::Estimated(Estimate::Shrinking { limit: time }));
+        let time_until_stop = time.max(failure.took.max(USUAL_RUN) * RUNS_BEFORE_STOP);
         executor.stop_at(Timetable::new(Instant::now(), time_until_stop).stop());
     }
     let mut shrunk = shrink_with(&executor, failure, time, observer).map_err(infrastructure)?;
@@ -62,7 +59,7 @@ pub fn shrink(
     Ok(shrunk)
 }
 
-/// The same on a cluster that is up already.
+/// The same with the executor of a hunt.
 pub(crate) fn shrink_with(
     executor: &Executor,
     failure: &Failure,
@@ -81,17 +78,22 @@ pub(crate) fn shrink_with(
         results.store(ran)
     };
 
-    executor.set_warm_up(failure.warm_up());
+    // The test will have such clusters, so its rate must hold on them.
+    executor.isolate_runs();
     let mut investigation = Investigation::new(executor, failure, time, observer);
     investigation.finding = results.finding.clone();
     investigation.is_punctual = !failure.subject.is_simulated();
     investigation.on_accept = Some(&mut on_accept);
     let mut trial = failure.trial.clone();
     trial.rounds = results.earlier_rounds;
-    let found = match failure.subject.is_simulated() || is_of_application(failure) {
-        true => crate::shrink::shrink(trial, flags::ALL, effort(failure), &mut investigation),
-        false => frequent::shrink(trial, &results.story, flags::ALL, &mut investigation),
-    };
+    let story = &results.story;
+    let found = shrink::shrink(
+        trial,
+        story,
+        flags::ALL,
+        effort(failure),
+        &mut investigation,
+    );
     let Investigation {
         runs, began, error, ..
     } = investigation;
@@ -103,13 +105,16 @@ pub(crate) fn shrink_with(
     }
     let plan = rounds::first(&found.best.plan, found.best.rounds);
     let are_needs_known = found.are_kinds_needed || plan.faults.len() <= FEW_FAULTS;
+    let test = results.write_test(&plan, &found)?;
     let file = ShrinkFile {
         needs: if are_needs_known {
             plan.kinds()
         } else {
             Vec::new()
         },
-        rate: found.rate,
+        rate: found.tally.rate(),
+        seconds_per_run: (found.tally.runs > 0).then(|| found.tally.seconds_per_run()),
+        test,
         finished: found.finished,
         runs,
         seconds,
@@ -151,6 +156,9 @@ struct Results<'a> {
     /// The number of faults before any shrinking, also before an earlier one.
     faults_before: usize,
     finding: Finding,
+    /// That of its incident.
+    headline: Option<String>,
+    earlier_test: Option<String>,
     story: Story,
     /// The rounds of the plan from which shrinking starts.
     earlier_rounds: u32,
@@ -171,11 +179,12 @@ impl<'a> Results<'a> {
         let smallest = smallest.map_err(|(_, why)| anyhow::Error::msg(why))?;
         let incident = smallest.finding.incident_in(&smallest.verdict);
         let suspects = incident.into_iter().flat_map(|incident| &incident.faults);
+        let headline = incident.map(|incident| incident.headline.clone());
+        let earlier_test = ShrinkFile::read(&failure.run_folder)?.and_then(|file| file.test);
         let continued = earlier.filter(|_| folder.file(SHRUNK).exists() && !failure.is_edited);
         let story = Story {
             suspects: suspects.filter_map(|id| id.parse().ok()).collect(),
             executed: Execution::read(&smallest.folder)?.executed,
-            earlier_rate: continued.as_ref().map(|earlier| earlier.rate),
             may_add_load: failure.may_add_load(),
         };
         Ok(Self {
@@ -183,6 +192,8 @@ impl<'a> Results<'a> {
             folder,
             faults_before,
             finding: smallest.finding,
+            headline,
+            earlier_test,
             story,
             earlier_rounds: continued.and_then(|earlier| earlier.rounds).unwrap_or(1),
         })
@@ -199,6 +210,33 @@ impl<'a> Results<'a> {
         ran.store(&smallest)?;
         let file = self.unfinished_file(&ran.trial);
         Ok(self.folder.write_json(SHRINK_FILE, &file)?)
+    }
+
+    /// Returns its path, unless the plan has not failed in fresh runs.
+    fn write_test(&self, round: &Plan, found: &shrink::Shrunk) -> anyhow::Result<Option<String>> {
+        let earlier = self.earlier_test.as_deref().map(Path::new);
+        if let Some(name) = earlier.and_then(Path::file_name) {
+            // The user may have moved it.
+            let _ = std::fs::remove_file(self.folder.path().join(name));
+        }
+        if found.tally.failed == 0 {
+            return Ok(None);
+        }
+        let shrunk = shrunk_verdict(&self.failure.run_folder);
+        let incident = shrunk.iter().find_map(|run| self.finding.incident_in(run));
+        let headline = incident.map(|incident| &incident.headline);
+        let draft = regression::Draft {
+            finding: &self.finding,
+            about: headline.or(self.headline.as_ref()).cloned(),
+            round,
+            found,
+        };
+        let name = draft.file_name();
+        let path = self.folder.shown(&name);
+        let text = draft.text(&self.failure.subject)?;
+        let written = std::fs::write(self.folder.file(&name), text);
+        written.with_context(|| format!("{path} cannot be written"))?;
+        Ok(Some(path))
     }
 
     fn unfinished_file(&self, trial: &Trial) -> ShrinkFile {
@@ -219,6 +257,8 @@ impl<'a> Results<'a> {
             settings: plan.settings.words(),
             needs: Vec::new(),
             rate: Rate::new(0, 0),
+            seconds_per_run: None,
+            test: self.earlier_test.clone(),
             finished: false,
             replay: format!("{} replay {}", program_name(), quoted(&smallest)),
             runs: 0,

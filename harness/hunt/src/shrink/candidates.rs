@@ -1,12 +1,11 @@
 //! Makes the simpler plans that shrinking tries. An episode is a group of faults that overlap.
 
 use harness_base::flag::{Registry, Setting, Shrink};
+use harness_options::flags::{COMPARE_REPLICAS, NO_RESTART};
 use nemesis_core::Trigger;
 
+use super::rounds;
 use crate::Plan;
-
-/// The time before the first fault of a shortened plan.
-pub(super) const LEAD_IN_MS: u64 = 1_500;
 
 /// The plan up to each of its episodes.
 pub(super) fn beginnings(plan: &Plan) -> Vec<Plan> {
@@ -15,28 +14,30 @@ pub(super) fn beginnings(plan: &Plan) -> Vec<Plan> {
     (1..episodes.len()).map(up_to).collect()
 }
 
-pub(super) fn last_episode(plan: &Plan) -> Plan {
-    let mut earlier = plan.episodes();
-    earlier.pop();
-    plan.without(&earlier.concat())
-}
-
-/// Each episode alone.
-pub(super) fn each_episode(plan: &Plan) -> Vec<Plan> {
-    let episodes = plan.episodes();
-    let only = |kept: &Vec<u32>| {
-        let mut others = episodes.concat();
-        others.retain(|id| !kept.contains(id));
-        plan.without(&others)
+/// The plan without the final restart, without the comparison of replicas, and without both.
+pub(super) fn briefer_endings(plan: &Plan) -> Vec<Plan> {
+    let no_restart = Setting::of(&NO_RESTART, true);
+    let no_comparison = Setting::of(&COMPARE_REPLICAS, "off".to_owned());
+    let with = |plan: &Plan, setting: &Setting| {
+        let mut brief = plan.clone();
+        if plan.settings.iter().all(|other| other != setting) {
+            brief.settings.insert(setting.clone());
+        }
+        brief
     };
-    episodes.iter().map(only).collect()
+    let without_restart = with(plan, &no_restart);
+    let without_both = with(&without_restart, &no_comparison);
+    vec![without_both, without_restart, with(plan, &no_comparison)]
 }
 
-/// Each episode alone, and the plan without each episode.
-pub(super) fn fewer_episodes(plan: &Plan) -> Vec<Plan> {
+/// Each episode alone and at once, and the plan without each episode.
+pub(super) fn fewer_episodes(plan: &Plan, flags: Registry) -> Vec<Plan> {
     let episodes = plan.episodes();
-    let mut candidates = each_episode(plan);
-    if episodes.len() > 2 {
+    let mut candidates = Vec::new();
+    if episodes.len() > 1 {
+        let alone = |ids: &Vec<u32>| rounds::of_faults(plan, ids, &[]);
+        let alone = episodes.iter().rev().map(alone);
+        candidates.extend(alone.map(|round| without_prolonging_settings(&round, flags)));
         candidates.extend(episodes.iter().map(|ids| plan.without(ids)));
     }
     candidates
@@ -54,27 +55,13 @@ pub(super) fn fewer_faults(plan: &Plan) -> Vec<Plan> {
     candidates
 }
 
-/// The plan with its first fault early and its end right after the last, if that is shorter.
-pub(super) fn shorter(plan: &Plan, flags: Registry) -> Option<Plan> {
-    let mut short = plan.clone();
-    if let Some(first) = plan.faults.first() {
-        let idle_ms = first.at_ms.saturating_sub(LEAD_IN_MS);
-        for fault in &mut short.faults {
-            fault.at_ms -= idle_ms;
-        }
-        short.fit_time();
-    } else {
-        short.time_ms = (plan.time_ms / 2).max(LEAD_IN_MS);
-    }
-    (short.time_ms < plan.time_ms).then(|| without_prolonging_settings(&short, flags))
-}
-
 /// The plan without the settings that would make its run last longer than its time.
 pub(super) fn without_prolonging_settings(plan: &Plan, flags: Registry) -> Plan {
     let mut brief = plan.clone();
     for flag in flags {
         if let Shrink::WithTime(least) = flag.shrink
             && let Ok(least) = flag.setting(least)
+            && plan.settings.iter().all(|setting| *setting != least)
         {
             brief.settings.insert(least);
         }
@@ -91,8 +78,14 @@ pub(super) fn fewer_settings(plan: &Plan, flags: Registry) -> Vec<Plan> {
         .retain(|setting| !is_removable(setting));
 
     let mut candidates = vec![with_defaults];
-    for setting in plan.settings.iter().filter(|setting| is_removable(setting)) {
-        candidates.push(plan.without_setting(setting));
+    let removable = Vec::from_iter(plan.settings.iter().filter(|setting| is_removable(setting)));
+    // A hunt draws dozens, and a failure needs few of them.
+    for group_size in [removable.len().div_ceil(4).max(1), 1] {
+        for group in removable.chunks(group_size) {
+            let mut smaller = plan.clone();
+            smaller.settings.retain(|setting| !group.contains(&setting));
+            candidates.push(smaller);
+        }
     }
     for flag in flags {
         if let Shrink::To(least) = flag.shrink

@@ -1,7 +1,7 @@
-//! Makes the clients of a plan busier. A race needs a request at the moment of a fault, and a
-//! hunt's workloads are light because several of them share a cluster.
+//! Changes the load of a plan. A race needs a request at the moment of a fault, and so busy
+//! clients. Any other failure comes sooner with little data to send, to read and to check.
 
-use harness_options::flags::{BATCH, PROCESSORS, PRODUCERS, RATE, SIZE};
+use harness_options::flags::{BATCH, PROCESSORS, PRODUCERS, RATE, SIZE, TRICKLES};
 
 use crate::Plan;
 
@@ -13,6 +13,39 @@ const BATCHES_PER_SECOND: f64 = 60.0;
 /// Faults meet requests, however few bytes those have.
 const LARGEST_BATCH: u32 = 4;
 const LARGEST_MESSAGE: usize = 4_000;
+const LIGHT_RATE: f64 = 50.0;
+const LIGHT_MESSAGE: usize = 200;
+
+/// The plan with a light load of small batches, without trickles, and with small messages.
+pub(super) fn lighter(plan: &Plan) -> Vec<Plan> {
+    let mut candidates = Vec::new();
+    let old = &plan.settings;
+    // A rate of 0 is as fast as possible.
+    let rate = old
+        .get(&RATE)
+        .filter(|rate| *rate > 0.0)
+        .unwrap_or(f64::MAX);
+    if rate.max(old.get(&BATCH).into()) > 4.0 * LIGHT_RATE {
+        let mut slower = plan.clone();
+        slower.settings.set(&RATE, rate.min(LIGHT_RATE));
+        let batch = old.get(&BATCH).min(LARGEST_BATCH);
+        slower.settings.set(&BATCH, batch);
+        candidates.push(slower);
+    }
+    if old.get(&TRICKLES) > 0 {
+        let mut without_trickles = plan.clone();
+        without_trickles.settings.set(&TRICKLES, 0);
+        candidates.push(without_trickles);
+    }
+    let sizes = old.get(&SIZE);
+    if *sizes.end() > LARGEST_MESSAGE {
+        let mut smaller = plan.clone();
+        let smallest = LIGHT_MESSAGE.min(*sizes.start());
+        smaller.settings.set(&SIZE, smallest..=LIGHT_MESSAGE);
+        candidates.push(smaller);
+    }
+    candidates
+}
 
 /// The plan with more of the clients that it has, which send more and smaller batches.
 pub(super) fn busier(plan: &Plan) -> Plan {

@@ -3,9 +3,10 @@
 use nemesis_core::Trigger;
 use nemesis_core::executor::ExecutedFault;
 
-use super::candidates::LEAD_IN_MS;
 use crate::Plan;
 
+/// The time before the first fault.
+const LEAD_IN_MS: u64 = 1_500;
 /// The time that a cluster gets after an episode. A fault waits longer if the cluster needs that.
 const RECOVERY_MS: u64 = 1_500;
 /// A chain that took longer has waited for something that did not come.
@@ -77,7 +78,7 @@ fn chain_ms(plan: &Plan, ids: &[u32], is_whole: bool, executed: &[ExecutedFault]
     to_ms.saturating_sub(from_ms) + lingering_ms.unwrap_or(0)
 }
 
-pub(super) fn repeated(round: &Plan, rounds: u32) -> Plan {
+pub(crate) fn repeated(round: &Plan, rounds: u32) -> Plan {
     let mut plan = round.clone();
     for _ in 1..rounds {
         let earlier_faults = plan.faults.len() as u32;
@@ -99,7 +100,9 @@ pub(super) fn repeated(round: &Plan, rounds: u32) -> Plan {
 
 /// The round of which `plan` has so many.
 pub(crate) fn first(plan: &Plan, rounds: u32) -> Plan {
-    let rounds = rounds.max(1);
+    if rounds <= 1 {
+        return plan.clone();
+    }
     let later = plan.faults.iter().skip(plan.faults.len() / rounds as usize);
     let mut round = plan.without(&Vec::from_iter(later.map(|fault| fault.id)));
     round.time_ms /= u64::from(rounds);

@@ -1,10 +1,9 @@
-//! Chooses the faults of a stored run with which its failure may be made frequent.
+//! Chooses the faults of a stored run that its failure probably needs.
 
 use nemesis_core::executor::ExecutedFault;
 use nemesis_core::{Chain, FaultKind, Timing, Trigger};
 
 use crate::Plan;
-use crate::statistics::Rate;
 
 /// What the stored run tells about its failure.
 #[derive(Default)]
@@ -12,8 +11,6 @@ pub(crate) struct Story {
     /// The ids of the faults around the incident, the most suspect first.
     pub suspects: Vec<u32>,
     pub executed: Vec<ExecutedFault>,
-    /// Set if the run is the result of earlier shrinking.
-    pub earlier_rate: Option<Rate>,
     /// Whether the clients may put more load on the cluster than they did.
     pub may_add_load: bool,
 }
@@ -62,12 +59,6 @@ impl Story {
         let is_twin = |timing: &&Timing| sort_of(timing).is_some_and(|sort| sorts.contains(&sort));
         let twins = chain.faults.iter().filter(is_twin);
         twins.map(|timing| timing.fault).collect()
-    }
-
-    /// The most suspect first.
-    pub(super) fn suspect_kinds(&self, plan: &Plan) -> Vec<FaultKind> {
-        let suspects = self.suspects.iter();
-        suspects.filter_map(|id| kind_of(plan, *id)).collect()
     }
 }
 

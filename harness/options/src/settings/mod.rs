@@ -236,6 +236,12 @@ pub(crate) fn defaults_layer(defaults: &[(&str, &str)], name: &'static str) -> L
     defaults.iter().map(setting).collect()
 }
 
+/// The settings of a layer that belong to `run`, by their flags.
+pub fn of_run(layer: Layer) -> BTreeMap<String, Setting> {
+    let own = layer.into_iter().filter(|((command, _), _)| command == RUN);
+    own.map(|((_, flag), setting)| (flag, setting)).collect()
+}
+
 /// The layer of the workload that these settings name, if they name one.
 pub fn workload_of(settings: &BTreeMap<String, Setting>) -> Option<Layer> {
     let name = settings.get("workload")?.values.first()?;

@@ -180,9 +180,13 @@ harness_base::flags! {
     /// authority, a certificate and a password are generated for it.
     SECURE: Flag<bool> = Flag::switch("secure").recorded_apart().of_cluster();
 
-    /// Leave the cluster running at the end (`harness heal` removes it). On an external cluster,
-    /// keep the run's topics.
+    /// Leave the cluster running at the end: in Docker until `harness heal`, and otherwise until
+    /// Ctrl-C. On an external cluster, keep the run's topics.
     KEEP: Flag<bool> = Flag::switch("keep").of_invocation();
+
+    /// A name for the build under test, such as its commit. Each run records it beside the build's
+    /// checksum.
+    LABEL: Optional<String> = Flag::parsed("label", "TEXT").recorded_apart().of_cluster();
 }
 
 harness_base::flags! {

@@ -117,6 +117,7 @@ pub fn run(config: &Config, schedule: &Schedule, observer: Observer) -> anyhow::
 
     let (mut summary, lines) = recorded?;
     summary.setup = Some(crate::setup::setup(config, schedule, &settings, None));
+    summary.build = crate::build::of_harness();
     summary.settings = settings;
     let parsed = checker_history::read::read_from(&lines[..], "history");
     let parsed = parsed.context("the harness recorded an invalid history")?;

@@ -428,15 +428,24 @@ impl Testbed {
         };
         runtime.detach().await?;
         runtime.keep()?;
+        self.start_stopped().await?;
+        if let Some(driven) = &self.driven {
+            driven.tear_down().await?;
+        }
+        Ok(())
+    }
+
+    /// Starts the brokers that the audit has stopped, and waits until all serve clients.
+    pub(crate) async fn start_stopped(&self) -> anyhow::Result<()> {
+        let Some(runtime) = &self.runtime else {
+            return Ok(());
+        };
         for node in runtime.nodes() {
             if matches!(runtime.state(node).await?, NodeState::Stopped { .. }) {
                 runtime.start(node).await?;
             }
         }
         self.restarted().await?;
-        if let Some(driven) = &self.driven {
-            driven.tear_down().await?;
-        }
         Ok(())
     }
 

@@ -83,8 +83,8 @@ harness_base::flags! {
             .shrunk(Shrink::Keep)
             .in_hunts(InHunts::CommandLine);
 
-    /// Connect the command's and all other clients through the harness's Kafka proxy, so that
-    /// `harness fault` can order request faults, and incidents can show their requests.
+    /// Connect all clients through the harness's Kafka proxy, so that the run records their
+    /// requests, and `harness fault` can order request faults.
     PROXY: Flag<bool> = Flag::switch("proxy").shrunk(Shrink::Keep).in_hunts(InHunts::CommandLine);
 }
 

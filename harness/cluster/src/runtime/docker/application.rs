@@ -74,7 +74,7 @@ impl Recipe {
         match &description.source {
             Source::Image(image) => check_image(image)
                 .await
-                .map(|()| Self::Image(image.clone())),
+                .map(|_id| Self::Image(image.clone())),
             Source::Service(service) => Ok(Self::Project(Arc::new(Excerpt::read(service).await?))),
         }
     }

@@ -32,7 +32,7 @@ pub const DATA: &str = "/data";
 
 impl Containers {
     /// A node's data directories inside its container.
-    fn data_dirs(&self, id: NodeId) -> Vec<String> {
+    pub(super) fn data_dirs(&self, id: NodeId) -> Vec<String> {
         let process = self.layout.process(id);
         process.map_or_else(|| vec![DATA.to_owned()], |process| process.data.clone())
     }
@@ -349,10 +349,10 @@ fn creation_failed(id: NodeId, launch: &Launch, error: &Error) -> ClusterError {
     )
 }
 
-/// Fails if the engine lacks the image, or there is no engine.
-pub async fn check_image(image: &str) -> Result<(), String> {
+/// Returns the image's id. Fails if the engine lacks the image, or there is no engine.
+pub async fn check_image(image: &str) -> Result<String, String> {
     let inspected = engine::connect().await?.inspect_image(image).await;
     inspected
-        .map(drop)
+        .map(|image| image.id.unwrap_or_default())
         .map_err(|error| with_hint(image, &error))
 }

@@ -241,6 +241,31 @@ impl Facilities for Containers {
         std::fs::remove_file(&packed_path).map_err(io)
     }
 
+    /// Data that only the engine can read arrives as archives, which are cut off at the limit.
+    async fn save_out(&self, node: NodeId, to: &Path) -> std::io::Result<()> {
+        let dirs = self.data_dirs(node);
+        let is_one_volume = dirs.len() == 1 || self.has_disk(node);
+        if let Some(volume) = self.volume_here(node).await.filter(|_| is_one_volume) {
+            return data::save(volume, to).await;
+        }
+        data::make_private(to)?;
+        let name = self.broker(node);
+        let mut room = data::SAVED_BYTES as usize;
+        for (number, dir) in (1..).zip(dirs) {
+            let mut archive = std::fs::File::create_new(to.join(format!("{number}.tar")))?;
+            let options = DownloadFromContainerOptionsBuilder::default().path(&dir);
+            let docker = &self.platform.docker;
+            let mut pieces = docker.download_from_container(&name, Some(options.build()));
+            while let Some(piece) = pieces.next().await.filter(|_| room > 0) {
+                let mut piece = piece.map_err(std::io::Error::other)?;
+                piece.truncate(room);
+                room -= piece.len();
+                archive.write_all(&piece)?;
+            }
+        }
+        Ok(())
+    }
+
     /// The host directory of a node's data, if the engine is local and this user can read it. That
     /// avoids a copy through the engine.
     async fn volume_here(&self, id: NodeId) -> Option<PathBuf> {

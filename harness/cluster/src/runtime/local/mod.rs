@@ -201,8 +201,6 @@ impl Network for Loopback {
     const KIND: RuntimeKind = RuntimeKind::Local;
     const CLIENTS: Ipv4Addr = Ipv4Addr::LOCALHOST;
     const SUPPORTS_DISK_FAULTS: bool = false;
-    const NOT_KEPT: &'static str = "its TCP proxies stop when the harness exits; use --runtime \
-        docker";
 
     async fn open(&mut self, _: &[Node]) -> Result<(), RuntimeError> {
         for (node, kind, listener) in self.listeners.drain(..) {

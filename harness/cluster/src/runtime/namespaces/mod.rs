@@ -63,6 +63,8 @@ pub(super) const RUNTIME: Definition = Definition {
 const INSIDE: &str = "HARNESS_INTERNAL_NAMESPACES";
 /// Passes on why namespaces were selected, for the run's first lines of output.
 const WHY: &str = "HARNESS_INTERNAL_WHY";
+/// The id of the process outside, which is in all namespaces but that of the processes.
+const OUTER_PID: &str = "HARNESS_INTERNAL_OUTER_PID";
 /// The network namespace is private, so any subnet will do.
 const NETWORK: Ipv4Addr = Ipv4Addr::new(10, 99, 0, 0);
 const BRIDGE: &str = "cluster";
@@ -77,6 +79,12 @@ pub fn why() -> String {
     std::env::var(WHY).unwrap_or_else(|_| "already inside namespaces".to_owned())
 }
 
+/// A command that gives the user a shell in the clients' network.
+pub fn entry_command() -> String {
+    let pid = std::env::var(OUTER_PID).unwrap_or_else(|_| "PID".to_owned());
+    format!("nsenter --target {pid} --user --net --preserve-credentials")
+}
+
 /// Re-executes this program inside new namespaces.
 pub fn enter(agent: &Executable, why: &str) -> Result<Infallible, RuntimeError> {
     let failed = |what: &str| RuntimeError::at::<io::Error>(what.to_owned());
@@ -87,6 +95,7 @@ pub fn enter(agent: &Executable, why: &str) -> Result<Infallible, RuntimeError> 
     let mut again = reentry(agent, &program, std::env::args_os().skip(1));
     let error = again
         .env(WHY, why)
+        .env(OUTER_PID, std::process::id().to_string())
         .env(PROGRAM_NAME_VARIABLE, program_name())
         .exec();
     Err(failed("entering namespaces")(error))
@@ -212,8 +221,6 @@ impl Network for Bridge {
     const KIND: RuntimeKind = RuntimeKind::Namespaces;
     const CLIENTS: Ipv4Addr = Ipv4Addr::from_bits(NETWORK.to_bits() + 1);
     const SUPPORTS_DISK_FAULTS: bool = true;
-    const NOT_KEPT: &'static str = "namespaces are removed when the harness exits; use --runtime \
-        docker";
 
     async fn open(&mut self, nodes: &[Node]) -> Result<(), RuntimeError> {
         let bridge = Links::open().and_then(|mut links| match links.add_bridge(BRIDGE) {
