@@ -210,7 +210,7 @@ jobs:
           else
             flags+=(--seeds "$SEEDS")
           fi
-          GITHUB_STEP_SUMMARY=/dev/null harness "${flags[@]}" --seed "$SEED" \
+          GITHUB_STEP_SUMMARY=/dev/null harness "${flags[@]}" --seed "$SEED" --label "$GITHUB_SHA" \
             --shard "$SHARD" --fail-on none --out "$OUT"
       - uses: actions/upload-artifact@v7
         if: always()

@@ -8,4 +8,4 @@ consistency:
   timeout: 2h
   script:
     - harness hunt --for 30m --driver driver.toml --accepted accepted.toml --seed "${CI_PIPELINE_ID}000000" --shard auto
-  artifacts: { when: always, paths: [results/], reports: { junit: results/junit.xml } }
+  artifacts: { when: always, paths: [results/], exclude: ["results/**/.broker-data/**/*"], reports: { junit: results/junit.xml } }
