@@ -86,7 +86,7 @@ flags::clap_args!(
         let arg = arg.hide_short_help(!common.contains(&flag.name));
         match flag.name == flags::KEEP.name {
             true => arg.conflicts_with("for"),
-            false => arg.hide_default_value(true),
+            false => arg.hide_default_value(!flag.is_switch()),
         }
     },
     |settings| Ok(Self(settings))
