@@ -79,7 +79,7 @@ pub fn with_commands_by_task(program: Command) -> Command {
 
 /// Leaves only the flags of a first run in the program's own help, under one heading.
 fn for_newcomers(arg: Arg) -> Arg {
-    use flags::{BOOTSTRAP, DRY_RUN, JSON, NEMESIS, OUT, RUNTIME, TARGET, TIME};
+    use flags::{BOOTSTRAP, DRY_RUN, NEMESIS, OUT, RUNTIME, TARGET, TIME};
     let first = [
         TARGET.name,
         BOOTSTRAP.name,
@@ -87,7 +87,6 @@ fn for_newcomers(arg: Arg) -> Arg {
         TIME.name,
         RUNTIME.name,
         OUT.name,
-        JSON.name,
         DRY_RUN.name,
     ];
     let takes_values = arg.get_action().takes_values();
