@@ -8,7 +8,7 @@ mod findings;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use checker_base::text::{capitalised, clip, in_words};
+use checker_base::text::{capitalised, clip, in_words, plural};
 use checker_history::History;
 use checker_verdict::{Conclusion, Incident, Verdict};
 use serde::{Deserialize, Serialize};
@@ -28,6 +28,44 @@ pub const SCHEMA: u32 = 1;
 const NOTES: usize = 8;
 /// Incidents that are kept, besides those with a further fingerprint.
 const INCIDENTS: usize = 5;
+
+/// What the comparison with a baseline says of a symptom. The worst comes first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Standing {
+    /// The tested build has it significantly more often.
+    Regression,
+    /// The time was too short to tell.
+    Undecided,
+    /// The baseline has it too, and not significantly less often.
+    Old,
+}
+
+impl Standing {
+    /// All of them.
+    pub const ALL: [Self; 3] = [Self::Regression, Self::Undecided, Self::Old];
+
+    /// As in JSON.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Regression => "regression",
+            Self::Undecided => "undecided",
+            Self::Old => "old",
+        }
+    }
+
+    /// Such as `no regression, 1 undecided and 3 old findings`.
+    pub fn tally(all: &[Self]) -> String {
+        let [regressions, undecided, old] =
+            Self::ALL.map(|standing| all.iter().filter(|one| **one == standing).count() as u64);
+        let regressions = match regressions {
+            0 => "no regression".to_owned(),
+            count => plural(count, "regression", "regressions"),
+        };
+        let old = plural(old, "old finding", "old findings");
+        format!("{regressions}, {undecided} undecided and {old}")
+    }
+}
 
 /// The summary of one run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -90,8 +128,11 @@ pub struct Digest {
     /// The name of the regression test for whose runs it stands.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub test: Option<String>,
-    /// It is an inconclusive run of a hunt. A drawn plan need not be conclusive, so this verdict
-    /// does not fail the hunt by itself.
+    /// Set if it stands for the comparison of one symptom with a baseline. `test` names that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub standing: Option<Standing>,
+    /// Its verdict does not fail its hunt by itself: a drawn plan need not be conclusive, and
+    /// beside a baseline only a regression counts.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub tolerated: bool,
     /// The names of the unmet criteria.
@@ -166,6 +207,7 @@ impl Digest {
                 .map(Case::of)
                 .collect(),
             test: None,
+            standing: None,
             tolerated: false,
             unmet: unmet.map(|criterion| criterion.name.clone()).collect(),
             notes: notes.take(NOTES).map(|note| clip(note, 600)).collect(),

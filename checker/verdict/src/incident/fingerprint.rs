@@ -68,6 +68,16 @@ impl Fingerprint {
         }
     }
 
+    /// Its anomaly and its evidence alone.
+    pub fn without_caption(&self) -> Self {
+        Self {
+            rule: String::new(),
+            names_cause: false,
+            conditions: BTreeSet::new(),
+            ..self.clone()
+        }
+    }
+
     /// Whether it has evidence, which tells its bug from others with the same anomaly.
     pub fn is_specific(&self) -> bool {
         !self.invariants.is_empty()

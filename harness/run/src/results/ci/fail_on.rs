@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use checker_base::suggest::nearest;
-use checker_report::digest::Digest;
+use checker_report::digest::{Digest, Standing};
 use checker_report::glossary;
 use checker_verdict::Conclusion;
 
@@ -24,6 +24,8 @@ const BAD: [Conclusion; 5] = [
 pub struct FailOn {
     verdicts: Vec<Conclusion>,
     anomalies: Vec<String>,
+    /// Each also names the worse ones.
+    standings: Vec<Standing>,
     excused: bool,
     suspicions: bool,
     /// Whether a failure of the test bed passes in a hunt that has gone on after it.
@@ -45,6 +47,7 @@ impl FailOn {
     const NONE: Self = Self {
         verdicts: Vec::new(),
         anomalies: Vec::new(),
+        standings: Vec::new(),
         excused: false,
         suspicions: false,
         tolerates_testbed: false,
@@ -79,6 +82,9 @@ impl FailOn {
         let is_tolerated =
             run.tolerated && (self.tolerates_testbed || run.verdict != Conclusion::Infrastructure);
         self.verdicts.contains(&run.verdict) && !is_tolerated
+            || run
+                .standing
+                .is_some_and(|own| self.standings.iter().any(|named| own <= *named))
             || run.findings.iter().any(|found| {
                 named(&found.name)
                     || glossary::anomaly(&found.name).is_some_and(|of| named(of.name))
@@ -102,6 +108,10 @@ impl FromStr for FailOn {
         for word in text.split(',').map(str::trim) {
             let meant =
                 |bad: &Conclusion| word == bad.word() || word.parse() == Ok(bad.exit_code());
+            if let Some(standing) = Standing::ALL.into_iter().find(|one| one.word() == word) {
+                list.standings.push(standing);
+                continue;
+            }
             match (word, BAD.into_iter().find(meant)) {
                 (_, Some(verdict)) => list.verdicts.push(verdict),
                 (EXCUSED, None) => list.excused = true,
@@ -126,11 +136,13 @@ fn unknown(word: &str) -> String {
         verdicts
             .into_iter()
             .chain([EXCUSED, SUSPICION])
+            .chain(Standing::ALL.map(Standing::word))
             .chain(anomalies),
     ) {
         Some(near) => format!("did you mean `{near}`?"),
         None => format!(
-            "use {}, excused, suspicion, any, none, or a name from `harness list anomalies`",
+            "use {}, excused, suspicion, regression, undecided, old, any, none, or a name from \
+             `harness list anomalies`",
             verdicts.join(", ")
         ),
     };
