@@ -44,7 +44,7 @@ impl RunOptions {
     /// Whether `--broker-binary` is a build from before the log cleaner.
     pub fn lacks_cleaner(&self) -> bool {
         self.get(&flags::BROKER_BINARY)
-            .is_some_and(|path| lacks_flag(&path, "--log-cleaner-"))
+            .is_some_and(|path| self.is_our_broker() && lacks_flag(&path, "--log-cleaner-"))
     }
 
     /// The broker settings of `--fast-aging`; none if they are not known.

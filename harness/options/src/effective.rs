@@ -33,8 +33,7 @@ impl RunOptions {
         sized.adopt_differences();
         sized.groupless = self
             .get(&flags::BROKER_BINARY)
-            .as_deref()
-            .is_some_and(lacks_groups);
+            .is_some_and(|path| self.is_our_broker() && lacks_groups(&path));
         sized.leave_time_for_faults();
         sized
     }

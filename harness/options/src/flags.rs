@@ -105,6 +105,13 @@ pub fn describes_cluster(flag: &flag::Definition) -> bool {
     flag.scope == Scope::Cluster || of_brokers.contains(&flag.name)
 }
 
+/// Whether one setting replaces another. One of brokers or topics replaces only that with its key.
+pub fn overrides(one: &flag::Setting, other: &flag::Setting) -> bool {
+    let key = |setting: &flag::Setting| Some(setting.text.split_once('=')?.0.to_owned());
+    let has_keys = one.is(&BROKER_CONFIG) || one.is(&TOPIC_CONFIG);
+    one.is(other.flag) && (!has_keys || key(one) == key(other))
+}
+
 /// Whether a flag names one of the user's programs, or its file.
 pub fn names_program(flag: &flag::Definition) -> bool {
     flag.is_command() || flag.name == APPLICATION.name

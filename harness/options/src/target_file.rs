@@ -48,7 +48,7 @@ impl RunOptions {
     }
 
     /// Whether the nodes see the files of an image, and not those of this machine.
-    fn runs_image(&self) -> bool {
+    pub fn runs_image(&self) -> bool {
         self.platform() == Platform::Docker || in_image::is_inside()
     }
 
@@ -94,7 +94,7 @@ impl RunOptions {
             }
             _ => return Err(format!("{target} needs --runtime docker or namespaces")),
         }
-        if let Some(bug) = self.get(&flags::SEEDED_BUG) {
+        if let Some(bug) = self.get(&flags::SEEDED_BUG).first() {
             let bug = bug.name();
             return Err(format!(
                 "--seeded-bug {bug} exists only in the reference broker, not in {target}"

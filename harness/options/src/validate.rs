@@ -60,11 +60,13 @@ pub(crate) fn check_clock(
 }
 
 impl RunOptions {
-    /// `--broker-binary` applies only where the reference broker runs as a process.
+    /// `--broker-binary` applies only where the harness starts a program of this machine.
     fn validate_broker_binary(&self) -> Result<(), String> {
         let other = match self.runtime() {
-            _ if self.target() == Target::Kafka => self.target_flag(),
             RuntimeName::External => "an external cluster".to_owned(),
+            _ if self.target() == Target::Kafka && self.runs_image() => {
+                format!("{} in Docker; give --image", self.target_flag())
+            }
             RuntimeName::Sim => {
                 "--runtime sim, which runs the broker inside the harness".to_owned()
             }
@@ -196,7 +198,7 @@ impl RunOptions {
                  reassign and elect-leaders"
             ));
         }
-        if self.get(&flags::SEEDED_BUG).is_some() {
+        if self.is_given(&flags::SEEDED_BUG) {
             return Err(
                 "--seeded-bug needs a cluster that the harness starts, not an external cluster"
                     .to_owned(),

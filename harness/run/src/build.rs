@@ -1,10 +1,11 @@
 //! Identifies the build that a run tests: by the id of its image, or the checksum of its programs.
 
+use std::fs::File;
+use std::io::{BufRead as _, BufReader};
 use std::path::PathBuf;
 use std::sync::LazyLock;
 
 use harness_base::threads::on_thread;
-use harness_cluster::artifacts::Executable;
 use harness_cluster::runtime::{self, Build, RuntimeKind};
 
 use crate::config::Config;
@@ -12,7 +13,7 @@ use crate::flags;
 use crate::source::ClusterSource;
 
 /// It is also that of a simulated broker.
-pub(crate) fn of_harness() -> Option<String> {
+pub fn of_harness() -> Option<String> {
     static BUILD: LazyLock<Option<String>> =
         LazyLock::new(|| of_files(&[harness_base::invocation::executable().ok()?]));
     BUILD.clone()
@@ -41,9 +42,13 @@ fn of_files(files: &[PathBuf]) -> Option<String> {
     let mut checksum = 0;
     let mut length = 0;
     for file in files {
-        let bytes = Executable::open(file).ok()?.mapped().ok()?;
-        checksum = crc32c::crc32c_append(checksum, &bytes);
-        length += bytes.len();
+        let mut reader = BufReader::with_capacity(1 << 20, File::open(file).ok()?);
+        while let chunk @ [_, ..] = reader.fill_buf().ok()? {
+            checksum = crc32c::crc32c_append(checksum, chunk);
+            let read = chunk.len();
+            reader.consume(read);
+            length += read;
+        }
     }
     (length > 0).then(|| format!("{checksum:08x}-{length}"))
 }

@@ -273,6 +273,10 @@ impl Config {
         target.durability = self.resolved(&flags::DURABILITY);
         target.spellings = self.broker_config_spellings.clone();
         target.min_insync_replicas = self.resolved(&flags::MIN_INSYNC_REPLICAS).unsigned_abs();
+        let program = self.get(&flags::BROKER_BINARY);
+        // A node's command begins in the folder of the target file.
+        let program = program.map(|path| std::path::absolute(&path).unwrap_or(path));
+        target.program = program.map(|path| path.display().to_string());
         target.upgrade_image = self.workload.get(&UPGRADE_IMAGE);
         target.upgrades = self.has_fault(FaultKind::Upgrade);
         target.adds_broker = self.has_fault(FaultKind::AddBroker);

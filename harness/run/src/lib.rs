@@ -56,6 +56,7 @@ pub mod testbed;
 use harness_base::notice::{self, Scope};
 use nemesis_core::Schedule;
 
+pub use build::of_harness as build_of_harness;
 pub use config::{
     AcceptedCases, Branch, CONFORM, ClientConfig, Config, IGNORE_ACKED_OFFSETS, MAX_VERSIONS,
     MIN_ISR, NO_RESTART, UPGRADE_IMAGE, selected_pods,

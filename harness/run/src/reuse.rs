@@ -277,7 +277,12 @@ impl ReusedCluster {
     fn settings_of(config: &Config) -> Json {
         // Limits on versions need proxies.
         let limits = config.recorded().remove(MAX_VERSIONS.name);
+        let of_build = flags::OF_BUILD
+            .iter()
+            .flat_map(|flag| config.in_force(flag));
         json!([
+            Vec::from_iter(of_build.map(|setting| &setting.text)),
+            config.get(&flags::BROKER_CONFIG_FILE),
             config.get(&flags::BROKERS),
             config.resolved(&flags::DURABILITY),
             config.get(&flags::BROKER_CONFIG),

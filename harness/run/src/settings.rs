@@ -43,6 +43,7 @@ pub fn planned(config: &Config, source: Option<&ClusterSource>, faults: usize) -
     let simulated = config.is_simulated();
     let runtime = if simulated { "sim" } else { "external" };
     let can_restart = simulated || source.is_some_and(ClusterSource::can_restart);
+    let bugs = Vec::from_iter(config.get(&flags::SEEDED_BUG).iter().map(|bug| bug.name()));
     let mut all = json!({
         "profile": config.profile(),
         "final-phase": FINAL_PHASE,
@@ -77,7 +78,7 @@ pub fn planned(config: &Config, source: Option<&ClusterSource>, faults: usize) -
         "broker-config": masked(&config.get(&flags::BROKER_CONFIG)),
         "topic-config": masked(&config.get(&flags::TOPIC_CONFIG)),
         "simulation": config.simulation,
-        "seeded-bug": config.get(&flags::SEEDED_BUG).map(|bug| bug.name()),
+        "seeded-bug": (!bugs.is_empty()).then(|| bugs.join(",")),
         // Every commit is a recorded operation, except those of a verifiable consumer.
         "auto-commit": spec.text(&VERIFIABLE_CONSUMER).is_some(),
         "recovery-limit-seconds": spec.get(&flags::RECOVERY_LIMIT).as_secs_f64(),
@@ -111,7 +112,7 @@ pub fn planned(config: &Config, source: Option<&ClusterSource>, faults: usize) -
     // A simulation records it among its own flags.
     let pipeline = config.workload.client_options().pipeline;
     let is_unchanged_reference = config.is_reference_broker()
-        && config.get(&flags::SEEDED_BUG).is_none()
+        && bugs.is_empty()
         && config.get(&flags::BROKER_BINARY).is_none()
         && config.oddities().is_empty();
     let optional = [

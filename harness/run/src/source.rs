@@ -177,7 +177,7 @@ impl ManagedRuntime {
         let named = config.get(&flags::BROKER_BINARY);
         let wanted = Wanted {
             named: named.as_deref(),
-            seeded_bugs: config.get(&flags::SEEDED_BUG).is_some(),
+            seeded_bugs: !config.get(&flags::SEEDED_BUG).is_empty(),
         };
         let artifacts = match config.broker() {
             Target::Broker => artifacts::find(&harness, wanted)?,

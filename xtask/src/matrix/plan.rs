@@ -191,7 +191,7 @@ mod tests {
             let Some(bug) = entry.bug else { continue };
             let experiment = of(entry, bug, RuntimeName::Sim).expect("a simulation has all faults");
             let args = experiment.run_args(RuntimeName::Sim, 7).expect("valid");
-            assert_eq!(args.get(&flags::SEEDED_BUG), Some(bug));
+            assert_eq!(args.get(&flags::SEEDED_BUG), [bug]);
             assert_eq!(args.get(&flags::SEED), Some(7));
         }
     }

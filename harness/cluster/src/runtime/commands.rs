@@ -176,6 +176,7 @@ pub fn files_of(launch: &Launch, dir: &Path) -> Vec<PathBuf> {
             false => files.extend(places.find(|file| file.is_file())),
         }
     }
+    let words = words.chain(launch.env.get("CLASSPATH"));
     for name in words.flat_map(|word| word.split([':', ' '])) {
         match name.strip_suffix("/*") {
             Some(folder) => {

@@ -25,6 +25,8 @@ pub struct TargetCluster {
     pub min_insync_replicas: u32,
     /// The template variable `secure`: the key files and the user of `--secure`.
     pub secure: Option<BTreeMap<String, String>>,
+    /// `--broker-binary`, which replaces the first word of the broker's command line.
+    pub program: Option<String>,
     /// `--upgrade-image`.
     pub upgrade_image: Option<String>,
     /// Whether the run upgrades its brokers.
@@ -85,6 +87,7 @@ impl TargetCluster {
             durability: file.durability.unwrap_or(DurabilityName::Replicated),
             min_insync_replicas: 1,
             secure: None,
+            program: None,
             upgrade_image: None,
             upgrades: false,
             adds_broker: false,
@@ -170,6 +173,11 @@ impl TargetCluster {
         renderer.extend(&mut line, &process.entrypoint)?;
         let entrypoint = line.len();
         renderer.extend(&mut line, &process.command)?;
+        let is_replaceable = process.name == file.broker.name && !site.is_upgraded;
+        let program = self.program.as_ref().filter(|_| is_replaceable);
+        if let Some((first, program)) = line.first_mut().zip(program) {
+            first.clone_from(program);
+        }
         launch.command = line.split_off(entrypoint);
         launch.entrypoint = line;
         renderer.extend(&mut launch.init, &process.init)?;

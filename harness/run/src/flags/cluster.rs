@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use broker_base::seeded_bug::SeededBug;
 use checker_base::duration::Limits;
-use harness_base::flag::{Flag, InHunts, Need, Optional, Repeated, Theme};
+use harness_base::flag::{AnyFlag, Flag, InHunts, Need, Optional, Repeated, Theme};
 use harness_cluster::kubernetes::{DEFAULT_IMAGE, Namespace};
 use harness_cluster::runtime::RuntimeName;
 use harness_cluster::target::{DurabilityName, Setting};
@@ -14,6 +14,9 @@ use harness_workload::workloads::has_retention;
 use super::odd_list::{ODDITIES, OddList};
 use super::topic_settings;
 use super::values::{BUGS, Broker, parse_broker, parse_prefix, parse_setting};
+
+/// The flags that say which program the brokers are.
+pub static OF_BUILD: [&dyn AnyFlag; 5] = [&TARGET, &IMAGE, &BROKER_BINARY, &SEEDED_BUG, &ODD];
 
 harness_base::flags! {
     Cluster;
@@ -155,16 +158,18 @@ harness_base::flags! {
         })
         .in_stream(3);
 
-    /// Switch on a bug in the reference broker, to see it caught (`harness list seeded-bugs`).
-    SEEDED_BUG: Optional<SeededBug> = Flag::text("seeded-bug", "NAME", BUGS.parse)
+    /// Switch on a bug in the reference broker, to see it caught (`harness list seeded-bugs`). May
+    /// be repeated.
+    SEEDED_BUG: Repeated<SeededBug> = Flag::text("seeded-bug", "NAME", BUGS.parse)
         .recorded_apart()
         .shown(|bug| bug.name().to_owned())
         .customized(|arg| BUGS.listed(arg))
         .brief("Switch on a bug in the reference broker")
         .of_cluster();
 
-    /// The reference broker's executable, from any build [default: `broker` next to this program if
-    /// it is from the same build, otherwise this program itself].
+    /// The broker's executable, from any build. It replaces the program of a target file that runs
+    /// without an image [default: for the reference broker, `broker` next to this program if it is
+    /// from the same build, otherwise this program itself].
     BROKER_BINARY: Optional<PathBuf> = Flag::path("broker-binary", "PATH")
         .recorded_apart()
         .of_cluster();

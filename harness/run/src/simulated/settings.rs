@@ -41,7 +41,8 @@ pub fn of_brokers(run: &Config) -> Result<BrokerConfig, String> {
         min_insync_replicas: run.resolved(&flags::MIN_INSYNC_REPLICAS),
         bugs: run
             .get(&flags::SEEDED_BUG)
-            .map_or(BugSet::NONE, |bug| BugSet::NONE.with(bug)),
+            .into_iter()
+            .fold(BugSet::NONE, BugSet::with),
         ..usual
     };
     for (name, value) in &run.get(&flags::BROKER_CONFIG) {

@@ -33,9 +33,9 @@ pub fn broker_args(config: &Config) -> Vec<String> {
             arguments.push("--group-consumer-session-timeout-ms=6000".to_owned());
             arguments.push("--group-consumer-heartbeat-interval-ms=1000".to_owned());
         }
-        arguments.extend(
-            (config.get(&flags::SEEDED_BUG)).map(|bug| format!("--seeded-bug={}", bug.name())),
-        );
+        for bug in config.get(&flags::SEEDED_BUG) {
+            arguments.push(format!("--seeded-bug={}", bug.name()));
+        }
     }
     // A broker refuses a flag that comes twice, so `--broker-config` replaces these.
     let given = config

@@ -4,6 +4,7 @@
 //! the harness itself, the broker and the agent share one image.
 
 use std::collections::HashMap;
+use std::io::Write as _;
 use std::path::Path;
 
 use bollard::Docker;
@@ -68,6 +69,19 @@ pub async fn load_image(archive: Vec<u8>) -> Result<(), String> {
     let mut steps = docker.import_image(ImportImageOptions::default(), body, None);
     while let Some(step) = steps.next().await {
         step.map_err(|error| engine::message(&error))?;
+    }
+    Ok(())
+}
+
+/// Writes an image into such an archive.
+pub async fn save_image(image: &str, archive: &Path) -> Result<(), String> {
+    let docker = engine::connect().await?;
+    let unwritable = |error| format!("{} cannot be written: {error}", archive.display());
+    let mut file = std::fs::File::create(archive).map_err(unwritable)?;
+    let mut chunks = docker.export_image(image);
+    while let Some(chunk) = chunks.next().await {
+        let chunk = chunk.map_err(|error| engine::message(&error))?;
+        file.write_all(&chunk).map_err(unwritable)?;
     }
     Ok(())
 }

@@ -60,7 +60,7 @@ use crate::artifacts::{Artifacts, Executable};
 pub use compose::{ComposeDriver, CopyOptions};
 use engine::own_container;
 pub use heal::{abandoned, heal};
-pub use image::{image_defaults, load_image};
+pub use image::{image_defaults, load_image, save_image};
 
 /// Why the engine's containers cannot get fault-injecting disks, if they cannot.
 pub(super) fn disks_possible() -> Result<(), String> {
