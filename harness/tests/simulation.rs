@@ -19,6 +19,8 @@ mod clients;
 mod command_line;
 #[path = "simulation/compaction.rs"]
 mod compaction;
+#[path = "simulation/comparison.rs"]
+mod comparison;
 #[path = "simulation/diskless.rs"]
 mod diskless;
 #[path = "simulation/disks.rs"]

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use checker_report::digest::Standing;
 use checker_verdict::{Fingerprint, Verdict};
 use harness_base::flag::{Setting, Speed};
 use harness_base::folder::Folder;
 use harness_run::results::stored::Suspicion;
 
+use crate::comparison::Trials;
 use crate::draw::{Capabilities, Exclusion};
 
 /// Receives the events, from any thread. It should return quickly.
@@ -61,6 +63,14 @@ pub enum Event<'a> {
         /// That of the smaller run, if one was found.
         headline: Option<&'a str>,
     },
+    /// A trial has ended on both builds. This is its plan's most doubtful symptom.
+    Compared {
+        symptom: &'a str,
+        standing: Standing,
+        trials: Trials,
+    },
+    /// This symptom is a regression.
+    Regressed(&'a str),
     /// An investigation on a real cluster is expected to need this much.
     Estimated(Estimate),
     /// One run of an investigation has ended.

@@ -96,16 +96,12 @@ impl Executor {
 
     /// Whether a signal has come, or the time of [`Self::stop_at`].
     pub fn is_interrupted(&self) -> bool {
-        interrupt::is_interrupted() || self.time_until_stop() == Some(Duration::ZERO)
+        interrupt::is_interrupted() || lock(&self.stop).is_some_and(|stop| Instant::now() >= stop)
     }
 
     /// A real run that begins later and is going on at this time ends as if it were interrupted.
     pub fn stop_at(&self, time: Instant) {
         *lock(&self.stop) = Some(time);
-    }
-
-    fn time_until_stop(&self) -> Option<Duration> {
-        lock(&self.stop).map(|stop| stop.saturating_duration_since(Instant::now()))
     }
 
     /// From now on, a trial that would get a new cluster is preceded by a run without faults.
@@ -189,15 +185,17 @@ impl Executor {
         mut trials: impl Iterator<Item = anyhow::Result<Trial>>,
         mut receive: impl FnMut(Ran) -> anyhow::Result<ControlFlow<()>>,
     ) -> anyhow::Result<()> {
-        let trials = std::iter::from_fn(|| self.job_of(|| trials.next()));
+        let jobs = std::iter::from_fn(|| self.job_of(|| trials.next()));
         let Site::External(own) = &self.site else {
-            return self.pool.run_in_order(trials, self.work(subject), receive);
+            let work = self.work();
+            let work = |slot, job: Job<Trial>| work(slot, subject, job.terms, job.stop, job.order?);
+            return self.pool.run_in_order(jobs, work, receive);
         };
-        for job in trials {
+        for job in jobs {
             let run = |terms: Terms, trial: Trial| {
                 cluster::run(&mut own.borrow_mut(), subject, &terms, trial)
             };
-            let Some(ran) = run_on_cluster(subject, job, run)? else {
+            let Some(ran) = run_on_cluster(subject, job.terms, job.stop, job.order?, run)? else {
                 break;
             };
             // An interrupted run may still have proven a failure.
@@ -208,49 +206,73 @@ impl Executor {
         Ok(())
     }
 
-    /// Passes every run that has begun to `receive` as soon as it ends, until `next` has no trial
-    /// for the cluster of a slot.
-    pub fn run_as_they_come(
+    /// Passes the runs of every errand that has begun to `receive` as soon as it ends, until `next`
+    /// has none for the cluster of a slot. After a signal, its last runs are missing.
+    pub fn run_as_they_come<T: Send>(
         &self,
-        subject: &Subject,
-        mut next: impl FnMut(Slot) -> Option<anyhow::Result<Trial>>,
-        mut receive: impl FnMut(Ran) -> anyhow::Result<()>,
+        mut next: impl FnMut(Slot) -> Option<anyhow::Result<Errand<T>>>,
+        mut receive: impl FnMut(T, Vec<Ran>) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
-        let mut receive = |ran| receive(ran).map(ControlFlow::Continue);
         if let Site::External(_) = self.site {
-            return self.run_in_order(subject, std::iter::from_fn(|| next(0)), receive);
+            while let Some(job) = self.job_of(|| next(0)) {
+                let errand = job.order?;
+                let mut runs = Vec::new();
+                for (subject, trial) in errand.runs {
+                    runs.extend(self.run_one(&subject, trial)?);
+                }
+                receive(errand.tag, runs)?;
+            }
+            return Ok(());
         }
-        let next = |slot| self.job_of(|| next(slot));
-        let receive = |ran: anyhow::Result<Option<Ran>>| match ran? {
-            Some(ran) => receive(ran),
-            None => Ok(ControlFlow::Break(())),
+        let work = self.work();
+        let carry_out = |slot, mut job: Job<Errand<T>>| {
+            let errand = job.order?;
+            if errand.is_isolated {
+                job.terms.lease = Lease::Isolated;
+            }
+            let mut runs = Vec::new();
+            for (subject, trial) in errand.runs {
+                match work(slot, &subject, job.terms.clone(), job.stop, trial)? {
+                    Some(ran) if !ran.outcome.summary.interrupted => runs.push(ran),
+                    last => {
+                        runs.extend(last);
+                        break;
+                    }
+                }
+            }
+            anyhow::Ok((errand.tag, runs))
         };
-        (self.pool).run(Order::OfResults, next, self.work(subject), receive)
+        let receive = |ended: anyhow::Result<_>| {
+            let (tag, runs) = ended?;
+            receive(tag, runs).map(ControlFlow::Continue)
+        };
+        let next = |slot| self.job_of(|| next(slot));
+        (self.pool).run(Order::OfResults, next, carry_out, receive)
     }
 
-    fn job_of(&self, next: impl FnOnce() -> Option<anyhow::Result<Trial>>) -> Option<Job> {
+    fn job_of<T>(&self, next: impl FnOnce() -> Option<anyhow::Result<T>>) -> Option<Job<T>> {
         if self.is_interrupted() {
             return None;
         }
-        let trial = next()?;
-        let mut terms = lock(&self.terms).clone();
-        terms.time_until_stop = self.time_until_stop();
-        Some(Job { terms, trial })
+        let order = next()?;
+        let terms = lock(&self.terms).clone();
+        let stop = *lock(&self.stop);
+        Some(Job { terms, stop, order })
     }
 
-    /// What a thread of the pool does with a job.
-    fn work<'a>(
-        &'a self,
-        subject: &'a Subject,
-    ) -> impl Fn(Slot, Job) -> anyhow::Result<Option<Ran>> + Sync + 'a {
+    /// How a thread of the pool runs a trial.
+    fn work(
+        &self,
+    ) -> impl Fn(Slot, &Subject, Terms, Option<Instant>, Trial) -> anyhow::Result<Option<Ran>> + Sync
+    {
         let pool = &self.pool;
         let clusters = match &self.site {
             Site::Clusters(clusters) => Some(clusters),
             _ => None,
         };
-        move |slot, job| {
+        move |slot, subject, terms, stop, trial| {
             let Some(clusters) = clusters else {
-                return subject.execute(job.trial?, simulate).map(Some);
+                return subject.execute(trial, simulate).map(Some);
             };
             let run = |terms, trial| {
                 let ran =
@@ -260,7 +282,7 @@ impl Executor {
                 }
                 ran
             };
-            let ran = run_on_cluster(subject, job, run);
+            let ran = run_on_cluster(subject, terms, stop, trial, run);
             // The machine does not carry these clusters any longer.
             let surplus = lock(&clusters.idle).split_off(&pool.size());
             drop(surplus);
@@ -269,18 +291,30 @@ impl Executor {
     }
 }
 
-struct Job {
+/// The runs that one slot makes in turn.
+pub(crate) struct Errand<T> {
+    /// Tells it from the others.
+    pub tag: T,
+    pub runs: Vec<(Subject, Trial)>,
+    /// See [`Executor::isolate_runs`].
+    pub is_isolated: bool,
+}
+
+struct Job<T> {
     terms: Terms,
-    trial: anyhow::Result<Trial>,
+    stop: Option<Instant>,
+    order: anyhow::Result<T>,
 }
 
 /// A cluster that fails costs only this trial. Returns `None` if a signal has ended it.
 fn run_on_cluster(
     subject: &Subject,
-    Job { mut terms, trial }: Job,
+    mut terms: Terms,
+    stop: Option<Instant>,
+    trial: Trial,
     run: impl FnOnce(Terms, Trial) -> anyhow::Result<Vec<Outcome>>,
 ) -> anyhow::Result<Option<Ran>> {
-    let trial = trial?;
+    terms.time_until_stop = stop.map(|stop| stop.saturating_duration_since(Instant::now()));
     let folder = RunsFolder::new(&subject.args.get(&flags::OUT), trial.seed);
     folder.path().clone_into(&mut terms.folder);
     let ran = subject.execute_together(trial.clone(), |runs| match run(terms, trial) {

@@ -9,6 +9,7 @@
 //! * `shrink`: a plan that has the same failure sooner
 //! * [`cause`]: which parts of a plan matter, and when its failure became certain
 //! * [`regression`]: the test that shrinking leaves, and how a folder of those is run
+//! * [`comparison`]: whether a failure is a regression, or the baseline has it too
 //! * [`situations`]: the states of a partition that a run's faults reached
 //! * [`index`]: the index of a folder of runs, and a command's exit code
 //!
@@ -45,6 +46,7 @@ extern crate harness_base;
 mod accepted;
 pub mod cause;
 mod circumstances;
+pub mod comparison;
 pub mod draw;
 mod event;
 mod executor;

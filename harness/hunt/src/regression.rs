@@ -13,13 +13,15 @@ mod tests;
 use std::cell::RefCell;
 use std::time::Duration;
 
+use checker_analysis::Kind;
+use checker_analysis::definition::Tag;
 use checker_base::text::plural;
 use checker_verdict::{Conclusion, Verdict};
 use harness_options::RunOptions;
 
-use crate::executor::{Executor, kinds_for};
+use crate::executor::{Errand, Executor, kinds_for};
 use crate::investigation::{
-    Failure, Finding, Recurrence, ShrinkFile, SmallestRun, first_fresh_seed,
+    Failure, Finding, Recurrence, ShrinkFile, SmallestRun, first_fresh_seed, is_enough,
     lacks_only_availability,
 };
 use crate::statistics::Rate;
@@ -86,6 +88,8 @@ pub struct TestResult {
     pub status: Status,
     pub sentence: String,
     pub runs: u64,
+    /// The id of the broker's image, or the checksum of its program.
+    pub build: Option<String>,
     /// The time of all its runs together.
     pub took: Duration,
     /// The run that has decided it, unless it has passed.
@@ -100,6 +104,7 @@ impl TestResult {
             status,
             sentence: why.trim_end().to_owned(),
             runs: 0,
+            build: None,
             took: Duration::ZERO,
             ran: None,
         }
@@ -111,6 +116,8 @@ impl TestResult {
 enum Sample {
     Clean,
     Failure,
+    /// It has the anomaly of a bisection, but other evidence.
+    Ambiguous,
     Inconclusive,
 }
 
@@ -131,6 +138,12 @@ impl Test {
             purpose: Purpose::Bisection,
         };
         Ok((failure.subject, test))
+    }
+
+    /// Whether it has been run again on the build with the bug, and has never failed.
+    pub fn is_futile(&self) -> bool {
+        self.rate
+            .is_some_and(|rate| rate.runs > 0 && rate.failed == 0)
     }
 
     pub fn has_rate(&self) -> bool {
@@ -165,33 +178,39 @@ impl Test {
 
     /// `is_accepted` says that the user knows all findings of the run.
     fn sample(&self, verdict: &Verdict, is_accepted: bool) -> Sample {
-        // A stall may have ended the run before its faults.
-        let has_run_to_its_end = verdict.verdict == Conclusion::Invalid;
-        match (self.recurrence_in(verdict), self.purpose) {
-            (Recurrence::Clean, _) => Sample::Clean,
-            (Recurrence::Inconclusive, _) if lacks_only_availability(verdict) => Sample::Clean,
-            (Recurrence::Inconclusive, _) => Sample::Inconclusive,
-            (Recurrence::SameFinding, _) => Sample::Failure,
+        let is_bisection = self.purpose == Purpose::Bisection;
+        match self.recurrence_in(verdict) {
+            Recurrence::Clean => Sample::Clean,
+            Recurrence::Inconclusive if lacks_only_availability(verdict) => Sample::Clean,
+            Recurrence::Inconclusive => Sample::Inconclusive,
+            Recurrence::SameFinding => Sample::Failure,
             // The bug does not always leave its evidence.
-            (Recurrence::SameAnomaly, Purpose::Bisection) => Sample::Inconclusive,
-            (Recurrence::SameAnomaly, _) => Sample::Failure,
-            (Recurrence::OtherFailure, Purpose::Guard | Purpose::OpenBug) if !is_accepted => {
-                Sample::Failure
-            }
-            (Recurrence::OtherFailure, _) if has_run_to_its_end => Sample::Clean,
-            (Recurrence::OtherFailure, _) => Sample::Inconclusive,
+            Recurrence::SameAnomaly if is_bisection => Sample::Ambiguous,
+            _ if !is_bisection && !is_accepted => Sample::Failure,
+            _ if has_exercised_plan(verdict) => Sample::Clean,
+            _ => Sample::Inconclusive,
         }
     }
+}
+
+/// Whether a run with another failure has had its faults and its final reads. `invalid` hides
+/// whatever else went wrong.
+fn has_exercised_plan(verdict: &Verdict) -> bool {
+    let is_stall = |name: &String| Kind::named(name).is_some_and(|kind| kind.is(Tag::Liveness));
+    verdict.verdict == Conclusion::Invalid
+        && !verdict.anomalies.keys().any(is_stall)
+        && verdict.criteria.iter().all(is_enough)
 }
 
 /// The runs of one test so far.
 struct Progress<'a> {
     test: &'a Test,
-    /// The seeds of those that have not ended.
-    pending: Vec<u64>,
+    /// Those that have not ended.
+    pending: u64,
     begun: u64,
     clean: u64,
     inconclusive: u64,
+    has_been_ambiguous: bool,
     took: Duration,
     is_decided: bool,
 }
@@ -200,17 +219,18 @@ impl<'a> Progress<'a> {
     fn new(test: &'a Test) -> Self {
         Self {
             test,
-            pending: Vec::new(),
+            pending: 0,
             begun: 0,
             clean: 0,
             inconclusive: 0,
+            has_been_ambiguous: false,
             took: Duration::ZERO,
             is_decided: false,
         }
     }
 
     fn needs_run(&self) -> bool {
-        !self.is_decided && self.clean + (self.pending.len() as u64) < self.test.clean_runs()
+        !self.is_decided && self.clean + self.pending < self.test.clean_runs()
     }
 
     /// The first run has the test's own seed, with which a simulation of the same build fails.
@@ -220,24 +240,26 @@ impl<'a> Progress<'a> {
             later => first_fresh_seed(self.test.seed) + (1 << 32) + later,
         };
         self.begun += 1;
-        self.pending.push(seed);
+        self.pending += 1;
         Trial::new(self.test.plan.clone(), seed)
     }
 
     /// Returns the test's status if this run decides it.
     fn count(&mut self, sample: Sample) -> Option<Status> {
         self.clean += u64::from(sample == Sample::Clean);
-        self.inconclusive += u64::from(sample == Sample::Inconclusive);
+        self.inconclusive += u64::from(matches!(sample, Sample::Inconclusive | Sample::Ambiguous));
+        self.has_been_ambiguous |= sample == Sample::Ambiguous;
         let has_passed = self.clean >= self.test.clean_runs();
         let is_hopeless = self.inconclusive >= INCONCLUSIVE_RUNS.max(self.clean + 1);
         let is_open = self.test.purpose == Purpose::OpenBug;
         let status = match sample {
             Sample::Failure if is_open => Status::ExpectedFailure,
             Sample::Failure => Status::Failed,
+            Sample::Clean if has_passed && self.has_been_ambiguous => Status::Inconclusive,
             Sample::Clean if has_passed && is_open => Status::Fixed,
             Sample::Clean if has_passed => Status::Passed,
-            Sample::Inconclusive if is_hopeless => Status::Inconclusive,
-            Sample::Clean | Sample::Inconclusive => return None,
+            Sample::Inconclusive | Sample::Ambiguous if is_hopeless => Status::Inconclusive,
+            Sample::Clean | Sample::Inconclusive | Sample::Ambiguous => return None,
         };
         self.is_decided = true;
         Some(status)
@@ -253,6 +275,9 @@ impl<'a> Progress<'a> {
         if has_passed && self.inconclusive > 0 {
             sentence += &format!(", and {} proved nothing", self.inconclusive);
         }
+        if status == Status::Inconclusive && self.has_been_ambiguous {
+            sentence = "a run had the finding's anomaly, but with other evidence".to_owned();
+        }
         if status == Status::Fixed {
             sentence += "; the bug seems to be fixed, so remove `open` from the test";
         }
@@ -265,7 +290,8 @@ impl<'a> Progress<'a> {
             name: self.test.name.clone(),
             status,
             sentence,
-            runs: self.begun - self.pending.len() as u64,
+            runs: self.begun - self.pending,
+            build: ran.outcome.summary.build.clone(),
             took: self.took,
             ran: (!has_passed).then_some(ran),
         }
@@ -296,38 +322,42 @@ pub fn run(
         }
     }
     let executor = Executor::new(subject, kinds, observer)?;
-    executor.isolate_runs();
 
     let all = RefCell::new(all);
     let next = |_| {
         let mut all = all.borrow_mut();
-        let needy = all.iter_mut().filter(|progress| progress.needs_run());
-        let progress = needy.min_by_key(|progress| progress.begun)?;
-        Some(Ok(progress.begin_run()))
+        let needy = (all.iter_mut().enumerate()).filter(|(_, progress)| progress.needs_run());
+        let (position, progress) = needy.min_by_key(|(_, progress)| progress.begun)?;
+        Some(Ok(Errand {
+            tag: position,
+            runs: vec![(subject.clone(), progress.begin_run())],
+            is_isolated: true,
+        }))
     };
-    let mut take_in = |mut ran: Ran| {
-        let mut all = all.borrow_mut();
-        let Trial { plan, seed, .. } = &ran.trial;
-        let is_its = |progress: &&mut Progress<'_>| {
-            progress.test.plan == *plan && progress.pending.contains(seed)
-        };
-        let Some(progress) = all.iter_mut().find(is_its) else {
+    let mut take_in = |position: usize, mut runs: Vec<Ran>| {
+        let progress = &mut all.borrow_mut()[position];
+        progress.pending -= 1;
+        let Some(mut ran) = runs.pop() else {
             return Ok(());
         };
-        progress.pending.retain(|other| other != seed);
         progress.took += ran.start.clock.elapsed();
         if progress.is_decided || ran.outcome.summary.interrupted {
             return Ok(());
         }
         let is_accepted = accepted.judge(&mut ran.outcome, &ran.args, &[]).covers_all;
-        match progress.count(progress.test.sample(&ran.outcome.verdict, is_accepted)) {
+        let has_testbed_failed = !ran.outcome.summary.testbed_failures.is_empty();
+        let sample = match progress.test.sample(&ran.outcome.verdict, is_accepted) {
+            Sample::Clean if has_testbed_failed => Sample::Inconclusive,
+            sample => sample,
+        };
+        match progress.count(sample) {
             Some(status) => receive(progress.result(status, ran)),
             None => Ok(()),
         }
     };
     // An inconclusive run calls for another after the pool has run out of work.
     while !executor.is_interrupted() && all.borrow().iter().any(Progress::needs_run) {
-        executor.run_as_they_come(subject, next, &mut take_in)?;
+        executor.run_as_they_come(next, &mut take_in)?;
     }
     Ok(())
 }

@@ -68,13 +68,19 @@ pub fn main_in(
         }
         Err(error) => Err((Exit::Usage, secrets::masked(&error.to_string()))),
     };
-    done.unwrap_or_else(|(exit, why)| {
+    let exit = done.unwrap_or_else(|(exit, why)| {
         to_stderr!("error: {}", why.trim_end());
         if exit == Exit::Usage {
             origins.explain(&why);
         }
         exit
-    })
+    });
+    // Git would take an old commit's wrong settings for the bug.
+    let is_bisecting = arguments.iter().any(|word| word == "--bisect");
+    match exit {
+        Exit::Usage if is_bisecting => Exit::Untestable,
+        exit => exit,
+    }
 }
 
 fn duration_limits(flag: &str) -> Option<Limits> {

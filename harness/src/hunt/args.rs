@@ -6,6 +6,7 @@ use std::time::Duration;
 use checker_base::duration::Limits;
 use clap::Args;
 use harness_base::flag::Settings;
+use harness_hunt::comparison::baseline::Choice;
 use harness_options::flags;
 
 use super::help;
@@ -37,6 +38,23 @@ pub struct HuntArgs {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=16),
         hide_short_help = true)]
     pub workloads_per_run: Option<u64>,
+    /// Fail only if the cluster is worse than this build: last-green, image=NAME or target=FILE.
+    ///
+    /// `last-green` is the build of the last hunt with this --state that had no regression. Any other
+    /// baseline has the flags of the tested cluster, except for those that you name here, one with
+    /// each --baseline. An empty value leaves a flag out. The flags are target, image, broker-binary,
+    /// seeded-bug, odd, label, broker-config, broker-config-file, topic-config, brokers, durability,
+    /// replication-factor and min-insync-replicas.
+    #[arg(long, value_name = "BUILD")]
+    pub baseline: Vec<Choice>,
+    /// Keep what the comparison has measured in this folder, and continue from it.
+    #[arg(
+        long,
+        value_name = "DIR",
+        requires = "baseline",
+        hide_short_help = true
+    )]
+    pub state: Option<PathBuf>,
 
     /// Store the first run with each accepted finding in `accepted-runs`, to replay or shrink it.
     #[arg(long, hide_short_help = true)]
@@ -48,7 +66,7 @@ pub struct HuntArgs {
     /// Do not run the cases of `harness conform`.
     #[arg(long, hide_short_help = true)]
     pub no_conform: bool,
-    /// Stop at the first failure that is not accepted.
+    /// Stop at the first failure that is not accepted, or with --baseline at the first regression.
     #[arg(long)]
     pub fail_fast: bool,
     /// Store failures as they were found; `harness shrink` can shrink them later.
@@ -72,7 +90,7 @@ pub struct Repetition {
     pub plain: bool,
     /// Exit as `git bisect run` expects: with 1 if this finding shows, with 0 after as many runs
     /// without it as its rate requires, and with 125 if the build cannot be judged.
-    #[arg(long, conflicts_with_all = ["for", "keep", "dry_run", "fail_on", "accepted", "json"])]
+    #[arg(long, conflicts_with_all = ["for", "keep", "dry_run", "fail_on", "accepted"])]
     pub bisect: bool,
     #[command(flatten)]
     pub jobs: Jobs,

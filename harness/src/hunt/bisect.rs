@@ -22,7 +22,10 @@ pub(super) fn main(
         Ok((Status::Passed, sentence)) => (Exit::Valid, format!("good: {sentence}")),
         Ok((_, why)) | Err((_, why)) => (Exit::Untestable, format!("skip: {why}")),
     };
-    to_stdout!("{sentence}");
+    match args.json {
+        true => to_stdout!("{}", serde_json::json!({"sentence": sentence})),
+        false => to_stdout!("{sentence}"),
+    }
     exit
 }
 
@@ -41,6 +44,11 @@ fn judge(
     let options = sparing.options_of_replay(again, moved)?;
     let (mut subject, test) = Test::of_finding(stored, &options)?;
     subject.set_jobs(repetition.jobs.0)?;
+    if test.is_futile() {
+        let why = "the finding has not shown on new clusters when it was shrunk, so no build can be \
+                   called good; shrink it for longer, or try each build with `replay --for`";
+        return Ok((Status::Unsupported, why.to_owned()));
+    }
     if !test.has_rate() {
         note!(
             Advice,

@@ -64,6 +64,12 @@ pub(super) fn describe(mut setup: Setup) -> Result<Description, Refusal> {
             drawn.join(", --")
         ));
     }
+    if let Some(terms) = &setup.baseline {
+        let name = terms.name();
+        steps.push(format!(
+            "start the baseline ({name}), and repeat each failed plan on new clusters of both builds"
+        ));
+    }
     if setup.limits.shrinks {
         steps.push(
             "repeat a failed run with fewer and milder faults, to shrink it (--no-shrink skips it)"

@@ -9,6 +9,7 @@ use crate::dry_run;
 pub const EXAMPLES: &str = "\
 Examples:
   harness hunt --target my.toml --for 20m           # search your broker
+  harness hunt --target my.toml --baseline image=v1 # fail only if it is worse than that build
   harness hunt --compose compose.yaml --no-restart  # search a running cluster
   harness hunt --runtime sim --for 30s              # search the reference broker, simulated
   harness hunt --application app.toml -- ./app      # search for faults that break an application";
@@ -20,7 +21,8 @@ Exit codes: 0 no finding, 1 invalid, 2 inconclusive, 3 vacuous, 4 stalled, 5 inf
 
 pub const EXIT_CODES: &str = "\
 Exit codes:
-   0  no finding: drawn plans were run, and nothing was found that is not accepted
+   0  no finding: drawn plans were run, and nothing was found that is not accepted;
+      with --baseline, only a regression counts as a finding
    1  invalid: a run has a forbidden anomaly, or a conformance case fails
    2  inconclusive: the hunt was interrupted, ran no drawn plan, or could not judge most runs
    3  vacuous: no drawn plan exercised enough, or a named kind of fault never took effect

@@ -147,6 +147,23 @@ impl Terminal {
                 Some(headline) => self.say(&format!("{result}{NEXT_LINE}{headline}")),
                 None => self.say(result),
             },
+            Event::Compared {
+                symptom,
+                standing,
+                trials,
+            } => {
+                if !self.is_simulated || self.is_periodic_line_due() {
+                    self.restart_period();
+                    self.say(&format!(
+                        "comparing {symptom}: in {} of {} here, and {} on the baseline; {}",
+                        trials.failures,
+                        plural(trials.count, "trial", "trials"),
+                        trials.baseline_failures,
+                        standing.word()
+                    ));
+                }
+            }
+            Event::Regressed(symptom) => self.say(&format!("{symptom} is a regression")),
             Event::Estimated(estimate) => show_estimate(estimate),
             Event::Tried {
                 runs,

@@ -214,7 +214,11 @@ fn run(
 ) -> Result<Results, Refusal> {
     let began = Instant::now();
     let accepted = crate::accepted::read(given.get(&flags::ACCEPTED).as_deref())?;
-    let record = Record::begin(&given.get(&flags::OUT), &typed_command());
+    let record = Record::begin(
+        &given.get(&flags::OUT),
+        &typed_command(),
+        given.get(&flags::LABEL),
+    );
     let mut record = record.map_err(|error| (Exit::Infrastructure, format!("{error:#}")))?;
     publisher.hand_over_to_record();
 
@@ -232,6 +236,7 @@ fn run(
             "status": status,
             "sentence": result.sentence,
             "runs": result.runs,
+            "build": result.build,
             "seconds": began.elapsed().as_secs_f64(),
             "folder": folder.as_ref().map(|folder| folder.path()),
         }));

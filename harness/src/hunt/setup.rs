@@ -8,6 +8,7 @@ use harness_base::flag::{AnyFlag as _, Definition, InHunts, Scope, Settings};
 use harness_base::invocation::program_name;
 use harness_base::program::quoted;
 use harness_base::seed;
+use harness_hunt::comparison::Terms;
 use harness_hunt::hunt::survey::{self, Choices};
 use harness_hunt::hunt::{Limits, Setup, application, client_library};
 use harness_hunt::ledger::Ledger;
@@ -67,6 +68,10 @@ pub(super) fn of(
 
     let (mut subject, kinds) = open(&job, shared, origins)?;
     subject.set_jobs(job.get(&flags::JOBS))?;
+    let baseline = (!args.baseline.is_empty())
+        .then(|| Terms::new(&args.baseline, args.state.clone(), &subject))
+        .transpose()
+        .map_err(|(exit, why)| (exit, format!("--baseline: {why}")))?;
     if origins.stored(flags::NEMESIS.name).is_some() {
         let list = NemesisList(kinds.clone(), Choice::Named).to_string();
         given.insert(flags::NEMESIS.setting(&list).map_err(usage)?);
@@ -120,6 +125,7 @@ pub(super) fn of(
         },
         shard,
         accepted,
+        baseline,
         keeps_accepted_runs: args.keep_accepted,
         out,
     })

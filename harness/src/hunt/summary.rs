@@ -4,11 +4,13 @@
 use std::fmt::{self, Formatter};
 use std::time::Duration;
 
-use checker_base::text::plural;
+use checker_base::text::{capitalised, plural};
+use checker_report::digest::Standing;
 use checker_report::glossary;
 use harness_base::invocation::program_name;
 use harness_base::output::for_the_log;
 use harness_base::program::quoted;
+use harness_hunt::comparison::Compared;
 use harness_hunt::hunt::{Group, Summary, Suspected};
 use harness_hunt::investigation::{SHRUNK, ShrinkFile};
 
@@ -31,7 +33,10 @@ impl fmt::Display for Text<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let summary = self.0;
         writeln!(f)?;
-        write_findings(f, &findings(summary))?;
+        match &summary.comparison {
+            Some(all) => write_comparison(f, all)?,
+            None => write_findings(f, &findings(summary))?,
+        }
         write_accepted(f, summary)?;
         if let Some(sentence) = summary.excused.sentence() {
             writeln!(f, "{sentence}")?;
@@ -110,6 +115,34 @@ fn write_findings(f: &mut impl fmt::Write, findings: &[String]) -> fmt::Result {
         writeln!(f, "  and {} more", rest.len() - HEADLINES)?;
     }
     writeln!(f)
+}
+
+fn write_comparison(f: &mut Formatter<'_>, all: &[Compared]) -> fmt::Result {
+    let regressions = all.partition_point(|one| one.standing == Standing::Regression);
+    let (regressions, others) = all.split_at(regressions);
+    for regression in regressions.iter().take(HEADLINES) {
+        writeln!(f, "Regression: {}", regression.symptom)?;
+        writeln!(f, "  {}\n  {}", regression.sentence, regression.reason())?;
+        for (name, value) in [
+            ("report", &regression.report),
+            ("test", &regression.test),
+            ("bisect", &regression.bisect),
+        ] {
+            value
+                .iter()
+                .try_for_each(|value| writeln!(f, "  {name}: {value}"))?;
+        }
+        writeln!(f)?;
+    }
+    for other in others.iter().take(2 * HEADLINES) {
+        let standing = capitalised(other.standing.word());
+        writeln!(f, "{standing}: {}. {}", other.symptom, other.reason())?;
+    }
+    match regressions.len() > HEADLINES || others.len() > 2 * HEADLINES {
+        true => writeln!(f, "The index and --json have the others.\n"),
+        false if others.is_empty() => Ok(()),
+        false => writeln!(f),
+    }
 }
 
 fn write_accepted(f: &mut Formatter<'_>, summary: &Summary) -> fmt::Result {
@@ -213,6 +246,10 @@ fn write_totals(f: &mut Formatter<'_>, summary: &Summary) -> fmt::Result {
         0 => "No finding".to_owned(),
         count => plural(count as u64, "finding", "findings"),
     };
+    let found = summary.comparison.as_ref().map_or(found, |all| {
+        let standings = Vec::from_iter(all.iter().map(|one| one.standing));
+        capitalised(&Standing::tally(&standings))
+    });
     let found = match summary.suspicions.len() {
         0 => found,
         count => format!(

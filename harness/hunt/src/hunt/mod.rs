@@ -8,6 +8,7 @@
 pub mod application;
 pub mod client_library;
 mod clients;
+mod comparing;
 mod conformance;
 pub mod divided;
 mod group;
@@ -30,6 +31,7 @@ use harness_options::flags;
 use harness_run::results::ci::Shard;
 use harness_run::results::stored::Run;
 
+use crate::comparison::{self, Comparison};
 use crate::draw::{Capabilities, Exclusion, draw_trial};
 use crate::executor::Executor;
 use crate::investigation::{self, Failure};
@@ -66,6 +68,8 @@ pub struct Setup {
     pub limits: Limits,
     pub shard: Shard,
     pub accepted: Accepted,
+    /// With a baseline, only a regression fails the hunt.
+    pub baseline: Option<comparison::Terms>,
     /// Whether the first run with each of those is stored.
     pub keeps_accepted_runs: bool,
     /// Where the ledger of points is written.
@@ -112,15 +116,21 @@ pub fn run(mut setup: Setup, observer: Observer, on_record: OnRecord) -> Result<
     let began = Instant::now();
     let kinds = setup.choices.kinds.clone();
     let executor = Executor::new(&setup.subject, kinds, &observer).map_err(infrastructure)?;
+    let comparison = (setup.baseline.as_ref())
+        .map(|terms| Comparison::begin(terms, &setup, &executor, &observer));
+    let comparison = comparison.transpose().map_err(infrastructure)?;
     let features = executor.features(&setup.subject, &Settings::default());
     let features = features.map_err(infrastructure)?;
     let capabilities = setup.choices.capabilities(&mut setup.subject, features);
     let mut hunt =
         Hunt::new(setup, capabilities, began, observer, on_record).map_err(infrastructure)?;
+    hunt.comparison = comparison;
 
     let searched = hunt.search(&executor);
 
     let was_interrupted = harness_base::interrupt::is_interrupted();
+    let is_whole = searched.is_ok() && !was_interrupted;
+    let searched = searched.and(hunt.end_comparison(&executor, is_whole));
     // This removes the clusters, which counts towards the time of the hunt.
     drop(executor);
     hunt.end(searched, was_interrupted).map_err(infrastructure)
@@ -133,6 +143,7 @@ struct Hunt {
     /// What may be drawn. It narrows as runs show what the cluster lacks.
     capabilities: Capabilities,
     record: Record,
+    comparison: Option<Comparison>,
     summary: Summary,
     began: Instant,
     /// No run begins after this, except for the first drawn plan.
@@ -182,6 +193,7 @@ impl Hunt {
         let seeds = setup.shard.seeds(first_seed, u64::MAX).take(plans);
         Ok(Self {
             record: Record::begin(&setup)?,
+            comparison: None,
             summary,
             began,
             deadline,
@@ -214,10 +226,16 @@ impl Hunt {
         if !self.capabilities.is_simulated && self.capabilities.application.is_none() {
             self.get_to_know_real_cluster(executor)?;
         }
+        if let Some(comparison) = &mut self.comparison {
+            comparison.set_deadline(self.deadline);
+        }
         loop {
-            match self.setup.worker {
-                Some(_) => self.follow_orders(executor)?,
-                None => self.shrink_new_groups(executor)?,
+            if self.setup.worker.is_some() {
+                self.follow_orders(executor)?;
+            } else if self.comparison.is_some() {
+                self.compare(executor)?;
+            } else {
+                self.shrink_new_groups(executor)?;
             }
             if self.is_over() || executor.is_interrupted() {
                 return Ok(());
@@ -228,7 +246,7 @@ impl Hunt {
             } else if self.capabilities.is_simulated {
                 self.simulate_plans(executor)?;
             } else {
-                self.run_plans(executor)?;
+                self.run_plans(executor, true)?;
             }
         }
     }
@@ -277,12 +295,19 @@ impl Hunt {
         let is_time_up = Instant::now() >= self.deadline;
         // A hunt that has run no drawn plan has not hunted, however long its start took.
         let owes_a_plan = self.summary.drawn_plans == 0 && self.seeds_used < ATTEMPTS_AT_FIRST_PLAN;
-        let has_no_plan = self.plans_left() == 0 || self.has_run_out_of_plans;
-        self.has_failure_to_stop_at() || has_no_plan || (is_time_up && !owes_a_plan)
+        self.has_failure_to_stop_at() || self.has_no_plan() || (is_time_up && !owes_a_plan)
+    }
+
+    fn has_no_plan(&self) -> bool {
+        self.plans_left() == 0 || self.has_run_out_of_plans
     }
 
     fn has_failure_to_stop_at(&self) -> bool {
-        self.setup.limits.stops_at_first_failure && !self.summary.groups.is_empty()
+        self.setup.limits.stops_at_first_failure
+            && match &self.comparison {
+                Some(comparison) => comparison.has_regression(),
+                None => !self.summary.groups.is_empty(),
+            }
     }
 
     fn plans_left(&self) -> u64 {
@@ -294,10 +319,14 @@ impl Hunt {
         all.skip(self.seeds_used as usize)
     }
 
-    fn has_failure_to_shrink(&self) -> bool {
-        match &self.setup.worker {
-            Some(worker) => worker.has_order(),
-            None => {
+    fn has_failure_to_investigate(&self) -> bool {
+        match (&self.setup.worker, &self.comparison) {
+            (Some(worker), _) => worker.has_order(),
+            // The plans of real clusters and the trials run side by side.
+            (None, Some(comparison)) => {
+                comparison.has_follow_up() || self.capabilities.is_simulated && self.has_trial()
+            }
+            (None, None) => {
                 self.setup.limits.shrinks && self.summary.groups.iter().any(Group::awaits_shrinking)
             }
         }
@@ -326,7 +355,7 @@ impl Hunt {
             self.take_in_plan(ran)?;
             let draws_less = self.capabilities.excluded != capabilities.excluded;
             let has_tried_points = self.capabilities.ledger != capabilities.ledger;
-            match self.has_failure_to_shrink() || draws_less || has_tried_points {
+            match self.has_failure_to_investigate() || draws_less || has_tried_points {
                 true => Ok(ControlFlow::Break(())),
                 false => Ok(ControlFlow::Continue(())),
             }
@@ -346,6 +375,7 @@ impl Hunt {
             };
             let failure = Failure {
                 is_edited: false,
+                baseline: None,
                 subject: self.setup.subject.clone(),
                 trial,
                 anomaly: group.worst_anomaly().to_owned(),

@@ -10,7 +10,7 @@ use nemesis_core::Chain;
 
 use super::Hunt;
 use crate::draw::draw_trial;
-use crate::executor::Executor;
+use crate::executor::{Errand, Executor};
 use crate::{Ran, Trial};
 
 /// Gives each cluster consecutive seeds, because those share the settings of their brokers.
@@ -45,25 +45,40 @@ impl Seeds {
 }
 
 impl Hunt {
-    /// Runs the plans of the next seeds, until the loop has something else to do.
-    pub(super) fn run_plans(&mut self, executor: &Executor) -> anyhow::Result<()> {
-        let subject = self.setup.subject.clone();
+    /// Runs the plans of the next seeds and the trials of a comparison, until the loop has something
+    /// else to do. Without `draws`, it runs only trials.
+    pub(super) fn run_plans(&mut self, executor: &Executor, draws: bool) -> anyhow::Result<()> {
         let hunt = RefCell::new(self);
         let mut is_first = true;
         let next = |slot| {
             let mut hunt = hunt.borrow_mut();
-            if slot > 0 {
+            let is_real = !hunt.capabilities.is_simulated;
+            if slot > 0 && is_real {
                 executor.stop_at(hunt.timetable.stop());
             }
             // The first one may be owed although the time is up.
-            let is_due = std::mem::take(&mut is_first) || hunt.has_next_plan();
-            is_due.then(|| hunt.choose_trial(slot))?
+            let is_owed = std::mem::take(&mut is_first);
+            if let Some(errand) = hunt.next_trial() {
+                return Some(Ok(errand));
+            }
+            let is_due = draws && (is_owed || hunt.has_next_plan());
+            let trial = is_due.then(|| hunt.choose_trial(slot))??;
+            Some(trial.map(|trial| Errand {
+                tag: None,
+                runs: vec![(hunt.setup.subject.clone(), trial)],
+                is_isolated: false,
+            }))
         };
-        executor.run_as_they_come(&subject, next, |ran| {
+        executor.run_as_they_come(next, |ticket, runs| {
             let mut hunt = hunt.borrow_mut();
             hunt.summary.jobs = hunt.summary.jobs.max(executor.jobs());
-            hunt.take_in_plan(ran)?;
-            if hunt.summary.has_hunted() {
+            match ticket {
+                Some(ticket) => hunt.take_in_trial_of_comparison(ticket, runs)?,
+                None => runs
+                    .into_iter()
+                    .try_for_each(|ran| hunt.take_in_plan(ran))?,
+            }
+            if hunt.summary.has_hunted() && !hunt.capabilities.is_simulated {
                 executor.stop_at(hunt.timetable.stop());
             }
             Ok(())
@@ -71,7 +86,7 @@ impl Hunt {
     }
 
     fn has_next_plan(&self) -> bool {
-        Instant::now() < self.deadline && !self.is_over() && !self.has_failure_to_shrink()
+        Instant::now() < self.deadline && !self.is_over() && !self.has_failure_to_investigate()
     }
 
     /// The trial of a cluster's next seed, unless that would end too late.
@@ -99,8 +114,12 @@ impl Hunt {
         }
         let before = self.summary.tally();
         let seed = ran.trial.seed;
+        if let Some(comparison) = &mut self.comparison {
+            comparison.count_draw(seed / self.capabilities.seeds_per_cluster, &ran);
+        }
         let taken_in = self.take_in_trial(ran);
         self.summary.count_drawn_plan(before);
+        self.look_at_draws();
         taken_in.and(self.report_plan(Some(seed)))
     }
 }

@@ -13,6 +13,7 @@ use harness_run::results::stored::{Run, Setup};
 use serde_json::{Value as Json, json};
 
 use super::Summary;
+use crate::comparison::Compared;
 use crate::{Acceptance, Ran, is_failure};
 
 const UNWRITABLE: &str = "the record of the hunt cannot be written";
@@ -40,6 +41,7 @@ pub(super) struct Record {
     /// All runs are draws from one distribution, so they share a setup and a confidence bound.
     setup: Option<Arc<Setup>>,
     runs: Vec<Run>,
+    has_baseline: bool,
 }
 
 impl Record {
@@ -62,6 +64,7 @@ impl Record {
             command: command.to_owned(),
             setup: None,
             runs: Vec::new(),
+            has_baseline: hunt.baseline.is_some(),
         })
     }
 
@@ -124,6 +127,7 @@ impl Record {
             digest.findings.clear();
             digest.unmet.clear();
         }
+        digest.tolerated |= self.has_baseline && is_failure(digest.verdict);
         digest.figures = None;
         digest.not_checked.clear();
 
@@ -135,6 +139,21 @@ impl Record {
             own_incidents: None,
             folder: entry.folder,
         };
+        self.append(run)
+    }
+
+    pub fn add_comparison(&mut self, compared: &Compared) -> anyhow::Result<()> {
+        self.append(Run {
+            digest: compared.digest(&self.command),
+            sort: Setup::new(Json::Null),
+            sample: false,
+            slight: true,
+            own_incidents: None,
+            folder: None,
+        })
+    }
+
+    fn append(&mut self, run: Run) -> anyhow::Result<()> {
         let written = self.writer.append(&run);
         self.runs.push(run);
         written.context(UNWRITABLE)

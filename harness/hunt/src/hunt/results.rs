@@ -161,6 +161,10 @@ impl Hunt {
             entry.set_folder(stored);
             self.add_suspicions(new_suspicions, ran.trial.seed, stored);
         }
+        if let Some(comparison) = &mut self.comparison {
+            let path = folder.map(|stored| stored.folder.path().to_owned());
+            comparison.ask(&ran, &self.setup.subject.given, &known, path);
+        }
         let mut marked = Ok(());
         if let Some(symptoms) = symptoms {
             let folder = folder.map(|stored| &stored.folder);
@@ -229,7 +233,12 @@ impl Hunt {
     }
 
     /// Announces a run, and then stores it. `command` repeats it.
-    fn store_in(&self, parent: &Path, ran: &mut Ran, command: &str) -> anyhow::Result<Stored> {
+    pub(super) fn store_in(
+        &self,
+        parent: &Path,
+        ran: &mut Ran,
+        command: &str,
+    ) -> anyhow::Result<Stored> {
         let verdict = &ran.outcome.verdict;
         self.report(Event::Found { verdict, command });
         let folder = Folder::create(parent, ran.trial.seed);

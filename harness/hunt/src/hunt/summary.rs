@@ -15,6 +15,7 @@ use super::clients::Clients;
 use super::group::Group;
 use super::interrupted::InterruptedRun;
 use super::suspicions::Suspected;
+use crate::comparison::Compared;
 use crate::draw::Capabilities;
 use crate::ledger::Coverage;
 use crate::{Acceptance, Accepted, Exposure, Progress, Ran, situations};
@@ -44,6 +45,9 @@ pub struct Summary {
     pub exposure: Exposure,
     pub excused: Excused,
     pub groups: Vec<Group>,
+    /// The standing of each symptom beside a baseline.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub comparison: Option<Vec<Compared>>,
     pub suspicions: Vec<Suspected>,
     /// The points of the brokers' disks, with those of the hunts whose ledger it has continued.
     #[serde(skip_serializing_if = "Option::is_none")]

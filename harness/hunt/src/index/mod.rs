@@ -23,7 +23,7 @@ use std::path::Path;
 use anyhow::{Context as _, ensure};
 use checker_base::text::visible;
 use checker_report::ci::{self, MARK, junit};
-use checker_report::digest::Digest;
+use checker_report::digest::{Digest, Standing};
 use checker_verdict::Conclusion;
 use serde_json::json;
 
@@ -97,6 +97,10 @@ fn print(args: &IndexArgs, all: &Overview<'_>) {
         to_stdout!("{}", all.sentence());
         for line in all.excused().lines() {
             to_stdout!("  {}", visible(&line));
+        }
+        for one in all.compared.iter().take(20) {
+            let standing = one.standing.map_or("", Standing::word);
+            to_stdout!("  {standing}: {}", visible(&one.label()));
         }
         for group in all.failures.iter().take(20) {
             to_stdout!("  {}", visible(&group.heading()));
@@ -198,7 +202,7 @@ fn write_file(path: &Path, text: &str) -> anyhow::Result<()> {
 }
 
 /// Writes a file atomically.
-fn replace(path: &Path, text: &str) -> anyhow::Result<()> {
+pub(crate) fn replace(path: &Path, text: &str) -> anyhow::Result<()> {
     // A process id would not be unique among containers that share a volume.
     let half = path.with_file_name(format!(".{}.half", uuid::Uuid::new_v4()));
     let written = std::fs::write(&half, text).and_then(|()| std::fs::rename(&half, path));

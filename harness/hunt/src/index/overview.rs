@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use checker_base::text::in_words as plain;
 use checker_base::text::{clip, count, plural};
-use checker_report::digest::{Digest, Excused};
+use checker_report::digest::{Digest, Excused, Standing};
 use checker_verdict::Conclusion;
 use serde_json::{Value as Json, json};
 
@@ -29,6 +29,8 @@ pub struct Overview<'a> {
     /// The most urgent first, including those of earlier nights.
     pub bugs: Vec<Bug>,
     pub missing: Vec<Digest>,
+    /// The symptoms that were compared with a baseline, the regressions first.
+    pub compared: Vec<&'a Digest>,
     /// In chronological order, including earlier nights.
     pub points: Vec<Point>,
     pub fail_on: FailOn,
@@ -109,7 +111,13 @@ impl<'a> Setup<'a> {
 
 impl<'a> Overview<'a> {
     pub fn new(runs: &'a [Run], missing: Vec<Digest>, earlier: Vec<Point>) -> Self {
-        let mut runs: Vec<&Run> = runs.iter().collect();
+        let (compared, mut runs): (Vec<&Run>, Vec<&Run>) =
+            runs.iter().partition(|run| run.digest.standing.is_some());
+        let mut compared = Vec::from_iter(compared.into_iter().map(|run| &run.digest));
+        // Of several shards, the worst result counts.
+        compared.sort_by_key(|one| (&one.test, one.standing));
+        compared.dedup_by_key(|one| &one.test);
+        compared.sort_by_key(|one| (one.standing, one.verdict));
         runs.sort_by_cached_key(|run| (Reverse(run.night()), run.digest.seed, &run.sort.setup));
         let mut by_setup: BTreeMap<&String, Vec<&Run>> = BTreeMap::new();
         for run in &runs {
@@ -134,13 +142,16 @@ impl<'a> Overview<'a> {
             runs,
             setups,
             missing,
+            compared,
             fail_on: FailOn::default(),
         }
     }
 
     /// The runs, and the placeholders for missing results.
     pub fn digests(&self) -> impl Iterator<Item = &Digest> {
-        self.runs.iter().map(|run| &run.digest).chain(&self.missing)
+        let runs = self.runs.iter().map(|run| &run.digest);
+        runs.chain(self.compared.iter().copied())
+            .chain(&self.missing)
     }
 
     pub fn excused(&self) -> Excused {
@@ -153,8 +164,15 @@ impl<'a> Overview<'a> {
     }
 
     /// The verdict that the job would have without `--fail-on`.
-    fn worst(&self) -> Conclusion {
+    fn usual_verdict(&self) -> Conclusion {
         FailOn::default().verdict(self.digests())
+    }
+
+    /// The verdict that it would have without a baseline too.
+    fn worst(&self) -> Conclusion {
+        let all = self.digests().map(|run| run.verdict);
+        let failures = all.filter(|verdict| crate::is_failure(*verdict));
+        failures.fold(self.usual_verdict(), Conclusion::min)
     }
 
     /// The verdict in a word. A job is not called valid for what `--fail-on` lets pass.
@@ -172,7 +190,11 @@ impl<'a> Overview<'a> {
         } else if let Some(gap) = self.missing.first() {
             remarks += &format!("; {} as a whole", gap.verdict.word());
         }
-        if self.verdict() != self.worst() {
+        if !self.compared.is_empty() {
+            let standings = Vec::from_iter(self.compared.iter().flat_map(|one| one.standing));
+            remarks += &format!("; {}", Standing::tally(&standings));
+        }
+        if self.verdict() != self.usual_verdict() {
             remarks += &format!("; {} under --fail-on", self.word());
         }
         if self.runs.is_empty() {
@@ -262,9 +284,10 @@ impl<'a> Overview<'a> {
             )
         });
         let missing = ("missing results", self.missing.iter().collect());
-        setups
-            .chain((!self.missing.is_empty()).then_some(missing))
-            .collect()
+        let compared = ("comparison with the baseline", self.compared.clone());
+        let mut suites = Vec::from_iter(setups.chain([compared, missing]));
+        suites.retain(|(_, runs)| !runs.is_empty());
+        suites
     }
 
     /// A checksum of every run's settings, seed, verdict, findings and metrics. It omits time and
@@ -309,6 +332,9 @@ impl<'a> Overview<'a> {
                 "replay": group.example().command,
             })
         });
+        let compared = self.compared.iter().map(
+            |one| json!({"symptom": one.test, "standing": one.standing, "sentence": one.sentence}),
+        );
         json!({
             "verdict": self.worst(),
             "exit-code": exit_of(self.verdict()).code(),
@@ -319,6 +345,7 @@ impl<'a> Overview<'a> {
             "fingerprint": self.fingerprint(),
             "setups": Vec::from_iter(setups),
             "failures": Vec::from_iter(failures),
+            "comparison": Vec::from_iter(compared),
             "bugs": self.bugs,
             "missing": Vec::from_iter(self.missing.iter().map(|gap| &gap.sentence)),
             "trends": self.points,

@@ -3,7 +3,7 @@
 use checker_base::text::{clip, count};
 use checker_report::ci::markdown::{self, block, cell, prose};
 use checker_report::ci::summary::sign;
-use checker_report::digest::Digest;
+use checker_report::digest::{Digest, Standing};
 
 use super::failures::Group;
 use super::overview::{Overview, in_words};
@@ -19,6 +19,7 @@ const NIGHTS: usize = 14;
 pub fn document(all: &Overview<'_>) -> String {
     let mut parts = vec![format!("## {} {}", sign(all.verdict()), all.sentence())];
     parts.extend(all.excused().lines().iter().map(|it| prose(it)));
+    parts.extend((!all.compared.is_empty()).then(|| comparison(all)));
     let nights = all.nights();
     if nights.len() > 1 {
         let last = &nights[nights.len().saturating_sub(NIGHTS)..];
@@ -50,6 +51,28 @@ pub fn document(all: &Overview<'_>) -> String {
         )
     }));
     markdown::document(&parts, "index.html")
+}
+
+fn comparison(all: &Overview<'_>) -> String {
+    let mut table = "| Beside the baseline | Symptom | Evidence |\n|---|---|---|".to_owned();
+    let mut regressions = String::new();
+    for one in all.compared.iter().take(SETUPS) {
+        let standing = one.standing.map_or("", Standing::word);
+        let (symptom, evidence) = (cell(&one.label()), cell(&one.sentence));
+        table += &format!("\n| {standing} | {symptom} | {evidence} |");
+        if one.standing == Some(Standing::Regression) {
+            let heading = prose(&format!(
+                "Regression {}. {}",
+                one.label(),
+                one.notes.join(" ")
+            ));
+            regressions += &format!("\n\n{heading}\n\n{}", block("sh", &one.command));
+        }
+    }
+    if all.compared.len() > SETUPS {
+        table += &format!("\n| | and {} more | |", all.compared.len() - SETUPS);
+    }
+    table + &regressions
 }
 
 fn setups(all: &Overview<'_>) -> String {
@@ -159,5 +182,13 @@ pub fn annotations(all: &Overview<'_>) -> Vec<Annotation> {
         .digests()
         .find(|run| !run.excused.is_empty() && run.findings.is_empty() && red(run));
     let excused = excused.map(|run| of("Excused findings".to_owned(), run));
-    failures.chain(excused).chain(missing).collect()
+    let compared = all.compared.iter().filter(|one| red(one)).map(|one| {
+        let standing = one.standing.map_or("", Standing::word);
+        of(format!("{standing}: {}", one.label()), one)
+    });
+    compared
+        .chain(failures)
+        .chain(excused)
+        .chain(missing)
+        .collect()
 }

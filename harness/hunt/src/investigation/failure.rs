@@ -104,6 +104,8 @@ impl SmallestRun {
 /// A failed trial, and the cluster on which it can be run again.
 pub struct Failure {
     pub subject: Subject,
+    /// If there is one, a run counts as failed only if this cluster passes it.
+    pub(crate) baseline: Option<Subject>,
     pub trial: Trial,
     pub anomaly: String,
     /// The folder of the original run, in which results are stored.
@@ -118,16 +120,14 @@ impl Failure {
     /// `args` are the flags that replay the run. The cluster is not changed, and a dry run does not
     /// even lock it.
     pub fn new(run: SmallestRun, args: &RunOptions, is_dry_run: bool) -> Result<Self, Refusal> {
-        let executed = Execution::read(&run.folder).map_err(bad_input)?.executed;
         let circumstances = Circumstances::read(&run.folder).map_err(usage)?;
         let out = results_folder(&run.original);
         let mut failure = Self::open(run, args, &out, is_dry_run)?;
-        narrow_points(&mut failure.trial.plan, &executed);
         failure.trial.circumstances = circumstances;
         Ok(failure)
     }
 
-    /// The same with only what `args` say, and with its clusters' files in `out`.
+    /// The same without its circumstances, and with its clusters' files in `out`.
     pub(crate) fn open(
         run: SmallestRun,
         args: &RunOptions,
@@ -135,6 +135,8 @@ impl Failure {
         is_dry_run: bool,
     ) -> Result<Self, Refusal> {
         let mut trial = trial_of(args).map_err(usage)?;
+        let executed = Execution::read(&run.folder).map_err(bad_input)?.executed;
+        narrow_points(&mut trial.plan, &executed);
         let history = checker_history::read::read_path(&run.folder);
         trial.lasted_ms = history.map_or(0, |history| main_phase_ms(&history));
 
@@ -147,6 +149,7 @@ impl Failure {
         let file = RunFile::read(&run.folder).map_err(usage)?;
         Ok(Self {
             subject,
+            baseline: None,
             trial,
             anomaly: run.finding.anomaly,
             run_folder: run.original,

@@ -83,7 +83,7 @@ impl Finding {
     }
 
     /// The incident of a verdict that is this finding.
-    pub(super) fn incident_in<'a>(&self, verdict: &'a Verdict) -> Option<&'a Incident> {
+    pub(crate) fn incident_in<'a>(&self, verdict: &'a Verdict) -> Option<&'a Incident> {
         let of_anomaly = Fingerprint::of_anomaly(&self.anomaly);
         let wanted = self.evidence().unwrap_or(&of_anomaly);
         verdict.incidents.iter().find(|one| wanted.recurs_in(one))

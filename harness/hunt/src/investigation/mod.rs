@@ -29,7 +29,7 @@ pub use files::{SHRINK_FILE, SHRUNK, ShrinkFile, shrunk_verdict};
 pub(crate) use finding::{Finding, Recurrence};
 pub use replays::{Closest, Replay};
 pub use reproduction::Reproduction;
-pub(crate) use reproduction::lacks_only_availability;
+pub(crate) use reproduction::{is_enough, lacks_only_availability};
 pub(crate) use shrinking::shrink_with;
 pub use shrinking::{Shrunk, shrink};
 
@@ -55,6 +55,7 @@ type OnAccept<'a> = &'a mut dyn FnMut(Ran) -> anyhow::Result<()>;
 struct Investigation<'a> {
     executor: &'a Executor,
     subject: &'a Subject,
+    baseline: Option<&'a Subject>,
     finding: Finding,
     observer: &'a Observer,
     /// Whether the cluster promises to survive the original plan. If not, no change can matter.
@@ -86,6 +87,7 @@ impl<'a> Investigation<'a> {
         Self {
             executor,
             subject: &failure.subject,
+            baseline: failure.baseline.as_ref(),
             finding: Finding::of_anomaly(&failure.anomaly),
             observer,
             is_promised: facts.is_ok_and(|facts| facts.promises(plan)),
@@ -100,6 +102,34 @@ impl<'a> Investigation<'a> {
             on_accept: None,
             error: None,
         }
+    }
+
+    /// Repeats the failed trials on the baseline, which must pass them.
+    fn discount_old_failures(
+        &self,
+        trials: &[Trial],
+        attempts: &mut [Attempt],
+    ) -> anyhow::Result<()> {
+        let Some(baseline) = self.baseline else {
+            return Ok(());
+        };
+        let mut repeated = Vec::new();
+        let mut failed = Vec::new();
+        for (trial, attempt) in trials.iter().zip(attempts) {
+            let plan = crate::comparison::baseline::fitted(&trial.plan, baseline);
+            if attempt.shows == Some(true) && baseline.prepare(&plan, trial.seed).is_ok() {
+                repeated.push(Ok(Trial::new(plan, trial.seed)));
+                failed.push(attempt);
+            }
+        }
+        let mut failed = failed.into_iter();
+        self.executor
+            .run_in_order(baseline, repeated.into_iter(), |ran| {
+                if let Some(attempt) = failed.next() {
+                    attempt.shows = shows(&ran, &self.finding).map(|is_old| !is_old);
+                }
+                Ok(ControlFlow::Continue(()))
+            })
     }
 
     /// Makes the fresh seeds differ from those of an earlier investigation of the same run.
@@ -164,6 +194,9 @@ impl Experiments for Investigation<'_> {
                 Ok(ControlFlow::Continue(()))
             });
         self.error = ended.err();
+        if let Err(error) = self.discount_old_failures(trials, &mut results) {
+            self.error.get_or_insert(error);
+        }
         results
     }
 

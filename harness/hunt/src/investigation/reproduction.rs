@@ -189,17 +189,21 @@ impl Reproduction {
 /// A shrunk run is hardly more than its faults, and a fix may rightly refuse the writes that meet
 /// them. Its schedule is known to provoke the bug, so it is enough that the faults took effect.
 pub(crate) fn lacks_only_availability(verdict: &Verdict) -> bool {
-    let is_enough = |criterion: &Criterion| match criterion.name.as_str() {
-        "acks-in-faults" => true,
-        "available-outside-faults" => criterion.achieved >= LEAST_AVAILABILITY,
-        _ => criterion.met,
-    };
     let has_unmet = verdict.criteria.iter().any(|criterion| !criterion.met);
     let is_otherwise_valid = verdict.doubt.is_none() && verdict.anomalies.is_empty();
     verdict.verdict == Conclusion::Vacuous
         && is_otherwise_valid
         && has_unmet
         && verdict.criteria.iter().all(is_enough)
+}
+
+/// Whether a run has exercised enough to have shown a failure.
+pub(crate) fn is_enough(criterion: &Criterion) -> bool {
+    match criterion.name.as_str() {
+        "acks-in-faults" => true,
+        "available-outside-faults" => criterion.achieved >= LEAST_AVAILABILITY,
+        _ => criterion.met,
+    }
 }
 
 #[cfg(test)]

@@ -4,7 +4,6 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use anyhow::Context as _;
 use checker_analysis::Kind;
 use harness_base::folder::Folder;
 use harness_base::invocation::program_name;
@@ -35,7 +34,9 @@ const USUAL_RUN: Duration = Duration::from_secs(60);
 /// The result of shrinking.
 pub struct Shrunk {
     pub file: ShrinkFile,
+    /// One round.
     pub plan: Plan,
+    pub(crate) whole_plan: Plan,
     /// That of the smaller run, if one was found.
     pub headline: Option<String>,
 }
@@ -121,7 +122,12 @@ pub(crate) fn shrink_with(
         interrupted: executor.is_interrupted(),
         ..results.unfinished_file(&found.best)
     };
-    publish(&failure.run_folder, SHRINK_FILE, &file)?;
+    // The bug may have been fixed since, and a bisection still needs its rate.
+    let has_lost_its_failure = file.test.is_none() && found.best.plan == failure.trial.plan;
+    let has_earlier_test = results.earlier.iter().any(|earlier| earlier.test.is_some());
+    if !(has_lost_its_failure && has_earlier_test) {
+        publish(&failure.run_folder, SHRINK_FILE, &file)?;
+    }
     if let Some(error) = error {
         return Err(error);
     }
@@ -129,6 +135,7 @@ pub(crate) fn shrink_with(
     Ok(Shrunk {
         file,
         plan,
+        whole_plan: found.best.plan,
         headline,
     })
 }
@@ -158,7 +165,8 @@ struct Results<'a> {
     finding: Finding,
     /// That of its incident.
     headline: Option<String>,
-    earlier_test: Option<String>,
+    /// The result of shrinking it for this anomaly before.
+    earlier: Option<ShrinkFile>,
     story: Story,
     /// The rounds of the plan from which shrinking starts.
     earlier_rounds: u32,
@@ -180,8 +188,8 @@ impl<'a> Results<'a> {
         let incident = smallest.finding.incident_in(&smallest.verdict);
         let suspects = incident.into_iter().flat_map(|incident| &incident.faults);
         let headline = incident.map(|incident| incident.headline.clone());
-        let earlier_test = ShrinkFile::read(&failure.run_folder)?.and_then(|file| file.test);
-        let continued = earlier.filter(|_| folder.file(SHRUNK).exists() && !failure.is_edited);
+        let continued =
+            (earlier.as_ref()).filter(|_| folder.file(SHRUNK).exists() && !failure.is_edited);
         let story = Story {
             suspects: suspects.filter_map(|id| id.parse().ok()).collect(),
             executed: Execution::read(&smallest.folder)?.executed,
@@ -193,9 +201,9 @@ impl<'a> Results<'a> {
             faults_before,
             finding: smallest.finding,
             headline,
-            earlier_test,
             story,
             earlier_rounds: continued.and_then(|earlier| earlier.rounds).unwrap_or(1),
+            earlier,
         })
     }
 
@@ -214,11 +222,6 @@ impl<'a> Results<'a> {
 
     /// Returns its path, unless the plan has not failed in fresh runs.
     fn write_test(&self, round: &Plan, found: &shrink::Shrunk) -> anyhow::Result<Option<String>> {
-        let earlier = self.earlier_test.as_deref().map(Path::new);
-        if let Some(name) = earlier.and_then(Path::file_name) {
-            // The user may have moved it.
-            let _ = std::fs::remove_file(self.folder.path().join(name));
-        }
         if found.tally.failed == 0 {
             return Ok(None);
         }
@@ -231,11 +234,13 @@ impl<'a> Results<'a> {
             round,
             found,
         };
-        let name = draft.file_name();
-        let path = self.folder.shown(&name);
-        let text = draft.text(&self.failure.subject)?;
-        let written = std::fs::write(self.folder.file(&name), text);
-        written.with_context(|| format!("{path} cannot be written"))?;
+        let path = draft.write(&self.failure.subject, &self.folder)?;
+        let earlier = self.earlier.as_ref().and_then(|file| file.test.as_deref());
+        let earlier = earlier.map(Path::new).and_then(Path::file_name);
+        if let Some(name) = earlier.filter(|name| **name != *draft.file_name()) {
+            // The user may have moved it.
+            let _ = std::fs::remove_file(self.folder.path().join(name));
+        }
         Ok(Some(path))
     }
 
@@ -258,7 +263,7 @@ impl<'a> Results<'a> {
             needs: Vec::new(),
             rate: Rate::new(0, 0),
             seconds_per_run: None,
-            test: self.earlier_test.clone(),
+            test: self.earlier.as_ref().and_then(|file| file.test.clone()),
             finished: false,
             replay: format!("{} replay {}", program_name(), quoted(&smallest)),
             runs: 0,

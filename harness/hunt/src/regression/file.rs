@@ -4,10 +4,12 @@ use std::collections::BTreeSet;
 use std::num::NonZeroU32;
 use std::path::Path;
 
+use anyhow::Context as _;
 use checker_base::text::capitalised;
 use checker_report::glossary;
 use checker_verdict::{Exception, Fingerprint};
 use harness_base::flag::{Scope, Setting, Settings};
+use harness_base::folder::Folder;
 use harness_base::secrets;
 use harness_base::source::{Parsed, Text};
 use harness_options::schedules::{self, ScheduleFile};
@@ -127,6 +129,28 @@ impl Test {
             return Err(Unusable::Unsupported(format!("it needs --{flag}")));
         }
 
+        for given in current.iter() {
+            let mut own = run
+                .settings
+                .iter()
+                .filter(|own| flags::overrides(given, own));
+            let own = own.next_back();
+            if own == Some(given) {
+                continue;
+            }
+            if spares(given) {
+                return Err(Unusable::Unsupported(format!(
+                    "{given} leaves out one of its steps"
+                )));
+            }
+            if let Some(own) = own.filter(|own| !own.is(&flags::SEED)) {
+                warning!(
+                    ReplayDiffers,
+                    "{name} runs with {given} instead of its own {own}"
+                );
+            }
+        }
+
         let mut round = Plan {
             settings: run.settings.clone(),
             time_ms: run.get(&flags::TIME).as_millis() as u64,
@@ -137,7 +161,7 @@ impl Test {
         round.settings.retain(|setting| {
             setting.flag.scope == Scope::Run
                 && !setting.is(&flags::TIME)
-                && !current.iter().any(|given| overrides(given, setting))
+                && !current.iter().any(|given| flags::overrides(given, setting))
         });
         let count = table
             .rounds
@@ -156,6 +180,10 @@ impl Test {
             },
         })
     }
+}
+
+fn spares(setting: &Setting) -> bool {
+    setting.is(&flags::NO_RESTART) || setting.is(&flags::COMPARE_REPLICAS) && setting.text == "off"
 }
 
 fn parse(path: &Path) -> anyhow::Result<(Table, ScheduleFile, RunOptions)> {
@@ -179,14 +207,12 @@ fn parse(path: &Path) -> anyhow::Result<(Table, ScheduleFile, RunOptions)> {
         }
     }
     let run = RunOptions::parsed(words).map_err(anyhow::Error::msg)?;
+    anyhow::ensure!(
+        !file.faults().is_empty() || run.nemesis().0.is_empty() || !run.is_given(&flags::NEMESIS),
+        "{}: a test lists its faults, and `nemesis` adds none; copy the schedule.toml of a run",
+        path.display()
+    );
     Ok((test, file, run))
-}
-
-/// A setting of brokers or topics overrides only the one with its key.
-fn overrides(given: &Setting, of_test: &Setting) -> bool {
-    let key = |setting: &Setting| Some(setting.text.split_once('=')?.0.to_owned());
-    let has_keys = given.is(&flags::BROKER_CONFIG) || given.is(&flags::TOPIC_CONFIG);
-    given.is(of_test.flag) && (!has_keys || key(given) == key(of_test))
 }
 
 /// The test of a plan that has just been shrunk.
@@ -198,12 +224,21 @@ pub(crate) struct Draft<'a> {
 }
 
 impl Draft<'_> {
+    /// Writes it into the folder of a run, and returns its path.
+    pub fn write(&self, subject: &Subject, run: &Folder) -> anyhow::Result<String> {
+        let name = self.file_name();
+        let path = run.shown(&name);
+        let written = std::fs::write(run.file(&name), self.text(subject)?);
+        written.with_context(|| format!("{path} cannot be written"))?;
+        Ok(path)
+    }
+
     /// Such as `lost-write-after-disk-full.toml`.
     pub fn file_name(&self) -> String {
         let anomaly = &self.finding.anomaly;
         let kinds = self.round.kinds().into_iter().take(KINDS_IN_NAME);
         match &Vec::from_iter(kinds.map(|kind| kind.name()))[..] {
-            [] => format!("{anomaly}.toml"),
+            [] => format!("{anomaly}-after-no-fault.toml"),
             kinds => format!("{anomaly}-after-{}.toml", kinds.join("-and-")),
         }
     }

@@ -22,12 +22,13 @@ pub struct Record {
     writer: Writer,
     out: PathBuf,
     command: String,
+    label: Option<String>,
     runs: Vec<Run>,
 }
 
 impl Record {
     /// `command` runs the tests again.
-    pub fn begin(out: &Path, command: &str) -> anyhow::Result<Self> {
+    pub fn begin(out: &Path, command: &str, label: Option<String>) -> anyhow::Result<Self> {
         let plan = series::Plan {
             schema: series::SCHEMA,
             first: 0,
@@ -42,6 +43,7 @@ impl Record {
             writer,
             out: out.to_owned(),
             command: command.to_owned(),
+            label,
             runs: Vec::new(),
         })
     }
@@ -75,9 +77,10 @@ impl Record {
         digest.sentence.clone_from(&result.sentence);
         digest.took_ms = result.took.as_millis() as u64;
 
+        let builds = json!({"broker": result.build, "label": self.label});
         let run = Run {
             digest,
-            sort: Setup::new(json!({"settings": {"nemesis": TITLE}})),
+            sort: Setup::new(json!({"settings": {"nemesis": TITLE}, "builds": builds})),
             sample: false,
             slight: true,
             own_incidents: None,

@@ -32,7 +32,7 @@ fn test(purpose: Purpose, rate: Option<Rate>) -> Test {
 #[test]
 fn another_bug_fails_a_test_unless_it_is_accepted_and_is_never_bad_in_a_bisection() {
     use Conclusion::{Invalid, Stalled};
-    use Sample::{Clean, Failure, Inconclusive};
+    use Sample::{Ambiguous, Clean, Failure, Inconclusive};
     for (run, of_guard, if_accepted, of_bisection) in [
         (
             verdict(Invalid, LOST, "truncation"),
@@ -43,14 +43,20 @@ fn another_bug_fails_a_test_unless_it_is_accepted_and_is_never_bad_in_a_bisectio
         (
             verdict(Invalid, LOST, "election"),
             Failure,
-            Failure,
-            Inconclusive,
+            Clean,
+            Ambiguous,
         ),
         (
             verdict(Invalid, "duplicate", "retry"),
             Failure,
             Clean,
             Clean,
+        ),
+        (
+            verdict(Invalid, "not-whole", "isr"),
+            Failure,
+            Inconclusive,
+            Inconclusive,
         ),
         (
             verdict(Stalled, "not-whole", "isr"),
@@ -91,4 +97,18 @@ fn runs_that_prove_nothing_never_add_up_to_a_pass() {
     let status = progress.count(Sample::Inconclusive);
     assert_eq!(status, Some(Status::Inconclusive));
     assert!(!progress.needs_run());
+}
+
+#[test]
+fn a_build_that_has_shown_the_anomaly_is_not_good() {
+    let test = test(Purpose::Bisection, None);
+    let mut progress = Progress::new(&test);
+    let samples = [
+        Sample::Ambiguous,
+        Sample::Clean,
+        Sample::Clean,
+        Sample::Clean,
+    ];
+    let statuses = samples.map(|sample| progress.count(sample));
+    assert_eq!(statuses, [None, None, None, Some(Status::Inconclusive)]);
 }

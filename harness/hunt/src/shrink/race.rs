@@ -231,9 +231,16 @@ impl<'a> Race<'a> {
         }
         self.repeat_best(self.effort.confirm.saturating_sub(self.best.tally.runs));
         let Tally {
-            failed, seconds, ..
+            failed,
+            runs,
+            seconds,
         } = self.best.tally;
-        if is_given || seconds <= given.tolerated_seconds() * failed.max(1) as f64 {
+        let is_as_quick = match failed {
+            // Without time for fresh runs, the race that it has won must do.
+            0 => runs == 0 || given.tally.failed == 0,
+            _ => seconds <= given.tolerated_seconds() * failed as f64,
+        };
+        if is_given || is_as_quick {
             return self.best;
         }
         self.experiments.accept(&given.trial());

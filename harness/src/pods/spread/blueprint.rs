@@ -122,6 +122,11 @@ fn divided_hunt(pods: u64, args: &HuntArgs, given: &Settings) -> Result<DividedH
             "--runs counts the plans of all pods together, so it must be at least --pods",
         ));
     }
+    if !args.baseline.is_empty() {
+        return Err(usage(
+            "--baseline needs both builds, and a pod has one image; divide the hunt with --shard",
+        ));
+    }
     if args.keep_accepted {
         return Err(usage(
             "--keep-accepted would leave its runs in the pods; hunt without it or without --pods",
