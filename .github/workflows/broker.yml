@@ -31,6 +31,10 @@ on:
         description: A TOML file of known findings, which do not fail a hunt.
         type: string
         default: ""
+      baseline:
+        description: The values of --baseline, with spaces between them, for a hunt with a target. If empty, every finding counts.
+        type: string
+        default: last-green
       seeds:
         description: Runs in all of a series. A hunt ignores it.
         type: number
@@ -187,6 +191,13 @@ jobs:
         env:
           SETUP: ${{ inputs.setup }}
         run: bash -eo pipefail -c "$SETUP"
+      - uses: actions/cache/restore@v5
+        id: state
+        if: inputs.hunt != '' && inputs.target != '' && inputs.baseline != ''
+        with:
+          path: harness-state
+          key: ${{ inputs.name }}.state-${{ matrix.shard }}-${{ github.run_id }}-${{ github.run_attempt }}
+          restore-keys: ${{ inputs.name }}.state-${{ matrix.shard }}-
       - name: Run
         timeout-minutes: 300
         env:
@@ -196,6 +207,7 @@ jobs:
           FLAGS: ${{ inputs.flags }}
           HUNT: ${{ inputs.hunt }}
           ACCEPTED: ${{ inputs.accepted }}
+          BASELINE: ${{ steps.state.outcome == 'success' && inputs.baseline || '' }}
           SEED: ${{ needs.build.outputs.seed }}
           SEEDS: ${{ inputs.seeds }}
           SHARD: ${{ matrix.shard }}/${{ needs.build.outputs.shard-count }}
@@ -207,11 +219,18 @@ jobs:
           flags+=(${TARGET:+"--target=$TARGET"} ${COMPOSE:+"--compose=$COMPOSE"} ${DRIVER:+"--driver=$DRIVER"})
           if [ -n "$HUNT" ]; then
             flags=(hunt "${flags[@]}" "--for=$HUNT" ${ACCEPTED:+"--accepted=$ACCEPTED"})
+            read -ra baseline <<< "$BASELINE"
+            flags+=("${baseline[@]/#/--baseline=}" ${BASELINE:+--state=harness-state})
           else
             flags+=(--seeds "$SEEDS")
           fi
           GITHUB_STEP_SUMMARY=/dev/null harness "${flags[@]}" --seed "$SEED" --label "$GITHUB_SHA" \
             --shard "$SHARD" --fail-on none --out "$OUT"
+      - uses: actions/cache/save@v5
+        if: always() && steps.state.outcome == 'success'
+        with:
+          path: harness-state
+          key: ${{ steps.state.outputs.cache-primary-key }}
       - uses: actions/upload-artifact@v7
         if: always()
         with:

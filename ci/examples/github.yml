@@ -4,7 +4,6 @@ jobs:
   night:
     uses: OWNER/REPOSITORY/.github/workflows/broker.yml@vVERSION
     with:
-      setup: docker compose up --detach --build
-      flags: --compose compose.yaml
+      setup: docker build --tag my-broker .
+      target: my-broker.toml
       hunt: 30m
-      accepted: accepted.toml
