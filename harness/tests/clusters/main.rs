@@ -35,6 +35,7 @@ mod points;
 mod programs;
 #[path = "../project/mod.rs"]
 mod project;
+mod regression;
 mod reproduction;
 mod secrets;
 mod spared;

@@ -70,29 +70,6 @@ fn a_bug_in_a_window_of_microseconds_is_caught_at_its_point() {
 
 #[needs(namespaces, fuse)]
 #[test]
-fn a_power_loss_before_a_late_sync_loses_what_was_acknowledged() {
-    let dir = tempfile::tempdir().expect("temp dir");
-    let out = dir.path();
-    let flags = format!("{SOLE_BROKER} --seeded-bug name-synced-late");
-    let faults = crash("power-loss-at-point", 1_000, NEW_FILE);
-    let output = run(&with_faults(out, 3, &faults, &flags), out);
-    assert_exit(&output, 1, "lost");
-}
-
-#[needs(namespaces, fuse)]
-#[test]
-fn an_error_of_one_write_shows_that_a_broker_ignores_it() {
-    let dir = tempfile::tempdir().expect("temp dir");
-    let out = dir.path();
-    let flags = format!("{SOLE_BROKER} --seeded-bug write-error-ignored");
-    let faults = crash("io-error-at-point", 1_000, "write *.wal");
-    // In one large file, the write is never that of a header.
-    let arguments = with_faults(out, 3, &faults, &flags).replace("=65536", "=67108864");
-    assert_exit(&run(&arguments, out), 4, "zeros where a frame should be");
-}
-
-#[needs(namespaces, fuse)]
-#[test]
 fn a_parked_write_shows_an_acknowledgement_that_precedes_it() {
     let dir = tempfile::tempdir().expect("temp dir");
     let out = dir.path();

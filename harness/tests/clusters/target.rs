@@ -216,26 +216,10 @@ async fn a_broker_that_keeps_exiting_is_given_up_on_with_its_log() {
 
 #[needs(namespaces)]
 #[tokio::test]
-async fn a_bug_that_needs_a_partition_is_caught() {
-    let target = Target::new(RuntimeKind::Namespaces).await;
-    let flags = target.partition() + " --broker-config seeded-bug=zombie-self-isr";
-    target.assert_run(&flags, 1, "Invalid");
-}
-
-#[needs(namespaces)]
-#[tokio::test]
 async fn a_correct_broker_survives_a_partition() {
     let target = Target::new(RuntimeKind::Namespaces).await;
     target.assert_run(&target.partition(), 0, "Valid");
     assert_eq!(healed_faults(&target.out()), ["partition"]);
-}
-
-#[needs(namespaces, fuse)]
-#[tokio::test]
-async fn a_bug_that_needs_a_power_loss_is_caught() {
-    let target = Target::new(RuntimeKind::Namespaces).await;
-    let flags = target.power_loss() + " --broker-config seeded-bug=ack-before-fsync";
-    target.assert_run(&flags, 1, "Invalid");
 }
 
 #[needs(namespaces, fuse)]

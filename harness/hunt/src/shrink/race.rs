@@ -226,20 +226,16 @@ impl<'a> Race<'a> {
     /// or else the `given` one if that is quicker after all.
     pub fn end(mut self, given: Candidate) -> Candidate {
         let is_given = self.best.plan() == given.plan();
+        let of_race = self.best.tally;
         if !is_given {
             self.best.tally = Tally::default();
         }
         self.repeat_best(self.effort.confirm.saturating_sub(self.best.tally.runs));
-        let Tally {
-            failed,
-            runs,
-            seconds,
-        } = self.best.tally;
-        let is_as_quick = match failed {
-            // Without time for fresh runs, the race that it has won must do.
-            0 => runs == 0 || given.tally.failed == 0,
-            _ => seconds <= given.tolerated_seconds() * failed as f64,
-        };
+        if self.best.tally.runs == 0 {
+            // The time is up, and a test with this rate is better than none.
+            self.best.tally = of_race;
+        }
+        let is_as_quick = self.best.tally.seconds_per_failure() <= given.tolerated_seconds();
         if is_given || is_as_quick {
             return self.best;
         }

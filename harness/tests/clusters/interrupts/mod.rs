@@ -1,7 +1,7 @@
 //! Interrupts the real program: nothing irreversible begins after the first Ctrl-C, and the second
 //! ends it within ten seconds, with a `harness heal` command that removes the rest.
 
-mod cluster;
+pub mod cluster;
 
 use std::io::Write as _;
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
