@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 
 use askama::Template;
 use checker_base::text::in_words;
-use checker_history::conformance::{CaseResult, Exchange, Status, by_symptom};
+use checker_history::conformance::{CaseResult, Status, by_symptom};
 use checker_verdict::Verdict;
 
-use crate::digest::Digest;
+use crate::digest::{Digest, transcript};
 use crate::folder::{self, Folder};
 use crate::shell::Shell;
 use crate::{RenderError, write};
@@ -238,35 +238,4 @@ pub(crate) fn write_scripts(dir: &Path, cases: &[CaseResult]) -> Result<(), Rend
         write(&path, &text)?;
     }
     Ok(())
-}
-
-/// A case's exchanges as text, one line for each message.
-pub fn transcript(case: &CaseResult) -> String {
-    let lines = case.exchanges.iter().map(|exchange| {
-        let time = |position| {
-            let ms = exchange.ms.get(position);
-            ms.map_or(String::new(), |ms| format!(" at {ms} ms"))
-        };
-        let broker = match exchange.broker.as_str() {
-            "" => String::new(),
-            address => format!(" to {address}"),
-        };
-        let Exchange {
-            api,
-            request,
-            response,
-            ..
-        } = exchange;
-        let sent = time(0);
-        let received = time(1);
-        format!("{api} request{broker}{sent}: {request}\n{api} response{received}: {response}\n")
-    });
-    format!(
-        "{}: {} ({})\n{}.\n{}",
-        case.name,
-        case.about,
-        case.source,
-        case.explanation(),
-        String::from_iter(lines)
-    )
 }

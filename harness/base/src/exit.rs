@@ -28,6 +28,8 @@ pub enum Exit {
     Internal = 70,
     /// Tells `git bisect run` that this build cannot be judged. Only `replay --bisect` has it.
     Untestable = 125,
+    /// Makes `git bisect run` stop, because no build can be judged.
+    BisectionImpossible = 128,
 }
 
 impl Exit {
@@ -62,7 +64,11 @@ impl Exit {
             Exit::Vacuous => Some(Conclusion::Vacuous),
             Exit::Stalled => Some(Conclusion::Stalled),
             Exit::Infrastructure => Some(Conclusion::Infrastructure),
-            Exit::Usage | Exit::BadInput | Exit::Internal | Exit::Untestable => None,
+            Exit::Usage
+            | Exit::BadInput
+            | Exit::Internal
+            | Exit::Untestable
+            | Exit::BisectionImpossible => None,
         }
     }
 
@@ -86,6 +92,7 @@ impl Exit {
             Exit::BadInput => "bad input: a file is malformed",
             Exit::Internal => "internal error: a bug in the harness",
             Exit::Untestable => "untestable: a bisection must skip this build",
+            Exit::BisectionImpossible => "a bisection can judge no build",
         }
     }
 }

@@ -9,7 +9,6 @@ use harness_base::flag::{Setting, Speed};
 use harness_base::folder::Folder;
 use harness_run::results::stored::Suspicion;
 
-use crate::comparison::Trials;
 use crate::draw::{Capabilities, Exclusion};
 
 /// Receives the events, from any thread. It should return quickly.
@@ -67,7 +66,9 @@ pub enum Event<'a> {
     Compared {
         symptom: &'a str,
         standing: Standing,
-        trials: Trials,
+        trials: u64,
+        failures: u64,
+        baseline_failures: u64,
     },
     /// This symptom is a regression.
     Regressed(&'a str),

@@ -261,10 +261,7 @@ impl Executor {
     }
 
     /// How a thread of the pool runs a trial.
-    fn work(
-        &self,
-    ) -> impl Fn(Slot, &Subject, Terms, Option<Instant>, Trial) -> anyhow::Result<Option<Ran>> + Sync
-    {
+    fn work(&self) -> impl Fn(Slot, &Subject, Terms, Option<Instant>, Trial) -> Attempted + Sync {
         let pool = &self.pool;
         let clusters = match &self.site {
             Site::Clusters(clusters) => Some(clusters),
@@ -299,6 +296,9 @@ pub(crate) struct Errand<T> {
     /// See [`Executor::isolate_runs`].
     pub is_isolated: bool,
 }
+
+/// `None` if a signal has ended the run.
+type Attempted = anyhow::Result<Option<Ran>>;
 
 struct Job<T> {
     terms: Terms,

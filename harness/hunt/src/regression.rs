@@ -3,7 +3,7 @@
 //! A test is repeated until it fails, or until so many clean runs would be too unlikely at its
 //! rate. Each run has a new cluster, so no test suffers from what another has broken.
 //!
-//! * `file`: the table `[test]`; `record`: the results, as the index and `junit.xml` have them
+//! * `file`: reads a test; `record`: the results, as the index and `junit.xml` have them
 
 mod file;
 mod record;
@@ -26,7 +26,6 @@ use crate::investigation::{
 };
 use crate::statistics::Rate;
 use crate::{Accepted, Observer, Plan, Ran, Refusal, Subject, Trial, bad_input};
-pub(crate) use file::Draft;
 pub use file::Unusable;
 pub use record::Record;
 
@@ -284,7 +283,7 @@ impl<'a> Progress<'a> {
         if let Some(expected) = self.test.expected.as_ref().filter(|_| !has_passed)
             && self.test.recurrence_in(verdict) == Recurrence::OtherFailure
         {
-            sentence += &format!(" That is not the expected {}.", expected.anomaly);
+            sentence += &format!(" The test expects `{}`.", expected.anomaly);
         }
         TestResult {
             name: self.test.name.clone(),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use harness_base::exit::Exit;
-use harness_base::flag::Settings;
+use harness_base::flag::{Setting, Settings};
 use harness_base::folder::Folder;
 use harness_options::schedules::{self, ScheduleFile};
 use harness_options::store::{self, Start, Stored};
@@ -146,6 +146,14 @@ impl Subject {
         };
         let config = &args.resolve(0);
         Restarts { config, open }.check_run(faults)
+    }
+
+    /// The plan without the settings that this cluster has been given.
+    pub(crate) fn fitted(&self, plan: &Plan) -> Plan {
+        let mut plan = plan.clone();
+        let is_given = |drawn: &Setting| self.given.iter().any(|own| flags::overrides(own, drawn));
+        plan.settings.retain(|drawn| !is_given(drawn));
+        plan
     }
 
     /// The flags and the schedule that run a plan.

@@ -30,7 +30,8 @@ pub struct HuntArgs {
         value_parser = parse_time)]
     pub time: Duration,
     /// Stop after this many drawn plans, if there is time left.
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..),
+        hide_short_help = true)]
     pub runs: Option<u64>,
     /// How many topics, each with its own drawn settings and clients, share the faults of a run on
     /// a real cluster. A run with faults at disk points has one topic [default: 3; 1 on clusters
@@ -38,13 +39,13 @@ pub struct HuntArgs {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=16),
         hide_short_help = true)]
     pub workloads_per_run: Option<u64>,
-    /// Fail only if the cluster is worse than this build: last-green, image=NAME or target=FILE.
+    /// Fail only for a regression against last-green, image=NAME or target=FILE.
     ///
-    /// `last-green` is the build of the last hunt with this --state that had no regression. Any other
-    /// baseline has the flags of the tested cluster, except for those that you name here, one with
-    /// each --baseline. An empty value leaves a flag out. The flags are target, image, broker-binary,
-    /// seeded-bug, odd, label, broker-config, broker-config-file, topic-config, brokers, durability,
-    /// replication-factor and min-insync-replicas.
+    /// `last-green` is the build of the last hunt with this --state that had no regression. Any
+    /// other baseline has the flags of the tested cluster, except for those that you name here, one
+    /// with each --baseline. An empty value leaves a flag out. The flags are target, image,
+    /// broker-binary, seeded-bug, odd, label, broker-config, broker-config-file, topic-config,
+    /// brokers, durability, replication-factor and min-insync-replicas.
     #[arg(long, value_name = "BUILD")]
     pub baseline: Vec<Choice>,
     /// Keep what the comparison has measured in this folder, and continue from it.
@@ -66,7 +67,7 @@ pub struct HuntArgs {
     /// Do not run the cases of `harness conform`.
     #[arg(long, hide_short_help = true)]
     pub no_conform: bool,
-    /// Stop at the first failure that is not accepted, or with --baseline at the first regression.
+    /// Stop at the first failure that fails the hunt.
     #[arg(long)]
     pub fail_fast: bool,
     /// Store failures as they were found; `harness shrink` can shrink them later.

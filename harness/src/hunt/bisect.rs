@@ -20,6 +20,7 @@ pub(super) fn main(
     let (exit, sentence) = match judge(args, repetition, moved, sparing) {
         Ok((Status::Failed, sentence)) => (Exit::Invalid, format!("bad: {sentence}")),
         Ok((Status::Passed, sentence)) => (Exit::Valid, format!("good: {sentence}")),
+        Err((exit @ Exit::BisectionImpossible, why)) => (exit, format!("stop: {why}")),
         Ok((_, why)) | Err((_, why)) => (Exit::Untestable, format!("skip: {why}")),
     };
     match args.json {
@@ -35,7 +36,8 @@ fn judge(
     moved: &MovedFiles,
     sparing: &Sparing,
 ) -> Result<(Status, String), Refusal> {
-    let stored = SmallestRun::of(&args.dir, repetition.anomaly.as_deref())?;
+    let stored = SmallestRun::of(&args.dir, repetition.anomaly.as_deref());
+    let stored = stored.map_err(|(_, why)| (Exit::BisectionImpossible, why))?;
     let of_smallest = ReplayArgs {
         dir: stored.folder.clone(),
         ..args.clone()
@@ -47,7 +49,7 @@ fn judge(
     if test.is_futile() {
         let why = "the finding has not shown on new clusters when it was shrunk, so no build can be \
                    called good; shrink it for longer, or try each build with `replay --for`";
-        return Ok((Status::Unsupported, why.to_owned()));
+        return Err((Exit::BisectionImpossible, why.to_owned()));
     }
     if !test.has_rate() {
         note!(

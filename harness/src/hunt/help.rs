@@ -11,7 +11,6 @@ Examples:
   harness hunt --target my.toml --for 20m           # search your broker
   harness hunt --target my.toml --baseline image=v1 # fail only if it is worse than that build
   harness hunt --compose compose.yaml --no-restart  # search a running cluster
-  harness hunt --runtime sim --for 30s              # search the reference broker, simulated
   harness hunt --application app.toml -- ./app      # search for faults that break an application";
 
 pub const FOOTER: &str = "\

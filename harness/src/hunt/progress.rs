@@ -151,14 +151,16 @@ impl Terminal {
                 symptom,
                 standing,
                 trials,
+                failures,
+                baseline_failures,
             } => {
                 if !self.is_simulated || self.is_periodic_line_due() {
                     self.restart_period();
                     self.say(&format!(
                         "comparing {symptom}: in {} of {} here, and {} on the baseline; {}",
-                        trials.failures,
-                        plural(trials.count, "trial", "trials"),
-                        trials.baseline_failures,
+                        failures,
+                        plural(trials, "trial", "trials"),
+                        baseline_failures,
                         standing.word()
                     ));
                 }
@@ -178,7 +180,7 @@ impl Terminal {
                     self.restart_period();
                     let result = match (reproduced, first_incident) {
                         (Some(anomaly), _) => anomaly.to_owned(),
-                        (None, Some(other)) => format!("not reproduced, but it has {other}"),
+                        (None, Some(other)) => format!("not reproduced, but it shows `{other}`"),
                         (None, None) => "not reproduced".to_owned(),
                     };
                     let run = format!("run {runs}, faults: {faults}, {result}");

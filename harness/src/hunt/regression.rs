@@ -202,7 +202,14 @@ fn describe(
     let footprint = Footprint::new(&subject.args, subject.driver.as_ref(), Vec::new());
     let description = footprint.description("the tests will", steps);
     description.print(form, given.get(&flags::JSON));
-    Ok(Results::none())
+    let mut results = Results::none();
+    if unusable
+        .iter()
+        .any(|result| result.status == Status::Malformed)
+    {
+        results.delegated = Exit::BadInput;
+    }
+    Ok(results)
 }
 
 fn run(

@@ -24,7 +24,7 @@ async fn each_seeded_bug_fails_its_test_and_leaves_its_data_and_requests() {
         let output = run(&format!("test {} {flags}", test.display()), &out);
         let printed = String::from_utf8_lossy(&output.stdout);
         assert!(printed.contains(&format!("failed: {bug}: ")), "{printed}");
-        assert!(!printed.contains("not the expected"), "{printed}");
+        assert!(!printed.contains("The test expects"), "{printed}");
 
         let run_file = stored(&out, "run.json");
         assert!(run_file["label"] == "1a2b" && run_file["build"].is_string());

@@ -106,6 +106,10 @@ fn every_command_that_acts_on_a_cluster_says_what_it_may_do_and_does_nothing() {
         ("replay stored/latest", "inject `pause`"),
         ("shrink stored/latest", "inject `pause`"),
         ("cause stored/latest", "look for its cause"),
+        (
+            "test stored/latest/schedule.toml --driver driver.toml",
+            "inject `pause`",
+        ),
         ("fault kill --leader orders", "topic orders"),
         ("heal", "`harness heal` will"),
         ("doctor --driver driver.toml", "start an agent"),

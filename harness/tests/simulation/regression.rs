@@ -80,7 +80,11 @@ fn a_test_that_cannot_run_is_no_pass_and_stops_no_other() {
         "versions.toml",
         &format!("{SMALL}max-versions = 'Fetch=4'\n"),
     );
-    write_test(dir, "of-application.toml", "[test]\nneeds = ['exec']\n");
+    write_test(
+        dir,
+        "of-application.toml",
+        &format!("[test]\nneeds = ['exec']\n{SMALL}"),
+    );
     let mut expected =
         json!({"plain": "passed", "versions": "unsupported", "of-application": "unsupported"});
     assert_eq!(statuses(&ok(dir, TEST, 3)), expected);
@@ -117,6 +121,7 @@ fn a_bisection_blames_only_the_build_with_this_finding() {
         let output = run_in(dir, &format!("replay bad/latest --bisect {build}"));
         assert_exit(&output, code, word);
     }
+    assert_exit(&run_in(dir, "replay absent --bisect"), 128, "stop: ");
     let fixed = ok(dir, "replay bad/latest --target broker --label fixed", 0);
     assert_eq!(fixed["reproduction"]["showed-again"], false);
     assert!(read(dir, "results/latest/report.html").contains("fixed"));

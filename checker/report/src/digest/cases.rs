@@ -1,9 +1,7 @@
 //! What `junit.xml` says of a conformance case.
 
-use checker_history::conformance::{CaseResult, Status};
+use checker_history::conformance::{CaseResult, Exchange, Status};
 use serde::{Deserialize, Serialize};
-
-use crate::conformance::transcript;
 
 /// One conformance case.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,4 +52,35 @@ impl Case {
             status,
         }
     }
+}
+
+/// A case's exchanges as text, one line for each message.
+pub fn transcript(case: &CaseResult) -> String {
+    let lines = case.exchanges.iter().map(|exchange| {
+        let time = |position| {
+            let ms = exchange.ms.get(position);
+            ms.map_or(String::new(), |ms| format!(" at {ms} ms"))
+        };
+        let broker = match exchange.broker.as_str() {
+            "" => String::new(),
+            address => format!(" to {address}"),
+        };
+        let Exchange {
+            api,
+            request,
+            response,
+            ..
+        } = exchange;
+        let sent = time(0);
+        let received = time(1);
+        format!("{api} request{broker}{sent}: {request}\n{api} response{received}: {response}\n")
+    });
+    format!(
+        "{}: {} ({})\n{}.\n{}",
+        case.name,
+        case.about,
+        case.source,
+        case.explanation(),
+        String::from_iter(lines)
+    )
 }

@@ -14,7 +14,7 @@ use checker_verdict::{Conclusion, Incident, Verdict};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
-pub use cases::{Case, CaseStatus};
+pub use cases::{Case, CaseStatus, transcript};
 pub use excused::Excused;
 pub use figures::{FaultCost, Figures, main_phase};
 pub use findings::Finding;

@@ -108,7 +108,7 @@ kinds! {
         StoredFileUsed,
         /// A stored verdict is not that of its history. The command follows the history.
         StoredVerdictDiffers,
-        /// What earlier nights have measured cannot be used. Their findings count as new or undecided.
+        /// What earlier nights have measured cannot be used, so their findings are undecided.
         MeasuredAgain,
         /// A Job or an image has a problem. The exit code follows from the results that arrive.
         PodTrouble,

@@ -49,8 +49,8 @@ impl Agenda {
         self.has_drawn_enough(is_last) && !std::mem::replace(&mut self.has_looked, true)
     }
 
-    /// The position of the question that promises most for its time. With `is_last`, the hunt has no
-    /// further plan to draw.
+    /// The position of the question that promises most for its time. With `is_last`, the hunt has
+    /// no further plan to draw.
     pub fn next(&self, questions: &[Question], known: &Knowledge, is_last: bool) -> Option<usize> {
         let is_early = !self.has_drawn_enough(is_last);
         if is_early && self.spent >= self.time / THIRD {

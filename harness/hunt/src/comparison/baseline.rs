@@ -1,4 +1,4 @@
-//! The build with which a hunt compares the tested one. It is named by the flags in which it differs.
+//! The build with which a hunt compares the tested one, named by the flags in which it differs.
 
 use anyhow::{Context as _, anyhow, ensure};
 use checker_verdict::Conclusion;
@@ -144,14 +144,6 @@ pub(super) fn subject_of(differences: &[Difference], tested: &Subject) -> Result
     Ok(subject)
 }
 
-/// The plan without the settings that a cluster has been given.
-pub(crate) fn fitted(plan: &Plan, subject: &Subject) -> Plan {
-    let mut plan = plan.clone();
-    let is_given = |drawn: &Setting| (subject.given.iter()).any(|own| flags::overrides(own, drawn));
-    plan.settings.retain(|drawn| !is_given(drawn));
-    plan
-}
-
 /// Tells a cluster from all others: by its program or image, its files and its settings.
 /// The names of those do not count, because today's build is tomorrow's baseline.
 fn identity_of(subject: &Subject, build: &str) -> String {
@@ -219,7 +211,7 @@ pub(super) fn start(
     let features = features.with_context(fails)?;
     // The run gets the cluster that has just been started, and is its last.
     executor.renew_cluster_for_each_run();
-    let ran = executor.run_one(&subject, Trial::new(fitted(&plan, &subject), 0));
+    let ran = executor.run_one(&subject, Trial::new(subject.fitted(&plan), 0));
     executor.reuse_clusters();
 
     let ran = ran.with_context(fails)?.context("it was interrupted")?;

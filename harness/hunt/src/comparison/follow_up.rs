@@ -7,14 +7,13 @@ use harness_base::folder::Folder;
 use harness_run::results::stored::RunFile;
 
 use super::agenda::THIRD;
-use super::baseline::fitted;
 use super::question::{Question, Suspect};
 use super::symptom::Symptom;
 use super::{Comparison, Place, trials};
 use crate::executor::Executor;
 use crate::experiment::Tally;
+use crate::investigation::test_file::Draft;
 use crate::investigation::{self, Failure};
-use crate::regression::Draft;
 use crate::shrink::Shrunk;
 use crate::{Event, Ran, Trial};
 
@@ -152,7 +151,7 @@ impl Comparison {
         Ok(Failure {
             subject: self.tested.clone(),
             baseline: baseline.map(|started| started.subject.clone()),
-            trial: Trial::new(fitted(&question.plan, &self.tested), seed),
+            trial: Trial::new(self.tested.fitted(&question.plan), seed),
             anomaly: symptom.anomaly().to_owned(),
             run_folder: run.path().to_owned(),
             took: Duration::ZERO,

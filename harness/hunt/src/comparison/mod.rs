@@ -29,6 +29,7 @@ use std::time::Instant;
 use anyhow::Context as _;
 use checker_verdict::Conclusion;
 use harness_base::flag::Settings;
+use harness_run::results::ci::Shard;
 
 use crate::executor::Executor;
 use crate::testbed::Testbed;
@@ -91,12 +92,13 @@ impl Comparison {
     /// Fails if one of the two builds does not start.
     pub fn begin(
         terms: &Terms,
-        hunt: &crate::hunt::Setup,
+        tested: Subject,
+        (shard, first_seed): (Shard, u64),
+        shrinks: bool,
         executor: &Executor,
         observer: &Observer,
     ) -> anyhow::Result<Self> {
-        let tested = hunt.subject.clone();
-        let (number, shards) = hunt.shard.into();
+        let (number, shards) = shard.into();
         let file = (terms.state.as_ref()).map(|dir| dir.join(format!("comparison-{number}.json")));
         let state = file.as_deref().map_or(Ok(State::default()), State::read)?;
         let of_builds = terms.state.as_ref().filter(|_| terms.differences.is_none());
@@ -118,9 +120,9 @@ impl Comparison {
             known: state.knowledge(),
             agenda: Agenda::until(Instant::now()),
             budget: Budget { shards },
-            shrinks: hunt.limits.shrinks && !tested.is_simulated(),
+            shrinks: shrinks && !tested.is_simulated(),
             observer: observer.clone(),
-            first_seed: hunt.choices.first_seed.wrapping_add(number),
+            first_seed: first_seed.wrapping_add(number),
             questions_tried: 0,
             draws: Draws::default(),
             excess: BTreeMap::new(),

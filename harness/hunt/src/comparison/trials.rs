@@ -5,7 +5,6 @@ use checker_verdict::Conclusion;
 use harness_base::seed;
 use harness_options::flags;
 
-use super::baseline::fitted;
 use super::question::Suspect;
 use super::symptom::Symptom;
 use super::{Comparison, Place};
@@ -39,7 +38,7 @@ impl Comparison {
         let question = &mut self.state.questions[position];
         self.state.trials += 1;
         let seed = seed::mix(seed::mix(self.first_seed) ^ self.state.trials) % (1 << 40);
-        let plan = fitted(&question.next_plan(), &self.tested);
+        let plan = self.tested.fitted(&question.next_plan());
         // The user may have changed the flags since it was drawn.
         question.is_suspended = self.tested.prepare(&plan, seed).is_err();
         if question.is_suspended {
@@ -52,7 +51,7 @@ impl Comparison {
         question.running += 1;
 
         let baseline = &self.started[&question.baseline.identity];
-        let of_baseline = fitted(&plan, &baseline.subject);
+        let of_baseline = baseline.subject.fitted(&plan);
         let mut runs = vec![(self.tested.clone(), Trial::new(plan, seed))];
         if baseline.subject.prepare(&of_baseline, seed).is_ok() {
             runs.push((baseline.subject.clone(), Trial::new(of_baseline, seed)));
@@ -135,7 +134,9 @@ impl Comparison {
             (self.observer)(Event::Compared {
                 symptom: &suspect.symptom.to_string(),
                 standing: suspect.standing(),
-                trials: suspect.trials,
+                trials: suspect.trials.count,
+                failures: suspect.trials.failures,
+                baseline_failures: suspect.trials.baseline_failures,
             });
         }
     }

@@ -116,8 +116,11 @@ pub fn run(mut setup: Setup, observer: Observer, on_record: OnRecord) -> Result<
     let began = Instant::now();
     let kinds = setup.choices.kinds.clone();
     let executor = Executor::new(&setup.subject, kinds, &observer).map_err(infrastructure)?;
-    let comparison = (setup.baseline.as_ref())
-        .map(|terms| Comparison::begin(terms, &setup, &executor, &observer));
+    let comparison = setup.baseline.as_ref().map(|terms| {
+        let (tested, shrinks) = (setup.subject.clone(), setup.limits.shrinks);
+        let seeds = (setup.shard, setup.choices.first_seed);
+        Comparison::begin(terms, tested, seeds, shrinks, &executor, &observer)
+    });
     let comparison = comparison.transpose().map_err(infrastructure)?;
     let features = executor.features(&setup.subject, &Settings::default());
     let features = features.map_err(infrastructure)?;

@@ -45,8 +45,8 @@ impl Seeds {
 }
 
 impl Hunt {
-    /// Runs the plans of the next seeds and the trials of a comparison, until the loop has something
-    /// else to do. Without `draws`, it runs only trials.
+    /// Runs the plans of the next seeds and the trials of a comparison, until the loop has
+    /// something else to do. Without `draws`, it runs only trials.
     pub(super) fn run_plans(&mut self, executor: &Executor, draws: bool) -> anyhow::Result<()> {
         let hunt = RefCell::new(self);
         let mut is_first = true;

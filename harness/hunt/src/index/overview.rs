@@ -245,7 +245,9 @@ impl<'a> Overview<'a> {
         let is_news = |bug: &&Bug| {
             matches!(bug.state, State::New | State::BackAgain { .. }) && bug.accepted.is_none()
         };
-        self.bugs.iter().filter(is_news).collect()
+        // A baseline tells better what is new.
+        let all = self.bugs.iter().filter(|_| self.compared.is_empty());
+        all.filter(is_news).collect()
     }
 
     /// A bug in one sentence. The trends alone have only its anomaly.

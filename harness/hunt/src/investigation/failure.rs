@@ -17,7 +17,7 @@ use nemesis_core::FaultKind;
 
 use super::execution::Execution;
 use super::files::{SHRUNK, ShrinkFile};
-use super::finding::{Finding, anomalies};
+use super::finding::{Finding, Recurrence, anomalies};
 use crate::circumstances::Circumstances;
 use crate::executor::{Executor, kinds_for};
 use crate::ledger::narrow_points;
@@ -80,7 +80,8 @@ impl SmallestRun {
         let named = shrunk_before.or(reported.filter(is_wanted));
         let named_anomaly = named.as_ref().map(|finding| finding.anomaly.as_str());
         let anomaly = named_anomaly.or(wanted).unwrap_or(most_severe).to_owned();
-        if !found.contains(&anomaly) {
+        let recurs = |finding: &Finding| finding.recurrence_in(&verdict) == Recurrence::SameFinding;
+        if !found.contains(&anomaly) && !named.as_ref().is_some_and(recurs) {
             let found = found.join(", ");
             return Err(match wanted {
                 Some(_) => usage(format!("--anomaly: {shown} shows only {found}")),

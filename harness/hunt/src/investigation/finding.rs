@@ -3,6 +3,8 @@
 use std::path::Path;
 
 use anyhow::Context as _;
+use checker_analysis::Kind;
+use checker_analysis::definition::Tag;
 use checker_report::glossary;
 use checker_report::stored::{self, StoredError};
 use checker_verdict::{Conclusion, Fingerprint, Incident, Verdict};
@@ -84,9 +86,20 @@ impl Finding {
 
     /// The incident of a verdict that is this finding.
     pub(crate) fn incident_in<'a>(&self, verdict: &'a Verdict) -> Option<&'a Incident> {
-        let of_anomaly = Fingerprint::of_anomaly(&self.anomaly);
-        let wanted = self.evidence().unwrap_or(&of_anomaly);
-        verdict.incidents.iter().find(|one| wanted.recurs_in(one))
+        let recurs = |incident: &&Incident| match self.evidence() {
+            Some(evidence) => evidence.recurs_in(incident),
+            None => self.anomalies().any(|anomaly| incident.has(anomaly)),
+        };
+        verdict.incidents.iter().find(recurs)
+    }
+
+    /// Its anomaly. One loss can fit several definitions, and chance decides which of them show
+    /// again, so a loss also has that of its fingerprint.
+    pub(crate) fn anomalies(&self) -> impl Iterator<Item = &str> {
+        let is_loss = |name: &&str| Kind::named(name).is_some_and(|kind| kind.is(Tag::Loss));
+        let own = self.anomaly.as_str();
+        let leading = self.fingerprint.as_ref().map(|own| own.anomaly.as_str());
+        std::iter::once(own).chain(leading.filter(|leading| is_loss(leading) && is_loss(&own)))
     }
 
     /// Its fingerprint, if that says more than its anomaly.
@@ -102,7 +115,9 @@ impl Finding {
         if !is_failure(verdict.verdict) {
             return Recurrence::Inconclusive;
         }
-        let has_anomaly = verdict.anomalies.contains_key(&self.anomaly);
+        let has_anomaly = self
+            .anomalies()
+            .any(|name| verdict.anomalies.contains_key(name));
         let is_same = match self.evidence() {
             Some(_) => self.incident_in(verdict).is_some(),
             None => has_anomaly,
@@ -114,5 +129,32 @@ impl Finding {
         } else {
             Recurrence::OtherFailure
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_loss_shows_again_by_the_definition_that_led_its_incident() {
+        let recurrence = |anomaly: &str, leading: &str| {
+            let mut verdict = Verdict::default();
+            verdict.verdict = Conclusion::Invalid;
+            verdict.anomalies.insert(leading.to_owned(), 1.into());
+            let finding = Finding {
+                anomaly: anomaly.to_owned(),
+                fingerprint: Some(Fingerprint::of_anomaly(leading)),
+            };
+            finding.recurrence_in(&verdict)
+        };
+        assert_eq!(
+            recurrence("lost-write", "vanished"),
+            Recurrence::SameFinding
+        );
+        assert_eq!(
+            recurrence("lost-write", "stale-watermark"),
+            Recurrence::OtherFailure
+        );
     }
 }

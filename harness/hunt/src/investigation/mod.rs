@@ -11,6 +11,7 @@ mod finding;
 mod replays;
 mod reproduction;
 mod shrinking;
+pub(crate) mod test_file;
 
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
@@ -116,7 +117,7 @@ impl<'a> Investigation<'a> {
         let mut repeated = Vec::new();
         let mut failed = Vec::new();
         for (trial, attempt) in trials.iter().zip(attempts) {
-            let plan = crate::comparison::baseline::fitted(&trial.plan, baseline);
+            let plan = baseline.fitted(&trial.plan);
             if attempt.shows == Some(true) && baseline.prepare(&plan, trial.seed).is_ok() {
                 repeated.push(Ok(Trial::new(plan, trial.seed)));
                 failed.push(attempt);

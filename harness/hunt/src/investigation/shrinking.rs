@@ -14,9 +14,9 @@ use super::execution::Execution;
 use super::failure::SmallestRun;
 use super::files::{CAUSE_FILE, SHRINK_FILE, SHRUNK, ShrinkFile, publish, shrunk_verdict};
 use super::finding::Finding;
+use super::test_file::Draft;
 use super::{Failure, Investigation, usual_time};
 use crate::executor::Executor;
-use crate::regression;
 use crate::shrink::story::Story;
 use crate::shrink::{self, Effort, rounds};
 use crate::statistics::Rate;
@@ -228,7 +228,7 @@ impl<'a> Results<'a> {
         let shrunk = shrunk_verdict(&self.failure.run_folder);
         let incident = shrunk.iter().find_map(|run| self.finding.incident_in(run));
         let headline = incident.map(|incident| &incident.headline);
-        let draft = regression::Draft {
+        let draft = Draft {
             finding: &self.finding,
             about: headline.or(self.headline.as_ref()).cloned(),
             round,

@@ -116,16 +116,16 @@ fn a_quick_test_is_repeated_first_and_never_made_slower() {
 #[test]
 fn a_winner_that_was_only_lucky_gives_way_to_the_given_plan() {
     let (original, _) = long_run();
-    let was_lucky = |trial: &Trial| trial.plan.time_ms > 50_000 && trial.seed < 60;
-    let original_runs = std::cell::Cell::new(0);
+    let earlier = std::cell::RefCell::new(Vec::new());
+    let runs_of = |plan: &Plan| earlier.borrow().iter().filter(|one| *one == plan).count() as u64;
     let fails = |trial: &Trial| {
-        let is_original = trial.plan == original.plan;
-        original_runs.set(original_runs.get() + u32::from(is_original));
-        is_original || was_lucky(trial)
+        earlier.borrow_mut().push(trial.plan.clone());
+        let is_lucky = runs_of(&trial.plan) <= Effort::REAL.least_runs;
+        trial.plan == original.plan || is_lucky
     };
     let shrunk = shrunk(Effort::REAL, fails);
     assert_eq!(shrunk.best.plan, original.plan);
-    assert_eq!(shrunk.tally.failed, u64::from(original_runs.get()));
+    assert_eq!(shrunk.tally.failed, runs_of(&original.plan));
 }
 
 #[test]
@@ -133,7 +133,7 @@ fn a_wait_that_the_failure_needs_stays() {
     let is_long = |trial: &Trial| trial.plan.faults.iter().any(|fault| fault.for_ms >= 1_400);
     let plan = shrunk(Effort::REAL, is_long).best.plan;
     let lengths = Vec::from_iter(plan.faults.iter().map(|fault| fault.for_ms));
-    assert_eq!((lengths, plan.time_ms), (vec![1_500], 2_300));
+    assert_eq!((lengths, plan.time_ms), (vec![1_500], 3_000));
 }
 
 #[test]
