@@ -250,10 +250,9 @@ fn a_failure_is_reported_bundled_accepted_and_compared() {
         "current_leader (tag 0) exists only from version 10 on",
     );
     assert_eq!(it.case("records/keys")["status"], "passes", "in version 8");
-    assert!(
-        stored_text(&out, "junit.xml")
-            .contains(r#"name="produce/acknowledges/v9" time="0"><failure"#)
-    );
+    let junit = stored_text(&out, "junit.xml");
+    let is_case = |line: &&str| line.contains(r#"name="produce/acknowledges/v9""#);
+    assert!(junit.lines().find(is_case).unwrap().contains("<failure"));
     assert!(stored_text(&out, "report.html").contains("Produce v9: request and response"));
     assert!(
         std::fs::read_to_string(out.join("index.html"))

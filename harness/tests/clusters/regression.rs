@@ -12,24 +12,42 @@ use crate::target::Target;
 /// Each has the name of its seeded bug.
 const TESTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/seeded");
 
+/// The test of a bug must fail on `cluster`, and leave what a debugger needs.
+fn assert_fails(bug: &str, cluster: &str) {
+    let out = tempfile::tempdir().expect("temp dir");
+    let out = out.path();
+    let output = run(
+        &format!("test {TESTS}/{bug}.toml {cluster} --label 1a2b"),
+        out,
+    );
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert!(printed.contains(&format!("failed: {bug}: ")), "{printed}");
+    assert!(!printed.contains("The test expects"), "{printed}");
+
+    let run_file = stored(out, "run.json");
+    assert!(run_file["label"] == "1a2b" && run_file["build"].is_string());
+    assert!(out.join("latest/.broker-data/1/log").is_dir());
+    assert!(stored_text(out, "requests.jsonl").contains("Produce"));
+}
+
+#[needs(namespaces, fuse)]
+#[test]
+fn bugs_at_disk_points_fail_their_tests() {
+    for bug in ["name-synced-late", "write-error-ignored"] {
+        assert_fails(bug, &format!("--runtime namespaces --seeded-bug {bug}"));
+    }
+}
+
 #[needs(namespaces, fuse)]
 #[tokio::test]
-async fn each_seeded_bug_fails_its_test_and_leaves_its_data_and_requests() {
-    for entry in std::fs::read_dir(TESTS).expect("a folder") {
-        let test = entry.expect("a file").path();
-        let bug = test.file_stem().expect("a name").to_string_lossy();
-        let target = Target::new(RuntimeKind::Namespaces).await;
-        let (file, out) = (target.file.display(), target.out());
-        let flags = format!("--target {file} --broker-config seeded-bug={bug} --label 1a2b");
-        let output = run(&format!("test {} {flags}", test.display()), &out);
-        let printed = String::from_utf8_lossy(&output.stdout);
-        assert!(printed.contains(&format!("failed: {bug}: ")), "{printed}");
-        assert!(!printed.contains("The test expects"), "{printed}");
-
-        let run_file = stored(&out, "run.json");
-        assert!(run_file["label"] == "1a2b" && run_file["build"].is_string());
-        assert!(out.join("latest/.broker-data/1/log").is_dir());
-        assert!(stored_text(&out, "requests.jsonl").contains("Produce"));
+async fn bugs_of_a_target_file_fail_their_tests() {
+    let target = Target::new(RuntimeKind::Namespaces).await;
+    let file = target.file.display();
+    for bug in ["ack-before-fsync", "zombie-self-isr"] {
+        assert_fails(
+            bug,
+            &format!("--target {file} --broker-config seeded-bug={bug}"),
+        );
     }
 }
 
