@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures the maintainer's loop: docs/evidence/figures.md#shrinking and #nights.
+"""Measures the maintainer's loop: tests from findings, and nights beside a baseline.
 
 A step that has ended is not run again, so the same command continues after an interruption. The
 machine must be idle.
