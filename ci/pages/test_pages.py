@@ -46,7 +46,7 @@ def write_pages(folder):
             record.write_text(dated)
     small = "--runtime sim --seeded-bug hw-is-leo --nemesis partition --members 0 --time 10 --messages 100"
     harness(folder, f"{small} --seed 1 --out nights/4", 1)
-    harness(folder, "shrink nights/4/latest --for 10s", 0)
+    harness(folder, "shrink nights/4/latest --for 60s", 0)
     harness(folder, "index nights", 1)
     return {
         "valid": folder / "valid/latest/report.html",
