@@ -52,6 +52,7 @@ def write_pages(folder):
         "valid": folder / "valid/latest/report.html",
         "dense": folder / "dense/report.html",
         "shrunk": (folder / "nights/4/latest").resolve() / "shrunk/report.html",
+        "failed": (folder / "nights/4/latest").resolve() / "report.html",
         "index": folder / "nights/index.html",
     }
 
@@ -155,7 +156,7 @@ class Pages(unittest.TestCase):
 
     def test_the_explorer_knows_the_names_that_the_page_prints(self):
         # Only the requests of a run have the names of their senders.
-        for name, known in (("shrunk", "producer-0"), ("dense", "consumer 22")):
+        for name, known in (("failed", "producer-0"), ("dense", "consumer 22")):
             page = self.open(name)
             page.locator("#explorer").scroll_into_view_if_needed()
             page.evaluate("() => timeline.show(0, 19e9)")
