@@ -3,12 +3,12 @@ name: application
 on: { schedule: [{ cron: "17 2 * * *" }], workflow_dispatch: {} }
 jobs:
   hunt:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v6
       - run: docker compose pull --ignore-buildable && docker compose build
       - run: >-
-          docker run --rm --user 0 -v "$PWD:/work" -v /var/run/docker.sock:/var/run/docker.sock
+          docker run --rm --user 0 -v "${PWD}:/work" -v /var/run/docker.sock:/var/run/docker.sock
           ghcr.io/OWNER/REPOSITORY:VERSION hunt --application application.toml --for 20m
       - uses: actions/upload-artifact@v7
         if: always()

@@ -107,7 +107,7 @@ pub fn why_mounts_are_hidden() -> Option<&'static str> {
     (!is_seen).then_some(
         "the engine does not see a disk that the harness mounts in its own container; on Linux, \
          give `docker run` the flags --user 0 --entrypoint harness --device /dev/fuse --cap-add \
-         SYS_ADMIN --security-opt apparmor=unconfined -v \"$PWD:$PWD:rshared\" -w \"$PWD\" \
+         SYS_ADMIN --security-opt apparmor=unconfined -v \"${PWD}:${PWD}:rshared\" -w \"${PWD}\" \
          (docs/container-image.md)",
     )
 }
