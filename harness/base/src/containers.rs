@@ -21,17 +21,25 @@ pub struct Description {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Source {
     Image(String),
-    Service(ComposeService),
+    Service(Box<ComposeService>),
 }
 
 /// A service of a Compose project.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ComposeService {
+    /// That of the application file.
+    pub folder: PathBuf,
     /// There is at least one.
     pub files: Vec<PathBuf>,
     pub name: String,
     /// The services whose place the cluster takes. By default, they are the project's brokers.
     pub replaces: Option<Vec<String>>,
+    /// Services that start although their profile is inactive, or they look like brokers.
+    pub starts: Vec<String>,
+    pub omits: Vec<String>,
+    /// The volumes and folders that begin with the original's content.
+    pub keeps: Vec<String>,
+    pub empties: Vec<String>,
     /// The services that keep what they have acknowledged through a kill.
     pub durable: Vec<String>,
     /// The services in which `list` commands run.
@@ -78,6 +86,9 @@ pub trait Deployment: Send + Sync {
 
     /// Starts the container of the instance at this position.
     async fn start(&self, instance: usize, log: &Log) -> Result<Arc<dyn Container>, String>;
+
+    /// A sentence on how the containers differ from the user's own, and on a job that has failed.
+    async fn account(&self) -> String;
 
     /// Runs a shell script in a service, and reads at most `bytes_max` of its output.
     async fn execute(

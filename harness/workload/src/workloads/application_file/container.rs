@@ -17,19 +17,25 @@ pub(super) fn read(
     listed_in: Vec<String>,
 ) -> Parsed<Description> {
     let (at, table) = (table.span(), table.into_inner());
-    let of_projects = given!(table: compose, service, replaces, durable);
+    let of_projects =
+        given!(table: compose, service, replaces, starts, omits, keeps, empties, durable);
     let why = "an image runs without a project";
     excludes(file, &given!(table: image), &of_projects, why)?;
     let files: Vec<_> = list_of(table.compose).map(|name| dir.join(name)).collect();
     let source = match (table.image, table.service) {
         (Some(image), _) => Source::Image(image.into_inner()),
-        (None, Some(service)) if !files.is_empty() => Source::Service(ComposeService {
+        (None, Some(service)) if !files.is_empty() => Source::Service(Box::new(ComposeService {
+            folder: dir.to_owned(),
             files,
             name: service.into_inner(),
             replaces: table.replaces.map(|names| list_of(Some(names)).collect()),
+            starts: list_of(table.starts).collect(),
+            omits: list_of(table.omits).collect(),
+            keeps: list_of(table.keeps).collect(),
+            empties: list_of(table.empties).collect(),
             durable: list_of(table.durable).collect(),
             listed_in,
-        }),
+        })),
         (None, _) => {
             let why = "[container] needs an `image`, or a `compose` file with the application's \
                        `service`";

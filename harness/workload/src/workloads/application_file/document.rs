@@ -44,6 +44,10 @@ pub(super) struct ContainerTable {
     pub service: Key<String>,
     pub command: Key<OneOrMany<String>>,
     pub replaces: Key<OneOrMany<String>>,
+    pub starts: Key<OneOrMany<String>>,
+    pub omits: Key<OneOrMany<String>>,
+    pub keeps: Key<OneOrMany<String>>,
+    pub empties: Key<OneOrMany<String>>,
     pub durable: Key<OneOrMany<String>>,
 }
 
