@@ -163,6 +163,14 @@ impl RunOptions {
         }
     }
 
+    /// Prints what the copy of the application's Compose project starts, replaces and empties.
+    pub fn announce_application(&self) {
+        let container = self.application_container();
+        if let Some(text) = container.as_ref().and_then(application::announcement) {
+            notice!("{text}");
+        }
+    }
+
     /// Aims the drawn faults that name a partition at the topics of the application file in turn.
     pub(super) fn aim_at_application(&self, faults: &mut [Fault]) {
         let topics = self

@@ -63,7 +63,7 @@ impl OpenDriver {
                 }
                 let harness = Executable::this().map_err(|it| (Exit::Internal, it.to_string()))?;
                 let connector = access.connector.clone();
-                let found = block_on(ComposeDriver::open_with(
+                let found = block_on(ComposeDriver::open(
                     (path, name),
                     connector,
                     &harness,

@@ -339,7 +339,7 @@ impl<'a> Footprint<'a> {
             steps.push(match &container.source {
                 Source::Image(image) => format!("run containers of {image}, and remove them"),
                 Source::Service(service) => format!(
-                    "run service {} and what it depends on in a copy of {}, on fresh volumes, and \
+                    "run service {} in a copy of {}, on fresh volumes, and \
                      remove that copy",
                     service.name,
                     service.files[0].display()

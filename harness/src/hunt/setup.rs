@@ -309,6 +309,7 @@ fn open(
     )?;
     subject.args.validate().map_err(usage)?;
     subject.check_restarts(&subject.args, &[]).map_err(usage)?;
+    subject.args.announce_application();
     if let Some(kinds) = typed {
         check_single_broker(&subject.args, &kinds)?;
         return Ok((subject, kinds));

@@ -105,6 +105,7 @@ fn results_of(
     if let Err(why) = args.application_services() {
         return Ok(testbed_failed(args, seed, None, &why));
     }
+    args.announce_application();
     let console = Console::new(args, &schedule);
     let results = match config.is_simulated() || args.get(&flags::SEEDS) > 1 {
         true => series::run(args, base, shard, reproduction, publisher, &accepted),
@@ -134,6 +135,7 @@ fn print_dry_run(args: &RunOptions, config: &Config, schedule: &Schedule, form: 
     for missing in args.missing_programs().into_iter().chain(of_application) {
         warning!(ProgramMissing, "{missing}");
     }
+    args.announce_application();
     let mut kinds = Vec::from_iter(schedule.faults.iter().map(|fault| fault.action.kind()));
     let seeds = args.get(&flags::SEEDS);
     let is_fixed = args.is_given(&flags::SEED) || args.is_given(&flags::SCHEDULE);

@@ -1,6 +1,8 @@
 //! Applications in containers. They are shell scripts around kcat, in an image of this machine's
 //! programs. `ci/nightly shop` hunts a service with a real database.
 
+mod copies;
+
 use std::fs;
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -12,7 +14,7 @@ use tempfile::TempDir;
 use test_needs::needs;
 
 use crate::project::{engine, leftovers};
-use crate::support::{assert_exit, harness, healed_faults, stored_text, until};
+use crate::support::{assert_exit, harness, healed_faults, stored, stored_text, until};
 
 const EXEC: &str = "exec --application application.toml --out . --runtime local --brokers 1 \
     --messages 100 --no-restart --compare-replicas off --recovery-limit 12";
@@ -20,7 +22,7 @@ const WITHOUT_FAULTS: &str = "--nemesis none --time 2";
 /// Puts the programs and their libraries into the image `$0`.
 const IMPORT: &str = r#"
     unset LD_LIBRARY_PATH
-    programs=$(which sh kcat cat sleep)
+    programs=$(which sh kcat cat sleep env find getent id rm sort)
     libraries=$(ldd $programs | grep -o '/[^ :]* (' | cut -d' ' -f1 | sort -u)
     tar -chPf - $programs /bin/sh $libraries | docker import - "$0""#;
 /// The user's broker has no image, so a run fails if it starts that service.
@@ -178,11 +180,96 @@ fn a_restart_policy_does_not_hide_a_container_that_always_exits_at_once() {
         compose = "compose.yaml"
         service = "sink"
         command = ["sh", "-c", "echo no licence; exit 3"]"#;
-    assert_exit(
-        &user.exec(file, "--nemesis none --time 60"),
-        1,
-        "no licence",
-    );
+    let output = user.exec(file, "--nemesis none --time 60");
+    assert_exit(&output, 5, "no licence");
+}
+
+#[needs(docker, compose, kcat)]
+#[test]
+fn an_application_is_blamed_for_an_exit_only_after_a_fault() {
+    let user = User::new();
+    let file = |script: &str| {
+        format!(
+            "[container]\ncompose = 'compose.yaml'\nservice = 'sink'\n\
+             command = ['sh', '-c', '{script}; echo no rules; exit 3']"
+        )
+    };
+    let output = user.exec(&file(":"), WITHOUT_FAULTS);
+    assert_exit(&output, 5, "Compose project\n  starts sink, store\n");
+    let verdict = stored(user.dir(), "verdict.json").to_string();
+    for part in [
+        "did not work in the copy",
+        "exited with code 3 before any fault",
+        "no rules",
+        "replaces kafka; empties volume rows",
+    ] {
+        assert!(verdict.contains(part), "no `{part}` in {verdict}");
+    }
+
+    // Only its second start fails, which follows the fault.
+    let file = file("[ -e /rows/ran ] || { : >/rows/ran; sleep 600; }");
+    let faults = user.schedule(&["kind = 'application-kill'"]);
+    let output = user.exec(&file, &format!("--schedule {}", faults.display()));
+    assert_exit(&output, 1, "The application is to blame");
+}
+
+#[needs(docker, compose, kcat)]
+#[test]
+fn compose_runs_the_hooks_at_each_start_and_stop_and_a_job_only_once() {
+    let user = User::new();
+    let additions = r#"
+  job:
+    image: ${IMAGE}
+    command: [sh, -c, 'echo migrated']
+  topics:
+    image: ${IMAGE}
+    command: [sh, -c, 'echo the topic exists; exit 1']
+    depends_on: [kafka]
+  sink:
+    init: true
+    post_start: [{ command: [sh, -c, 'echo started >>$$HOOKS'] }]
+    pre_stop: [{ command: [sh, -c, 'echo stopping >>$$HOOKS'] }]
+"#;
+    let conditions = "{ job: { condition: service_completed_successfully } }";
+    let project = PROJECT.replace("\n  sink:\n", additions);
+    let project = project.replace("[kafka, store]", conditions);
+    fs::write(user.dir().join("compose.yaml"), project).unwrap();
+    let file = format!("env.HOOKS = '{{{{ dir }}}}/hooks'\n{OF_PROJECT}");
+    let faults = user.schedule(&["kind = 'application-kill'"]);
+    let output = user.exec(&file, &format!("--schedule {}", faults.display()));
+    assert_exit(&output, 0, "inputs at least once");
+    let hooks = stored_text(user.dir(), "application/hooks");
+    assert_eq!(hooks, "started\nstarted\nstopping\n");
+    assert_eq!(stored_text(user.dir(), "services/job.log"), "migrated\n");
+}
+
+#[needs(docker, compose, kcat)]
+#[test]
+fn the_application_file_corrects_what_is_started_and_emptied() {
+    let user = User::new();
+    let others = r#"
+  monitor: { image: "${IMAGE}", privileged: true }
+  seed: { image: "${IMAGE}", profiles: [tools], command: [sh, -c, 'echo seeded'] }
+  sink:
+"#;
+    let project = PROJECT.replace("\n  sink:\n", others);
+    fs::write(user.dir().join("compose.yaml"), project).unwrap();
+    user.in_volume("echo precious >/rows/all");
+    let file = r#"[container]
+        compose = "compose.yaml"
+        service = "sink"
+        command = ["sh", "-c", "cat /rows/all; echo spoilt >/rows/all"]
+    "#;
+    let refused = user.exec(file, WITHOUT_FAULTS);
+    assert_exit(&refused, 5, "`privileged` of service monitor");
+    let corrected = format!("{file}omits = 'monitor'\nstarts = 'seed'\nkeeps = 'rows'");
+    let output = user.exec(&corrected, WITHOUT_FAULTS);
+    let announced = "starts seed, sink, store\n  replaces kafka\n  omits monitor\n  keeps a \
+                     private copy of volume rows\n";
+    assert_exit(&output, 0, announced);
+    assert_eq!(stored_text(user.dir(), "application.log"), "precious\n");
+    assert_eq!(stored_text(user.dir(), "services/seed.log"), "seeded\n");
+    assert_eq!(user.in_volume("cat /rows/all"), "precious");
 }
 
 #[needs(docker, compose, kcat)]
@@ -274,19 +361,23 @@ services:
     image: ${IMAGE}
     env_file: sink.env
     depends_on: [store]
-    command: [sh, -c, 'echo "denied $$DB_URL $$API_KEY"; sleep 1; exit 1']
+    secrets: [token]
+    command: [sh, -c, 'echo "denied $$DB_URL $$API_KEY"; cat /run/secrets/*; sleep 1; exit 1']
 secrets:
+  token: { environment: TOKEN }
   login: { file: login.txt }
 "#;
     let variables = "DB_URL=pg://shop:PLANTEDurl2@store/x\nAPI_KEY=PLANTEDkey3\n";
     fs::write(user.dir().join("compose.yaml"), project).unwrap();
     fs::write(user.dir().join("sink.env"), variables).unwrap();
+    let of_compose = format!("IMAGE={}\nTOKEN=PLANTEDtoken5\n", user.name);
+    fs::write(user.dir().join(".env"), of_compose).unwrap();
     fs::write(user.dir().join("login.txt"), "PLANTEDfile4\n").unwrap();
     let file = r#"container = { compose = "compose.yaml", service = "sink" }"#;
     let output = user.command(file, WITHOUT_FAULTS).output().unwrap();
     assert_exit(
         &output,
-        1,
+        5,
         "denied pg://shop:***********@store/x ***********",
     );
     crate::secrets::assert_no_secret_in(&user.dir().join("latest"));

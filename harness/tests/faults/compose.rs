@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
+use harness_base::limits::Limits;
+use harness_cluster::runtime::docker::{ComposeDriver, CopyOptions};
 use harness_cluster::runtime::driver::{self, Driven, DriverRun};
-use harness_cluster::runtime::{Runtime as _, RuntimeKind, docker::ComposeDriver};
+use harness_cluster::runtime::{Runtime as _, RuntimeKind};
 use harness_kafka::secure::Access;
 use harness_kafka::wire::Addresses;
 use nemesis_core::agent::{AgentCommand, Cut, Probe};
@@ -19,7 +21,12 @@ use crate::wire::Traffic;
 /// Takes control of a project for a run with this kind of fault.
 async fn attach(project: &ComposeProject, kind: FaultKind) -> (Stage, Arc<Driven>) {
     let (dir, harness) = (project.dir.path(), stage::harness());
-    let driver = ComposeDriver::open(&project.file(), None, &harness, kind.is_of_disks()).await;
+    let options = CopyOptions {
+        for_disks: kind.is_of_disks(),
+        may_reach_outside: false,
+    };
+    let (file, limits) = (project.file(), Limits::default());
+    let driver = ComposeDriver::open((&file, None), None, &harness, options, &limits).await;
     let owner = Owner {
         run: format!("test-{}", uuid::Uuid::new_v4().simple()),
         runtime: RuntimeKind::External.name().to_owned(),

@@ -36,7 +36,18 @@ pub fn leftovers(dir: &Path) -> Vec<String> {
     own.map(str::to_owned).collect()
 }
 
-fn output_of(command: &mut Command) -> String {
+/// The words that run Compose, found as the harness finds them.
+pub fn compose_program() -> &'static [&'static str] {
+    let works = |program: &&[&str]| {
+        let mut command = Command::new(program[0]);
+        let output = command.args(&program[1..]).args(["ls", "--quiet"]).output();
+        output.is_ok_and(|it| it.status.success())
+    };
+    let program = PROGRAMS.into_iter().find(works);
+    program.expect("Compose 2 or later is installed")
+}
+
+pub fn output_of(command: &mut Command) -> String {
     let output = command.output().expect("it runs");
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{command:?}: {errors}");
@@ -46,13 +57,7 @@ fn output_of(command: &mut Command) -> String {
 impl ComposeProject {
     /// Writes the project, with a seeded bug unless `bug` is empty.
     pub async fn new(bug: &str) -> Self {
-        let works = |program: &&[&str]| {
-            let mut command = Command::new(program[0]);
-            let output = command.args(&program[1..]).args(["ls", "--quiet"]).output();
-            output.is_ok_and(|it| it.status.success())
-        };
-        let program = PROGRAMS.into_iter().find(works);
-        let program = program.expect("Compose 2 or later is installed");
+        let program = compose_program();
         let harness = Executable::open(Path::new(env!("CARGO_BIN_EXE_harness"))).unwrap();
         let image = docker::broker_image(&Artifacts::of_agent_alone(&harness)).await;
         let (image, name) = (image.unwrap(), uuid::Uuid::new_v4().simple());

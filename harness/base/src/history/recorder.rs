@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use crate::secrets;
 
 use super::alarm::{CheckerThread, Violation, Watcher};
-use super::{Event, Memory};
+use super::{Event, Memory, Process};
 
 use crate::threads::lock;
 
@@ -65,6 +65,7 @@ struct Shared {
 #[derive(Clone)]
 pub struct Recorder {
     sink: Sink,
+    has_fault: Arc<AtomicBool>,
 }
 
 #[derive(Clone)]
@@ -131,6 +132,7 @@ fn begin(
         .map_err(fails)?;
     let recorder = Recorder {
         sink: Sink::File(shared.clone()),
+        has_fault: Arc::default(),
     };
     Ok((
         recorder,
@@ -146,7 +148,8 @@ fn begin(
 pub fn in_memory(checker: Option<Box<dyn Watcher>>) -> (Recorder, Memory) {
     let memory = Memory::new(checker);
     let sink = Sink::Memory(memory.clone());
-    (Recorder { sink }, memory)
+    let has_fault = Arc::default();
+    (Recorder { sink, has_fault }, memory)
 }
 
 impl Recorder {
@@ -154,10 +157,18 @@ impl Recorder {
     ///
     /// After a failure nothing more is recorded; see [`Recorder::failure`].
     pub fn record(&self, event: Event) -> u64 {
+        if event.process == Process::Nemesis {
+            self.has_fault.store(true, Ordering::Release);
+        }
         match &self.sink {
             Sink::File(shared) => shared.record(event, Instant::now),
             Sink::Memory(memory) => memory.record(&event),
         }
+    }
+
+    /// Whether the nemesis has recorded a step.
+    pub fn has_fault_begun(&self) -> bool {
+        self.has_fault.load(Ordering::Acquire)
     }
 
     /// Records an event with the time 0. Only such events may have been recorded before it.

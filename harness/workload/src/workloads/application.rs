@@ -9,6 +9,7 @@ mod deliveries;
 mod environment;
 mod feeder;
 mod follower;
+mod in_copy;
 mod instance;
 mod latest;
 mod lists;
@@ -33,6 +34,7 @@ use harness_base::containers::Deployment;
 use harness_base::flag::{Flag, InHunts, Optional, Shrink};
 use harness_base::history::Proof;
 use harness_base::limits::Unmet;
+use harness_base::program::{Log, Program};
 use harness_kafka::secure::claim::Names;
 use nemesis_core::{ApplicationControl, Schedule};
 use tokio::time::sleep;
@@ -41,6 +43,7 @@ use super::spec::one_of;
 use super::spec::parse_command;
 use super::{Activity, Context, Stage, WorkloadSpec};
 use commands::RETRY;
+use instance::Launch;
 use pipeline::Pipeline;
 use process::{Application, Ends};
 use trial::Unchecked;
@@ -175,6 +178,8 @@ fn group_of(stem: &str) -> String {
 pub(super) struct Exec {
     spec: WorkloadSpec,
     application: Option<Arc<Application>>,
+    /// The log of an application in containers, which may fail while it is started.
+    log: Option<Log>,
     pipeline: Option<Pipeline>,
     /// Nothing more can be learnt about it.
     is_unchecked: bool,
@@ -185,6 +190,7 @@ impl Exec {
         Self {
             spec: spec.clone(),
             application: None,
+            log: None,
             pipeline: None,
             is_unchecked: false,
         }
@@ -222,6 +228,30 @@ impl Exec {
         }
     }
 
+    fn launch(&mut self, context: &Context) -> anyhow::Result<Launch> {
+        let path = context.file("application.log")?;
+        let Some(deployment) = &context.deployment else {
+            let line = context.spec.command().unwrap_or_default();
+            let program = Program::new(line, &path).context("the application cannot be started")?;
+            return Ok(Launch::Command(Arc::new(program)));
+        };
+        let log = self.log.insert(Log::create(&path)?);
+        Ok(Launch::Containers(deployment.clone(), log.clone()))
+    }
+
+    /// Why the application did not get through its start.
+    async fn explain(&self, context: &Context, failure: &Unchecked) -> String {
+        let (Unchecked::WrongSetUp(why) | Unchecked::Silent(why) | Unchecked::NoList(why)) =
+            failure;
+        match (&context.deployment, failure) {
+            (Some(deployment), _) if !context.is_interrupted() => {
+                in_copy::failure(why, &**deployment, self.log.as_ref()).await
+            }
+            (_, Unchecked::WrongSetUp(_)) => format!("its set-up is wrong: {why}"),
+            _ => why.clone(),
+        }
+    }
+
     async fn start(&mut self, context: &Context) -> Result<(), Unchecked> {
         let spec = &context.spec;
         let topics = spec.application_topics(context.clients.stem());
@@ -246,7 +276,8 @@ impl Exec {
             .pipeline
             .as_ref()
             .map(|pipeline| pipeline.resumption(context));
-        let started = Application::start(context, environments, ends, resumption).await;
+        let launch = self.launch(context)?;
+        let started = Application::start(context, launch, environments, ends, resumption).await;
         let application = started.context("the application cannot be started")?;
         self.application = Some(application.clone());
         if let Some(pipeline) = &mut self.pipeline {
@@ -257,7 +288,7 @@ impl Exec {
                 failure = Self::failure_of_service(context) => return Err(failure),
                 tried = pipeline.trial(context, &application).run() => tried?,
             }
-            application.end_trial();
+            application.end_trial().map_err(Unchecked::WrongSetUp)?;
         }
         if let Some(deployment) = &context.deployment
             && let Some(services) = deployment
@@ -308,18 +339,12 @@ impl Exec {
 #[async_trait]
 impl Activity for Exec {
     async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<Proof>> {
-        if stage == Stage::Setup {
-            let failure = match self.start(context).await {
-                Ok(()) => None,
-                Err(Unchecked::NoList(why)) => {
-                    self.leave_unchecked(context, &why).await;
-                    None
-                }
-                Err(Unchecked::WrongSetUp(why)) => Some(format!("its set-up is wrong: {why}")),
-                Err(Unchecked::Silent(why)) => Some(why),
-            };
-            if let Some(why) = failure {
-                self.leave_unchecked(context, &why).await;
+        if stage == Stage::Setup
+            && let Err(failure) = self.start(context).await
+        {
+            let why = self.explain(context, &failure).await;
+            self.leave_unchecked(context, &why).await;
+            if !matches!(failure, Unchecked::NoList(_)) {
                 return Err(anyhow!("the application was not tested, because {why}"));
             }
         }

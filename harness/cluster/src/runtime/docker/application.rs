@@ -1,15 +1,16 @@
 //! A user's application in containers, which an application file describes with `[container]`.
 //!
-//! It is a container of an image, or a service in a private copy of a Compose [`project`], with the
-//! [`services`] on which it depends. A [`gateway`](super::gateway) stands for the cluster there.
+//! It is a container of an image, or a service in a private copy of a Compose [`project`], beside
+//! the other [`services`]. A [`gateway`](super::gateway) stands for the cluster there.
 //! Everything has the labels of a run, so it is removed like any cluster of ours.
 
+mod controls;
 mod image;
 mod project;
 mod services;
 mod started;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -31,7 +32,8 @@ use harness_base::threads::{block_on_thread, lock};
 use nemesis_core::Cluster;
 use nemesis_core::cluster::ProcessCommand;
 
-use self::project::Excerpt;
+use self::controls::Controls;
+use self::project::Project;
 use self::services::Services;
 use self::started::Started;
 use super::compose::{containers, copy, isolation, session};
@@ -51,7 +53,7 @@ const LOG_LINES: &str = "20000";
 #[derive(Clone)]
 enum Recipe {
     Image(String),
-    Project(Arc<Excerpt>),
+    Project(Arc<Project>),
 }
 
 impl Recipe {
@@ -75,7 +77,7 @@ impl Recipe {
             Source::Image(image) => check_image(image)
                 .await
                 .map(|_id| Self::Image(image.clone())),
-            Source::Service(service) => Ok(Self::Project(Arc::new(Excerpt::read(service).await?))),
+            Source::Service(service) => Ok(Self::Project(Arc::new(Project::read(service).await?))),
         }
     }
 }
@@ -87,6 +89,18 @@ pub fn examine(description: &Description) -> Result<Vec<String>, String> {
         Ok(Recipe::Project(project)) => Ok(project.lasting_services()),
         Err(why) => Err(format!("the application's container cannot start: {why}")),
     }
+}
+
+/// What a copy will do with the application's project, for the user to check.
+pub fn announcement(description: &Description) -> Option<String> {
+    let Ok(Recipe::Project(project)) = Recipe::of(description) else {
+        return None;
+    };
+    Some(format!(
+        "the copy of the application's Compose project\n  {}\n`starts`, `replaces`, `omits`, \
+         `empties` and `keeps` in [container] correct this (docs/application-files.md#containers)",
+        project.account().join("\n  ")
+    ))
 }
 
 /// The run to which an application belongs.
@@ -115,7 +129,10 @@ pub struct Deployed {
     may_reach_outside: bool,
     /// The name of each instance's container.
     instances: OnceLock<Vec<String>>,
+    controls: OnceLock<Arc<Controls>>,
     services: OnceLock<Arc<Services>>,
+    /// The services that were running when the application had shown that it works.
+    survivors: OnceLock<BTreeSet<String>>,
     /// No request to the engine is under way that would create something.
     is_prepared: AtomicBool,
     _reminder: Reminder,
@@ -148,7 +165,9 @@ impl Deployed {
             limits: owner.limits.clone(),
             may_reach_outside: owner.may_reach_outside,
             instances: OnceLock::new(),
+            controls: OnceLock::new(),
             services: OnceLock::new(),
+            survivors: OnceLock::new(),
             is_prepared: AtomicBool::new(false),
             _reminder: interrupt::remind_of(Leftover::InEngine(leftover)),
         })
@@ -162,26 +181,68 @@ impl Deployed {
         !self.instances().contains(&container.name) && container.service != project::STARTER
     }
 
-    /// The run's networks in the engine. Where services may have fixed addresses, which mostly are
-    /// low ones, a network comes with a high address for the gateway.
+    /// As under Compose, a job may fail if the application works without it.
+    fn is_watched(&self, container: &containers::Container) -> bool {
+        let service = &container.service;
+        let is_job = matches!(&self.recipe, Recipe::Project(project) if project.is_job(service));
+        let has_lasted = self
+            .survivors
+            .get()
+            .is_some_and(|all| all.contains(service));
+        self.is_service(container) && (!is_job || has_lasted)
+    }
+
+    fn controls(&self) -> Result<&Arc<Controls>, String> {
+        let missing = || "the application's containers have not been created".to_owned();
+        self.controls.get().ok_or_else(missing)
+    }
+
+    /// Creates all containers, and notes those of the instances.
+    async fn create(&self, instances: &[InstanceSettings]) -> Result<Controls, String> {
+        let launcher = &self.launcher;
+        let docker = launcher.docker.clone();
+        let command = self.command.as_deref();
+        let outside = self.may_reach_outside;
+        match &self.recipe {
+            Recipe::Image(name) => {
+                let created = image::create(launcher, &self.id, name, command, instances, outside);
+                let names = created.await?;
+                self.instances.get_or_init(|| names);
+                Ok(Controls::of_image(docker))
+            }
+            Recipe::Project(project) => {
+                let copy = project
+                    .create(launcher, command, instances, outside)
+                    .await?;
+                let created = copy::list(launcher, true).await?;
+                let mut names = Vec::new();
+                for service in (1..=instances.len()).map(|number| project.instance(number)) {
+                    let found = created.iter().find(|it| it.service == service);
+                    let missing = format!("Compose has created no container for service {service}");
+                    names.push(found.ok_or(missing)?.name.clone());
+                }
+                self.instances.get_or_init(|| names);
+                Ok(Controls::of_project(docker, project, copy, created))
+            }
+        }
+    }
+
+    /// The run's networks in the engine, each with the gateway's address if that must be fixed.
     async fn networks(&self) -> Result<BTreeMap<String, Option<Ipv4Addr>>, String> {
         let filters: HashMap<_, _> = engine::filter(Some(&self.id));
         let options = ListNetworksOptionsBuilder::default().filters(&filters);
         let listed = self.launcher.docker.list_networks(Some(options.build()));
         let networks = listed.await.map_err(|error| engine::message(&error))?;
-        let high_address = |network: &Network| {
+        let fixed_address = |network: &Network| {
             let Recipe::Project(project) = &self.recipe else {
                 return None;
             };
             let name = network.labels.as_ref()?.get(COMPOSE_NETWORK_LABEL)?;
             let ranges = network.ipam.as_ref()?.config.iter().flatten();
             let mut subnets = ranges.filter_map(|range| subnet(range.subnet.as_ref()?));
-            let (first, length) = subnets.next().filter(|_| project.has_fixed_subnet(name))?;
-            let broadcast = first.to_bits() | u32::MAX.checked_shr(length)?;
-            // The last address is often the router's.
-            Some(Ipv4Addr::from_bits(broadcast - 2))
+            project.gateway_address(name, subnets.next()?)
         };
-        let named = |network: &Network| Some((network.name.clone()?, high_address(network)));
+        let named = |network: &Network| Some((network.name.clone()?, fixed_address(network)));
         Ok(networks.iter().filter_map(named).collect())
     }
 
@@ -270,32 +331,15 @@ impl Deployment for Deployed {
     }
 
     async fn prepare(&self, instances: &[InstanceSettings]) -> Result<(), String> {
-        let (launcher, command) = (&self.launcher, self.command.as_deref());
-        let outside = self.may_reach_outside;
-        if !outside {
+        if !self.may_reach_outside {
             notice!("{}", isolation::HINT);
         }
-        match &self.recipe {
-            Recipe::Image(name) => {
-                let names =
-                    image::create(launcher, &self.id, name, command, instances, outside).await?;
-                self.instances.get_or_init(|| names);
-                self.gateway
-                    .start(launcher, &self.networks().await?)
-                    .await?;
-            }
-            Recipe::Project(project) => {
-                let (copy, names) = project
-                    .create(launcher, command, instances, outside)
-                    .await?;
-                self.instances.get_or_init(|| names);
-                // A service may need Kafka to become healthy.
-                self.gateway
-                    .start(launcher, &self.networks().await?)
-                    .await?;
-                copy.up(launcher, &["--detach", project::STARTER]).await?;
-            }
-        }
+        let controls = self.create(instances).await?;
+        let controls = self.controls.get_or_init(|| Arc::new(controls));
+        // A service may need Kafka to become healthy.
+        let networks = self.networks().await?;
+        self.gateway.start(&self.launcher, &networks).await?;
+        controls.start_services().await?;
         self.is_prepared.store(true, Ordering::Release);
         Ok(())
     }
@@ -304,16 +348,30 @@ impl Deployment for Deployed {
         let docker = &self.launcher.docker;
         let name = self.instances().get(instance);
         let name = name.ok_or("its container has not been created")?;
+        let controls = self.controls()?;
         let output = logs::follow_into(docker, name, log.clone()).await?;
         match self.services.get() {
             Some(services) => services.start_container(name).await?,
-            None => containers::act(docker, name, ProcessCommand::Start).await?,
+            None => controls.act(name, ProcessCommand::Start).await?,
         }
-        Ok(Arc::new(Started::watch(
-            docker.clone(),
-            name.clone(),
-            output,
-        )))
+        let started = Started::watch(controls.clone(), name.clone(), output);
+        Ok(Arc::new(started))
+    }
+
+    async fn account(&self) -> String {
+        let mut clauses = match &self.recipe {
+            Recipe::Image(name) => vec![format!("runs the image {name}")],
+            Recipe::Project(project) => project.account(),
+        };
+        if !self.may_reach_outside {
+            clauses.push("reaches no outside system without --allow-outside-access".to_owned());
+        }
+        let account = format!("The copy {}", clauses.join("; "));
+        let is_unwatched = |it: &containers::Container| self.is_service(it) && !self.is_watched(it);
+        match copy::check_alive(&self.launcher, is_unwatched).await {
+            Ok(()) => account,
+            Err(failure) => format!("{account}. There, {failure}"),
+        }
     }
 
     async fn execute(
@@ -336,16 +394,23 @@ impl Deployment for Deployed {
             let why = "the container through which the application reaches the cluster has exited";
             return Err(why.to_owned());
         }
-        copy::check_alive(&self.launcher, |container| self.is_service(container)).await
+        let checked = copy::check_alive(&self.launcher, |it| self.is_watched(it)).await;
+        checked.map_err(|why| {
+            format!("{why}\nIf the application does not need that service, name it in `omits` of [container]")
+        })
     }
 
     async fn find_services(&self) -> Result<Option<Arc<dyn Cluster>>, String> {
         let running = copy::list(&self.launcher, false).await?;
+        let names = running.iter().map(|container| container.service.clone());
+        self.survivors.get_or_init(|| names.collect());
         if !running.iter().any(|container| self.is_service(container)) {
             return Ok(None);
         }
         let is_service = |container: &containers::Container| self.is_service(container);
-        let found = Services::of(&self.launcher, &running, is_service, &self.limits).await?;
+        let controls = self.controls()?.clone();
+        let found =
+            Services::of(&self.launcher, controls, &running, is_service, &self.limits).await?;
         Ok(Some(self.services.get_or_init(|| Arc::new(found)).clone()))
     }
 }

@@ -5,6 +5,7 @@
 //! Disk faults act on a [`copy`] of the project, which a [`session`] owns.
 
 pub(super) mod agents;
+mod cli;
 pub(super) mod containers;
 pub(super) mod copy;
 mod discovery;
@@ -16,7 +17,7 @@ mod restarts;
 pub(super) mod rewrite;
 mod selection;
 pub(super) mod session;
-mod storage;
+pub(super) mod storage;
 mod survival;
 
 use std::collections::{BTreeMap, HashMap};
@@ -99,70 +100,10 @@ impl fmt::Debug for ComposeDriver {
 }
 
 impl ComposeDriver {
-    /// Finds the containers of a Compose file and their brokers, for process faults. The error
-    /// includes a remedy.
-    pub async fn find(file: &Path) -> Result<Self, String> {
-        Self::find_secured(file, None).await
-    }
-
-    /// [`Self::find`] with optional TLS and SASL.
-    pub(crate) async fn find_secured(
-        file: &Path,
-        connector: Option<&Connector>,
-    ) -> Result<Self, String> {
-        let name = selection::project_name(file, None)?;
-        let (file, engine, containers) = running(file, name.as_deref()).await?;
-        if containers.is_empty() {
-            return Err(not_running(&file, name.as_deref(), &engine));
-        }
-        Self::discover(
-            &file,
-            &engine.docker,
-            containers,
-            connector,
-            &Limits::default(),
-        )
-        .await
-    }
-
-    /// [`Self::find`] for all faults; `harness` is the program that plays the agent. If the project
-    /// is not running and `for_disks` is set, a copy is started to find its brokers.
+    /// Finds the containers of a Compose file and their brokers. `name` is the value of
+    /// `--compose-project`, and `harness` the program that plays the agent. If the project is not
+    /// running and the run has disk faults, a copy is started to find its brokers.
     pub async fn open(
-        file: &Path,
-        connector: Option<Arc<Connector>>,
-        harness: &Executable,
-        for_disks: bool,
-    ) -> Result<Self, String> {
-        Self::open_project((file, None), connector, harness, for_disks).await
-    }
-
-    /// [`Self::open`] with the value of `--compose-project`.
-    pub(crate) async fn open_project(
-        project: (&Path, Option<&str>),
-        connector: Option<Arc<Connector>>,
-        harness: &Executable,
-        for_disks: bool,
-    ) -> Result<Self, String> {
-        Self::open_within(project, connector, harness, for_disks, &Limits::default()).await
-    }
-
-    /// [`Self::open_project`] within the user's limits.
-    pub(crate) async fn open_within(
-        project: (&Path, Option<&str>),
-        connector: Option<Arc<Connector>>,
-        harness: &Executable,
-        for_disks: bool,
-        limits: &Limits,
-    ) -> Result<Self, String> {
-        let options = CopyOptions {
-            for_disks,
-            may_reach_outside: false,
-        };
-        Self::open_with(project, connector, harness, options, limits).await
-    }
-
-    /// [`Self::open_within`] with all options for a copy.
-    pub async fn open_with(
         (file, name): (&Path, Option<&str>),
         connector: Option<Arc<Connector>>,
         harness: &Executable,
@@ -245,11 +186,6 @@ impl ComposeDriver {
     }
 
     /// The name and log of each container of a Compose file, also of those that have exited.
-    pub async fn logs(file: &Path) -> Result<Vec<(String, Vec<u8>)>, String> {
-        Self::project_logs(file, None).await
-    }
-
-    /// [`Self::logs`] with the value of `--compose-project`.
     pub async fn project_logs(
         file: &Path,
         name: Option<&str>,
@@ -350,9 +286,11 @@ impl ComposeDriver {
             self.restarts.forget(node).await;
         }
         let agents = self.session().map(|it| it.agents.clone());
+        let docker = engine::connect().await?;
+        let act = containers::act(&docker, name, action);
         match (action, &agents) {
-            (ProcessCommand::Start, Some(agents)) => agents.start(node, name).await?,
-            _ => containers::act(&engine::connect().await?, name, action).await?,
+            (ProcessCommand::Start, Some(agents)) => agents.start(node, name, act).await?,
+            _ => act.await?,
         }
         if matches!(action, ProcessCommand::Start) {
             let project = self.project();

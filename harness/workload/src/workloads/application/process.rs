@@ -8,13 +8,14 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use checker_base::text::capitalised;
-use checker_history::application::{APPLICATION_FAILED, APPLICATION_FINISHED};
+use checker_history::application::{
+    APPLICATION_FAILED, APPLICATION_FINISHED, APPLICATION_UNCHECKED,
+};
 use checker_history::observation::TESTBED_FAILURE;
 use futures_util::future::{BoxFuture, join_all};
 use harness_base::history::{Recorder, Stall};
 use harness_base::limits::Expired;
 use harness_base::note::{self, Note};
-use harness_base::program::{Log, Program};
 use harness_base::threads::{lock, on_thread};
 use nemesis_core::cluster::ProcessCommand;
 use nemesis_core::{ApplicationControl, Cluster, NodeState};
@@ -23,8 +24,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::environment::Environment;
 use super::instance::{Handle, Instance, Launch};
-use super::reach;
 use super::resumption::{Resumption, SESSION};
+use super::{in_copy, reach};
 use crate::workloads::Context;
 
 /// The time between SIGTERM and SIGKILL, as in `docker stop`.
@@ -81,6 +82,8 @@ pub(super) struct Application {
     began: Instant,
     /// Its result is recorded, and it is not started again.
     has_ended: AtomicBool,
+    /// It is held while a failure in the copy is explained, which the run's end must await.
+    explanation: tokio::sync::Mutex<()>,
     /// The run has waited for it after the faults.
     was_awaited: AtomicBool,
     /// The number of faults that have chosen an instance.
@@ -142,16 +145,11 @@ impl Application {
     /// Starts an instance in each environment. With a `resumption`, it is on trial at first.
     pub async fn start(
         context: &Context,
+        launch: Launch,
         environments: Vec<Environment>,
         ends: Ends,
         resumption: Option<Resumption>,
     ) -> io::Result<Arc<Self>> {
-        let line = context.spec.command().unwrap_or_default();
-        let log = context.file("application.log")?;
-        let launch = match &context.deployment {
-            Some(deployment) => Launch::Containers(deployment.clone(), Log::create(&log)?),
-            None => Launch::Command(Arc::new(Program::new(line, &log)?)),
-        };
         let application = Arc::new_cyclic(|this| {
             let slots = environments
                 .into_iter()
@@ -180,6 +178,7 @@ impl Application {
                 has_finished: AtomicBool::new(false),
                 began: Instant::now(),
                 has_ended: AtomicBool::new(false),
+                explanation: tokio::sync::Mutex::default(),
                 was_awaited: AtomicBool::new(false),
                 turns: AtomicU32::new(0),
                 resumption,
@@ -247,6 +246,11 @@ impl Application {
             let what = format!("{subject} exited{how}{when}, and was started again.");
             return self.restart(slot, &capitalised(&what)).await;
         }
+        let is_on_trial = lock(&self.trial).is_some();
+        if !has_finished && !is_on_trial && self.is_unharmed_copy() {
+            let what = format!("{subject} exited{how} before any fault");
+            return self.fail_in_copy(&what).await;
+        }
         let mut trial = lock(&self.trial);
         let when = match kind {
             APPLICATION_FINISHED => format!(" after {seconds:.1} s"),
@@ -266,6 +270,23 @@ impl Application {
                 ),
             }
             notice!("{what}; {}", self.launch.log().quote(LINES_SHOWN));
+        }
+    }
+
+    /// Whether it runs in containers, and no fault has begun.
+    fn is_unharmed_copy(&self) -> bool {
+        matches!(self.launch, Launch::Containers(..)) && !self.recorder.has_fault_begun()
+    }
+
+    async fn fail_in_copy(&self, what: &str) {
+        let Launch::Containers(deployment, log) = &self.launch else {
+            return;
+        };
+        let _held = self.explanation.lock().await;
+        if !self.has_ended.swap(true, Ordering::AcqRel) {
+            let why = in_copy::failure(what, &**deployment, Some(log)).await;
+            self.recorder.observe(APPLICATION_UNCHECKED, &why);
+            self.recorder.observe(TESTBED_FAILURE, why);
         }
     }
 
@@ -311,11 +332,9 @@ impl Application {
         lock(&self.trial).clone().flatten()
     }
 
-    /// From now on a failure is a finding.
-    pub(crate) fn end_trial(&self) {
-        if let Some(what) = lock(&self.trial).take().flatten() {
-            self.recorder.observe(APPLICATION_FAILED, what);
-        }
+    /// Ends its trial, unless it has failed there.
+    pub(crate) fn end_trial(&self) -> Result<(), String> {
+        lock(&self.trial).take().flatten().map_or(Ok(()), Err)
     }
 
     pub(crate) fn quote_log(&self) -> String {
@@ -380,6 +399,7 @@ impl Application {
 
     /// Stops it for good. Returns whether it ran for as long as it was meant to.
     pub async fn finish(&self) -> bool {
+        drop(self.explanation.lock().await);
         let was_running = !self.has_ended.swap(true, Ordering::AcqRel);
         let has_finished = self.has_finished.load(Ordering::Acquire);
         let had_its_time =

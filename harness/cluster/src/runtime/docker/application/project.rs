@@ -1,172 +1,175 @@
-//! The part of a Compose project that an application needs, and its copy for a run.
+//! An application's Compose project, with the cluster in place of its brokers, and its copy for a
+//! run.
 
-mod dependencies;
+mod brokers;
+mod cast;
+mod contents;
+mod names;
+mod restart_policy;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
-use checker_base::suggest::nearest;
 use harness_base::containers::{ComposeService, InstanceSettings};
 use serde_json::{Map, Value as Json, json};
 
-use crate::runtime::docker::compose::copy::{self, Definition, ProjectCopy};
+use self::cast::Cast;
+use self::restart_policy::RestartPolicy;
+use crate::runtime::docker::compose::copy::{Definition, ProjectCopy};
 use crate::runtime::docker::compose::document::{self, remove};
 use crate::runtime::docker::compose::rewrite::{self, Changes, escaped};
+use crate::runtime::docker::compose::storage::{self, Content};
 use crate::runtime::docker::gateway::Disguise;
 use crate::runtime::docker::launcher::Launcher;
+use crate::runtime::docker::subnets::Subnet;
 use crate::runtime::docker::{engine, own_container};
 
-/// A service that depends on all that the application does, and exits at once. Compose starts it,
-/// and so waits for the health checks and jobs that the project's author has asked for.
+/// A service that waits for what the application waits for, and exits at once. The harness must act
+/// in between, and a second `compose up` with dependencies would run the project's jobs again.
 pub const STARTER: &str = "harness-starter";
 
-pub struct Excerpt {
-    /// It has only the application and its services.
+pub struct Project {
+    /// It has only the services that start.
     definition: Definition,
-    application: String,
-    /// The application's conditions, as in `depends_on`, with those of the services that it names.
+    pub application: String,
+    cast: Cast,
+    /// The services that start after the application.
+    pub dependents: BTreeSet<String>,
+    /// The `depends_on` of [`STARTER`].
     conditions: Map<String, Json>,
     pub disguise: Disguise,
+    /// By network, the fixed address of a replaced broker.
+    broker_addresses: BTreeMap<String, Ipv4Addr>,
     pub restart_policy: RestartPolicy,
-    /// The services that are expected to exit, such as a migration.
-    jobs: BTreeSet<String>,
 }
 
-/// That of the application, which the harness follows in the engine's place.
-#[derive(Clone, Copy)]
-pub enum RestartPolicy {
-    Never,
-    OnFailure { attempts: Option<u32> },
-    Always,
-}
-
-impl RestartPolicy {
-    /// Removes the policy from a service. As in Compose, that of `deploy` takes precedence.
-    fn take_from(service: &mut Json) -> Self {
-        let plain = remove(service, "restart");
-        let deployment = service.get_mut("deploy");
-        let policy = deployment.and_then(|deploy| remove(deploy, "restart_policy"));
-        let (condition, attempts) = match &policy {
-            Some(policy) => {
-                let attempts = serde_json::from_value(policy["max_attempts"].clone());
-                (policy["condition"].as_str().unwrap_or("any"), attempts.ok())
-            }
-            None => {
-                let text = plain.as_ref().and_then(Json::as_str).unwrap_or("no");
-                let (condition, attempts) = text.split_once(':').unwrap_or((text, ""));
-                (condition, attempts.parse().ok())
-            }
-        };
-        // To the engine, a limit of 0 is none.
-        let attempts = attempts.filter(|attempts| *attempts > 0);
-        match condition {
-            "no" | "none" => Self::Never,
-            "on-failure" => Self::OnFailure { attempts },
-            _ => Self::Always,
-        }
-    }
-
-    /// `restarts` are those that the policy has made of this container so far.
-    pub fn applies_to(self, exit_code: Option<i32>, restarts: u32) -> bool {
-        match self {
-            Self::Never => false,
-            Self::OnFailure { attempts } => {
-                exit_code != Some(0) && attempts.is_none_or(|attempts| restarts < attempts)
-            }
-            Self::Always => true,
-        }
-    }
-}
-
-impl Excerpt {
+impl Project {
     /// Fails if a run could not start the application.
     pub async fn read(wanted: &ComposeService) -> Result<Self, String> {
-        if let Some((file, Err(error))) = wanted
-            .files
-            .iter()
-            .map(|file| (file, file.metadata()))
-            .find(|(_, found)| found.is_err())
-        {
-            return Err(format!(
-                "{}: {error}; correct `compose` in [container]",
-                file.display()
-            ));
+        for file in &wanted.files {
+            if let Err(error) = file.metadata() {
+                let file = file.display();
+                return Err(format!("{file}: {error}; correct `compose` in [container]"));
+            }
         }
         warn_of_override(&wanted.files);
         let mut definition = Definition::read(&wanted.files, &[]).await?;
         name_as_for_user(&mut definition.config, &wanted.files[0]);
-        let excerpt = Self::of(definition, wanted)?;
-        let changes = excerpt.changes();
-        let mut copy = rewrite::copy(excerpt.definition.config.clone(), &changes)?;
+        let project = Self::of(definition, wanted)?;
+        let config = &project.definition.config;
+        let mut copy = rewrite::copy(config.clone(), &project.changes())?;
         rewrite::translate_paths(&mut copy, own_container::path_for_engine)?;
-        check_images(&copy, &excerpt.definition.config, &wanted.files).await?;
-        Ok(excerpt)
+        check_images(&copy, config, &wanted.files).await?;
+        storage::check_originals(config, &project.definition.contents).await?;
+        Ok(project)
     }
 
     fn of(mut definition: Definition, wanted: &ComposeService) -> Result<Self, String> {
         let config = &mut definition.config;
-        let named = [&wanted.durable, &wanted.listed_in].map(|names| names.iter());
-        let named = Vec::from_iter(named.into_iter().flatten());
-        let replaced = wanted.replaces.iter().flatten();
-        for name in replaced.chain(named.iter().copied()).chain([&wanted.name]) {
-            check_known(config, name, &wanted.files[0])?;
-        }
-        let replaced = match &wanted.replaces {
-            Some(names) => BTreeSet::from_iter(names.iter().cloned()),
-            None => dependencies::brokers(config),
-        };
-        let mut needed = named.iter().copied().chain([&wanted.name]);
-        if let Some(name) = needed.find(|name| replaced.contains(*name)) {
-            return Err(format!(
-                "the cluster takes the place of service {name}, so it does not run; remove it from \
-                 `service`, `durable` or `list-in`, or name the project's brokers with `replaces`"
-            ));
-        }
-        let disguise = dependencies::disguise(config, &replaced);
-        let mut jobs = dependencies::jobs(config);
-        jobs.retain(|job| !named.contains(&job));
-        let conditions = dependencies::keep_needed(config, &wanted.name, &named, &replaced);
+        let cast = Cast::of(config, wanted)?;
+        let disguise = brokers::disguise(config, &cast.replaced);
+        let broker_addresses = brokers::fixed_addresses(config, &cast.replaced).collect();
+        cast.apply(config)?;
+        let dependents = cast::dependents(config, &wanted.name);
+        let conditions = cast::conditions(config, wanted, &dependents);
         let restart_policy = RestartPolicy::take_from(&mut config["services"][&wanted.name]);
+        definition.contents = contents::decide(config, wanted)?;
         Ok(Self {
             definition,
             application: wanted.name.clone(),
+            cast,
+            dependents,
             conditions,
             disguise,
+            broker_addresses,
             restart_policy,
-            jobs,
         })
     }
 
-    /// Every service is copied, whatever its profile is.
+    /// Every service that is left is copied, whatever its profile is.
     fn changes(&self) -> Changes {
-        let names = document::services(&self.definition.config).map(|(name, _)| name.clone());
         Changes {
-            running: names.collect(),
+            running: self.cast.started.clone(),
             ..Changes::default()
         }
     }
 
-    /// The services, without the jobs.
-    pub(crate) fn lasting_services(&self) -> Vec<String> {
-        let config = &self.definition.config;
-        let names = document::services(config).map(|(name, _)| name.clone());
-        names
-            .filter(|name| *name != self.application && !self.jobs.contains(name))
+    /// What the copy does with the project, as clauses such as `omits tracing`.
+    pub fn account(&self) -> Vec<String> {
+        let names = |all: &BTreeSet<String>| Vec::from_iter(all.iter().cloned());
+        let stored = |content| self.definition.contents.named(content);
+        let mut published = names(&self.cast.started);
+        published.retain(|name| self.service(name)["ports"].is_array());
+        let parts = [
+            ("starts", names(&self.cast.started)),
+            ("replaces", names(&self.cast.replaced)),
+            ("omits", names(&self.cast.omitted)),
+            ("empties", stored(Content::Empty)),
+            ("keeps a private copy of", stored(Content::Copied)),
+            ("makes read-only", stored(Content::ReadOnly)),
+            ("publishes no port of", published),
+        ];
+        let present = parts.into_iter().filter(|(_, names)| !names.is_empty());
+        present
+            .map(|(verb, names)| format!("{verb} {}", names.join(", ")))
             .collect()
     }
 
-    pub(crate) fn has_fixed_subnet(&self, network: &str) -> bool {
-        self.definition.config["networks"][network]["ipam"]["config"].is_array()
+    fn service(&self, name: &str) -> &Json {
+        &self.definition.config["services"][name]
     }
 
-    /// Creates the copy's networks and containers. Returns it with the containers of the instances.
+    pub fn is_job(&self, service: &str) -> bool {
+        self.cast.jobs.contains(service)
+    }
+
+    /// The services that faults can hit. Each keeps running, and has an address of its own.
+    pub fn lasting_services(&self) -> Vec<String> {
+        let is_lasting = |name: &&String| {
+            let service = self.service(name);
+            let has_container = service["scale"] != 0 && service["deploy"]["replicas"] != 0;
+            let mode = service["network_mode"].as_str().unwrap_or_default();
+            let has_address = mode != "none" && !mode.starts_with("service:");
+            **name != self.application && !self.is_job(name) && has_container && has_address
+        };
+        self.cast
+            .started
+            .iter()
+            .filter(is_lasting)
+            .cloned()
+            .collect()
+    }
+
+    /// The gateway's address on a network that the project gives a subnet, which in the copy is
+    /// `subnet`. Fixed addresses mostly are low ones, so without a broker's it takes a high one.
+    pub fn gateway_address(&self, network: &str, (first, length): Subnet) -> Option<Ipv4Addr> {
+        self.definition.config["networks"][network]["ipam"]["config"].as_array()?;
+        let host_bits = u32::MAX.checked_shr(length)?;
+        let host = match self.broker_addresses.get(network) {
+            Some(address) => address.to_bits() & host_bits,
+            // The last address is often the router's.
+            None => host_bits.checked_sub(2)?,
+        };
+        Some(Ipv4Addr::from_bits(first.to_bits() | host))
+    }
+
+    /// The service of the instance with this number, which counts from 1.
+    pub fn instance(&self, number: usize) -> String {
+        match number {
+            1 => self.application.clone(),
+            _ => format!("{}-instance-{number}", self.application),
+        }
+    }
+
+    /// Creates the copy's networks and containers.
     pub async fn create(
         &self,
         launcher: &Launcher,
         command: Option<&[String]>,
         instances: &[InstanceSettings],
         may_reach_outside: bool,
-    ) -> Result<(ProjectCopy, Vec<String>), String> {
+    ) -> Result<ProjectCopy, String> {
         let mut definition = self.definition.clone();
         definition.may_reach_outside = may_reach_outside;
         // Podman has no other means, and the application publishes no port.
@@ -175,63 +178,42 @@ impl Excerpt {
                 network["internal"] = json!(true);
             }
         }
-        let mut changes = self.changes();
-        let project = definition.config["name"]
-            .as_str()
-            .unwrap_or_default()
-            .to_owned();
-        let services = &mut definition.config["services"];
-        let mut original = services[&self.application].clone();
+        let mut original = self.service(&self.application).clone();
         if original["image"].is_null() {
+            let project = definition.config["name"].as_str().unwrap_or_default();
             original["image"] = json!(format!("{project}-{}", self.application));
         }
         if let Some(words) = command {
             original["command"] = words.iter().map(|word| escaped(word)).collect();
         }
-        let mut names = Vec::new();
+        let mut changes = self.changes();
+        let services = &mut definition.config["services"];
         for (number, instance) in (1..).zip(instances) {
-            let name = match number {
-                1 => self.application.clone(),
-                _ => format!("{}-instance-{number}", self.application),
-            };
+            let name = self.instance(number);
             services[&name] = as_instance(original.clone(), instance);
             if number > 1 {
-                let networks = services[&name]
-                    .get_mut("networks")
-                    .and_then(Json::as_object_mut);
-                for network in networks.into_iter().flat_map(Map::values_mut) {
+                let networks = services[&name].get_mut("networks");
+                for (_, network) in networks.into_iter().flat_map(document::entries) {
                     remove(network, "ipv4_address");
+                    // As for replicas, the service's name stands for all instances.
+                    rewrite::add_alias(network, json!(self.application));
                 }
             }
             if let Some(folder) = &instance.shared_folder {
                 let place = (name.clone(), folder.display().to_string());
                 changes.disks.insert(place, folder.clone());
             }
-            changes.running.insert(name.clone());
-            names.push(name);
+            changes.running.insert(name);
         }
-        let command = launcher.image.brief_command();
         services[STARTER] = json!({
             "image": launcher.image.name,
-            "entrypoint": command,
+            "entrypoint": launcher.image.brief_command(),
             "network_mode": "none",
             "depends_on": self.conditions,
         });
         let copy = definition.copy(launcher, changes).await?;
-        copy.up(launcher, &["--no-start"]).await?;
-
-        let created = copy::list(launcher, true).await?;
-        let container_of = |service: &String| {
-            let found = created
-                .iter()
-                .find(|container| container.service == *service);
-            let missing = || format!("Compose has created no container for service {service}");
-            found
-                .map(|container| container.name.clone())
-                .ok_or_else(missing)
-        };
-        let containers: Result<_, _> = names.iter().map(container_of).collect();
-        Ok((copy, containers?))
+        copy.run(&["up", "--no-start"]).await?;
+        Ok(copy)
     }
 }
 
@@ -277,21 +259,6 @@ fn name_as_for_user(config: &mut Json, file: &Path) {
     }
 }
 
-fn check_known(config: &Json, name: &str, file: &Path) -> Result<(), String> {
-    let known = Vec::from_iter(document::services(config).map(|(name, _)| name.as_str()));
-    if known.contains(&name) {
-        return Ok(());
-    }
-    let hint = match nearest(name, known.iter().copied()) {
-        Some(near) => format!("did you mean `{near}`?"),
-        None => format!("it has {}", known.join(", ")),
-    };
-    Err(format!(
-        "{} has no service `{name}`; {hint}",
-        file.display()
-    ))
-}
-
 /// The harness neither pulls nor builds an image, so that a run changes nothing of the user's.
 async fn check_images(copy: &Json, original: &Json, files: &[PathBuf]) -> Result<(), String> {
     let docker = engine::connect().await?;
@@ -309,31 +276,11 @@ async fn check_images(copy: &Json, original: &Json, files: &[PathBuf]) -> Result
                 let flags = String::from_iter(files.iter().map(flag));
                 return Err(format!(
                     "the engine lacks the image {image} of service {name}; run `docker compose \
-                     {flags}{verb} {name}`"
+                     {flags}{verb} {name}`, or name that service in `omits` of [container]"
                 ));
             }
             Err(error) => return Err(format!("the image {image}: {}", engine::message(&error))),
         }
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_limit_on_the_attempts_is_kept() {
-        let deploy = json!({"restart_policy": {"condition": "on-failure", "max_attempts": 2}});
-        for mut service in [
-            json!({"restart": "on-failure:2"}),
-            json!({"deploy": deploy}),
-        ] {
-            let policy = RestartPolicy::take_from(&mut service);
-            assert!(policy.applies_to(Some(1), 1));
-            assert!(!policy.applies_to(Some(1), 2));
-        }
-        let unlimited = RestartPolicy::take_from(&mut json!({"restart": "on-failure"}));
-        assert!(unlimited.applies_to(Some(1), 1_000));
-    }
 }

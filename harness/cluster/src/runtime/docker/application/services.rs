@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use bollard::Docker;
 use futures_util::future::try_join_all;
 use harness_base::limits::Limits;
 use nemesis_core::agent::counters::ProcessCounters;
@@ -18,6 +17,7 @@ use nemesis_core::{
 };
 use tokio::time::sleep;
 
+use super::controls::Controls;
 use crate::runtime::docker::POLL;
 use crate::runtime::docker::compose::agents::Agents;
 use crate::runtime::docker::compose::containers::{self, Container};
@@ -32,7 +32,7 @@ struct Node {
 }
 
 pub struct Services {
-    docker: Docker,
+    controls: Arc<Controls>,
     /// The application's instances come first, so that probes are sent from them.
     nodes: Vec<Node>,
     pub agents: Arc<Agents>,
@@ -50,6 +50,7 @@ impl Services {
     /// Of the `running` containers, all but the services are the application's instances.
     pub async fn of(
         launcher: &Launcher,
+        controls: Arc<Controls>,
         running: &[Container],
         is_service: impl Fn(&Container) -> bool,
         limits: &Limits,
@@ -77,7 +78,7 @@ impl Services {
         let nodes = try_join_all(Vec::from_iter(nodes)).await?;
         let place = |node: &Node| (node.service.node, node.container.clone(), node.address);
         Ok(Self {
-            docker: launcher.docker.clone(),
+            controls,
             agents: Agents::new(
                 launcher.clone(),
                 nodes.iter().map(place).collect(),
@@ -95,14 +96,15 @@ impl Services {
 
     /// Starts a container under the network faults that are in effect.
     pub(crate) async fn start_container(&self, name: &str) -> Result<(), String> {
+        let start = self.controls.act(name, ProcessCommand::Start);
         match self.nodes.iter().find(|node| node.container == name) {
-            Some(node) => self.agents.start(node.service.node, name).await,
-            None => containers::act(&self.docker, name, ProcessCommand::Start).await,
+            Some(node) => self.agents.start(node.service.node, name, start).await,
+            None => start.await,
         }
     }
 
     async fn act(&self, id: NodeId, command: ProcessCommand) -> Result<(), ClusterError> {
-        let done = containers::act(&self.docker, &self.node(id)?.container, command).await;
+        let done = self.controls.act(&self.node(id)?.container, command).await;
         done.map_err(|why| refused(command.name(), id, why))
     }
 }
@@ -198,7 +200,7 @@ impl Cluster for Services {
     }
 
     async fn state(&self, node: NodeId) -> Result<NodeState, ClusterError> {
-        let state = containers::state(&self.docker, &self.node(node)?.container).await;
+        let state = containers::state(&self.controls.docker, &self.node(node)?.container).await;
         state.map_err(|why| refused("reading the state", node, why))
     }
 }

@@ -1,18 +1,19 @@
 //! One start of the container of an application's instance.
 
+use std::sync::Arc;
+
 use async_trait::async_trait;
-use bollard::Docker;
 use harness_base::containers::Container;
 use nemesis_core::NodeState;
 use nemesis_core::cluster::ProcessCommand;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
-use crate::runtime::docker::compose::containers;
+use super::controls::Controls;
 use crate::runtime::docker::{engine, logs, signals};
 
 pub struct Started {
-    docker: Docker,
+    controls: Arc<Controls>,
     name: String,
     state: watch::Sender<NodeState>,
     watcher: AbortHandle,
@@ -23,15 +24,15 @@ fn is_stopped(state: &NodeState) -> bool {
 }
 
 impl Started {
-    pub fn watch(docker: Docker, name: String, output: logs::Output) -> Self {
+    pub fn watch(controls: Arc<Controls>, name: String, output: logs::Output) -> Self {
         let state = watch::Sender::new(NodeState::Running);
-        let exit = logs::until_exit(docker.clone(), name.clone(), output);
+        let exit = logs::until_exit(controls.docker.clone(), name.clone(), output);
         let reported = state.clone();
         let watcher = tokio::spawn(async move {
             reported.send_replace(NodeState::Stopped { code: exit.await });
         });
         Self {
-            docker,
+            controls,
             name,
             state,
             watcher: watcher.abort_handle(),
@@ -68,7 +69,7 @@ impl Container for Started {
         if is_stopped(&self.state()) {
             return Ok(());
         }
-        let (docker, name) = (&self.docker, self.name.as_str());
+        let (docker, name) = (&self.controls.docker, self.name.as_str());
         let failed = |error| engine::message(&error);
         match command {
             ProcessCommand::Pause => {
@@ -80,7 +81,7 @@ impl Container for Started {
                 self.note(NodeState::Running);
             }
             ProcessCommand::Kill | ProcessCommand::Stop => {
-                containers::act(docker, name, command).await?;
+                self.controls.act(name, command).await?;
                 self.exit_code().await;
             }
         }

@@ -22,7 +22,6 @@ use futures_util::future::{join_all, try_join_all};
 use nemesis_core::NodeId;
 use nemesis_core::agent::counters::ProcessCounters;
 use nemesis_core::agent::{AgentCommand, AgentReply};
-use nemesis_core::cluster::ProcessCommand;
 use tokio::sync::Mutex;
 
 use super::containers::{self, inspect};
@@ -154,22 +153,27 @@ impl Agents {
         self.launcher.counters(container, port).await
     }
 
-    /// Starts a node's container. It stays frozen until the rules in effect apply to it.
-    pub async fn start(&self, id: NodeId, container: &str) -> Result<(), String> {
+    /// Starts a node's container with `start`. It is then frozen until the rules in effect apply.
+    pub async fn start(
+        &self,
+        id: NodeId,
+        container: &str,
+        start: impl Future<Output = Result<(), String>>,
+    ) -> Result<(), String> {
         let docker = &self.launcher.docker;
         let (Ok(node), true) = (self.node(id), self.in_use.load(Ordering::Relaxed)) else {
-            return containers::act(docker, container, ProcessCommand::Start).await;
+            return start.await;
         };
         let closed = self.closed.lock().await;
         if *closed || started_at(&inspect(docker, container).await?).is_some() {
-            return containers::act(docker, container, ProcessCommand::Start).await;
+            return start.await;
         }
         self.replace_below(node).await?;
         let has_rules = !self.rules.is_empty();
         if let Some(stand_in) = node.state.lock().await.agent.take() {
             self.launcher.remove(stand_in).await?;
         }
-        containers::act(docker, container, ProcessCommand::Start).await?;
+        start.await?;
         let is_frozen = has_rules && docker.pause_container(container).await.is_ok();
         let replaced = self.replace(node).await;
         if is_frozen {

@@ -27,7 +27,7 @@ pub const FOLDER: &str = "com.docker.compose.project.working_dir";
 pub const PROJECT: &str = "com.docker.compose.project";
 pub const SERVICE: &str = "com.docker.compose.service";
 /// The time allowed for a graceful shutdown.
-const GRACE_SECONDS: i32 = 10;
+pub const GRACE_SECONDS: i32 = 10;
 
 /// The IPv4 addresses of a container's endpoints.
 pub fn addresses_of<'a>(

@@ -4,63 +4,56 @@
 //! Everything in the copy has the run's labels, so it is removed like any cluster of ours.
 
 use std::collections::BTreeSet;
-use std::ffi::OsString;
 use std::net::{Ipv4Addr, TcpListener};
-use std::path::PathBuf;
-use std::process::Stdio;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use bollard::Docker;
 use bollard::models::{ContainerUpdateBody, RestartPolicy, RestartPolicyNameEnum};
 use bollard::query_parameters::ListNetworksOptions;
-use harness_base::interrupt::{self, ChildKind};
 use harness_base::limits::Limits;
 use harness_base::secrets;
 use harness_base::source;
 use harness_kafka::security::Connector;
-use nix::sys::signal::{Signal, killpg};
-use nix::unistd::Pid;
 use serde_json::Value as Json;
-use tokio::io::AsyncWriteExt as _;
-use tokio::process::{Child, Command};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
+use super::cli::{Cli, last_lines};
 use super::containers::{self, Container, FILES, FOLDER, PROJECT, SERVICE};
 use super::discovery::{self, RETRY_BACKOFF};
+use super::document::{entries, fields, remove};
 use super::isolation;
 use super::project::Project;
 use super::rewrite::{self, Changes};
 use super::selection;
-use super::storage::{self, DataDirs};
+use super::storage::{self, Contents, DataDirs};
 use crate::runtime::docker::launcher::Launcher;
 use crate::runtime::docker::subnets::{Subnet, routes, subnet};
-use crate::runtime::docker::{endpoint, engine, own_container};
+use crate::runtime::docker::{engine, own_container};
 
-const PROGRAMS: [&[&str]; 2] = [&["docker", "compose"], &["docker-compose"]];
 const ENV_FILE: &str = "com.docker.compose.project.environment_file";
-/// For one command of the CLI, which may pull images and wait for health checks.
-const CLI_TIMEOUT: Duration = Duration::from_secs(600);
 /// Several JVMs that start at once need minutes on a busy machine.
 const START_TIMEOUT: Duration = Duration::from_secs(180);
 /// A container that has restarted this often will not come up.
 const RESTARTS_MAX: i64 = 6;
 /// Below the ephemeral ports, which a connection could take while a broker is down.
 const PORTS: std::ops::Range<u16> = 20_000..32_000;
-const LAST_LINES: usize = 8;
 
 /// A project as Compose understands it.
 #[derive(Clone)]
 pub struct Definition {
-    program: &'static [&'static str],
+    /// It finds the project's variables, from which a copy's secrets and configs may come too.
+    cli: Cli,
+    /// Only the services of inactive profiles have `profiles`.
     pub config: Json,
+    pub contents: Contents,
     /// Its copies may reach systems outside themselves.
     pub may_reach_outside: bool,
 }
 
 /// A copy of a project, whose containers may not exist yet.
 pub struct ProjectCopy {
-    program: &'static [&'static str],
-    name: String,
+    cli: Cli,
     config: Json,
 }
 
@@ -83,35 +76,30 @@ impl Definition {
             )
         };
         let files = Some(paths(FILES)).filter(|it| !it.is_empty());
-        let options = [
-            ("--file", files.unwrap_or(given.to_vec())),
-            ("--env-file", paths(ENV_FILE)),
-            ("--project-directory", paths(FOLDER)),
-            (
-                "--project-name",
-                Vec::from_iter(label(PROJECT).map(PathBuf::from)),
-            ),
-        ];
-        let mut arguments: Vec<OsString> = Vec::new();
-        for (option, values) in options {
-            arguments.extend(values.into_iter().flat_map(|it| [option.into(), it.into()]));
-        }
-        arguments.extend(["--profile=*", "config", "--format=json"].map(OsString::from));
-        for program in PROGRAMS {
-            if run(program, &["version".into()], &[]).await.is_ok() {
-                let config = serde_json::from_slice(&run(program, &arguments, &[]).await?);
-                let mut config = config.map_err(|error| format!("`compose config`: {error}"))?;
-                remember_secrets(&config);
-                let profiles = selection::variable("COMPOSE_PROFILES", &given[0])?;
-                rewrite::activate(&mut config, &profiles.unwrap_or_default());
-                return Ok(Self {
-                    program,
-                    config,
-                    may_reach_outside: false,
-                });
+        let files = files.unwrap_or(given.to_vec());
+        let first = std::path::absolute(&files[0]).map_err(|error| error.to_string())?;
+        let folder = paths(FOLDER).pop().or(first.parent().map(Path::to_owned));
+        let cli = Cli::find().await?;
+        let cli = cli.with("--env-file", paths(ENV_FILE));
+        let cli = cli.with("--project-directory", folder);
+        let original = cli.clone().with("--file", files);
+        let original = original.with("--project-name", label(PROJECT));
+        let active = resolve(&original).await?;
+        // A service of an inactive profile may lack its files, and Compose does without it.
+        let whole = resolve(&original.with("--profile", ["*"])).await;
+        let mut config = whole.unwrap_or_else(|_| active.clone());
+        for (name, service) in entries(&mut config["services"]) {
+            if active["services"].get(name).is_some() {
+                remove(service, "profiles");
             }
         }
-        Err("neither `docker compose` nor `docker-compose` is installed".to_owned())
+        remember_secrets(&config, &first);
+        Ok(Self {
+            cli,
+            contents: Contents::of(&config),
+            config,
+            may_reach_outside: false,
+        })
     }
 
     /// Fails if the project has a setting that cannot be copied.
@@ -212,7 +200,11 @@ impl Definition {
         }
         let copy = self.copy(launcher, changes).await?;
         drop(reserved);
-        copy.up(launcher, &["--detach"]).await
+        let started = copy.run(&["up", "--detach"]).await;
+        if started.is_err() {
+            check_alive(launcher, |_| true).await?;
+        }
+        started
     }
 
     /// Makes a copy for the run in the launcher's labels, with these further `changes`.
@@ -226,103 +218,41 @@ impl Definition {
         changes.may_reach_outside = self.may_reach_outside;
         changes.labels = launcher.labels.clone();
         changes.taken = subnets(&launcher.docker).await?;
-        let binds = rewrite::writable_binds(&self.config);
-        changes.volumes = storage::replace_binds(launcher, &changes.name, binds).await?;
+        storage::fill(launcher, &self.config, &self.contents, &mut changes).await?;
         let mut config = rewrite::copy(self.config.clone(), &changes)?;
         rewrite::translate_paths(&mut config, own_container::path_for_engine)?;
-        Ok(ProjectCopy {
-            program: self.program,
-            name: changes.name,
-            config,
-        })
+        // Through standard input, because the environment in it may hold secrets.
+        let cli = self.cli.clone().with("--file", ["-"]);
+        let cli = cli.with("--project-name", [changes.name]);
+        Ok(ProjectCopy { cli, config })
     }
 }
 
 impl ProjectCopy {
-    /// Runs `compose up` with these arguments.
-    pub async fn up(&self, launcher: &Launcher, more: &[&str]) -> Result<(), String> {
-        // Through standard input, because the environment in it may hold secrets.
-        let name = format!("--project-name={}", self.name);
-        let arguments = [&[name.as_str(), "--file=-", "up"], more].concat();
-        let arguments = Vec::from_iter(arguments.into_iter().map(OsString::from));
-        if let Err(why) = run(self.program, &arguments, self.config.to_string().as_bytes()).await {
-            check_alive(launcher, |_| true).await?;
-            return Err(why);
-        }
-        Ok(())
+    /// Runs a command of Compose on it.
+    pub async fn run(&self, words: &[&str]) -> Result<(), String> {
+        let document = self.config.to_string();
+        self.cli.run(words, document.as_bytes()).await.map(drop)
     }
 }
 
-/// Registers a project's secrets: those in its settings, and the files of its `secrets`.
-fn remember_secrets(config: &serde_json::Value) {
+async fn resolve(project: &Cli) -> Result<Json, String> {
+    let document = project.run(&["config", "--format=json"], &[]).await?;
+    serde_json::from_slice(&document).map_err(|error| format!("`compose config`: {error}"))
+}
+
+/// Registers the secrets of the project in `file`: those in its settings, and its `secrets`.
+fn remember_secrets(config: &Json, file: &Path) {
     secrets::remember_document(config);
-    let declared = config["secrets"].as_object().into_iter().flatten();
-    for (_, secret) in declared {
+    for (_, secret) in fields(&config["secrets"]) {
         let of_file = secret["file"]
             .as_str()
             .map(|path| source::read(path.as_ref()).ok());
-        let of_variable = || std::env::var(secret["environment"].as_str()?).ok();
+        let of_variable = || selection::variable(secret["environment"].as_str()?, file).ok()?;
         if let Some(text) = of_file.unwrap_or_else(of_variable) {
             secrets::remember(text.trim());
         }
     }
-}
-
-/// The process group of the CLI. Compose is a child of `docker`, and would outlive it.
-struct KilledOnDrop(Option<u32>);
-
-impl KilledOnDrop {
-    fn disarm(&mut self) {
-        self.0 = None;
-    }
-}
-
-impl Drop for KilledOnDrop {
-    fn drop(&mut self) {
-        if let Some(leader) = self.0 {
-            // It may have just exited.
-            let _ = killpg(Pid::from_raw(leader.cast_signed()), Signal::SIGKILL);
-        }
-    }
-}
-
-/// Runs the CLI against our engine, and returns its output.
-async fn run(program: &[&str], arguments: &[OsString], input: &[u8]) -> Result<Vec<u8>, String> {
-    let failed = |why: String| format!("`{}` failed: {why}", program.join(" "));
-    let mut command = Command::new(program[0]);
-    command.args(&program[1..]).args(arguments);
-    command.env("DOCKER_HOST", endpoint::find()?);
-    command.env_remove("DOCKER_CONTEXT");
-    // Ctrl-C must reach only the harness, which then removes the copy.
-    command.process_group(0);
-    command.stdin(Stdio::piped()).stdout(Stdio::piped());
-    command.stderr(Stdio::piped());
-    let kind = ChildKind::Command(format!("`{}`", program.join(" ")));
-    let started = interrupt::spawn(kind, || command.spawn(), Child::id);
-    let (mut child, registered) = started.map_err(|error| failed(error.to_string()))?;
-    let mut group = KilledOnDrop(child.id());
-    let finished = async {
-        if let Some(mut stdin) = child.stdin.take() {
-            // A CLI that does not read it says why.
-            let _ = stdin.write_all(input).await;
-        }
-        let output = child.wait_with_output().await;
-        group.disarm();
-        output
-    };
-    let output = timeout(CLI_TIMEOUT, finished).await;
-    registered.has_exited();
-    let output = output.unwrap_or_else(|elapsed| Err(elapsed.into()));
-    match output.map_err(|error| failed(error.to_string()))? {
-        output if output.status.success() => Ok(output.stdout),
-        output => Err(failed(last_lines(&output.stderr))),
-    }
-}
-
-fn last_lines(output: &[u8]) -> String {
-    let text = secrets::hidden(&String::from_utf8_lossy(output));
-    let lines = Vec::from_iter(text.lines().filter(|line| !line.trim().is_empty()));
-    lines[lines.len().saturating_sub(LAST_LINES)..].join("\n  ")
 }
 
 async fn subnets(docker: &Docker) -> Result<Vec<Subnet>, String> {

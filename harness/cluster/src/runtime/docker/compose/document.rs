@@ -14,9 +14,13 @@ pub fn items(list: &Json) -> impl Iterator<Item = &Json> {
 }
 
 pub fn services(config: &Json) -> impl Iterator<Item = (&String, &Json)> {
-    config["services"].as_object().into_iter().flatten()
+    fields(&config["services"])
 }
 
 pub fn remove(object: &mut Json, key: &str) -> Option<Json> {
     object.as_object_mut()?.remove(key)
+}
+
+pub fn fields(object: &Json) -> impl Iterator<Item = (&String, &Json)> {
+    object.as_object().into_iter().flatten()
 }

@@ -142,9 +142,10 @@ impl Restarts {
         if !is_down {
             return Ok(true);
         }
+        let start = containers::act(&docker, name, ProcessCommand::Start);
         match &started.agents {
-            Some(agents) => agents.start(started.node, name).await?,
-            None => containers::act(&docker, name, ProcessCommand::Start).await?,
+            Some(agents) => agents.start(started.node, name, start).await?,
+            None => start.await?,
         }
         Ok(true)
     }

@@ -20,7 +20,7 @@ use crate::runtime::docker::subnets::{Subnet, overlap, subnet};
 const ENGINE_SOCKETS: [&str; 2] = ["/run/docker.sock", "/var/run/docker.sock"];
 /// Settings that reach outside the project. With `true`, only if they name the host or a
 /// container.
-const OUTSIDE: [(&str, bool); 9] = [
+const OUTSIDE: [(&str, bool); 10] = [
     ("privileged", false),
     ("use_api_socket", false),
     ("pid", true),
@@ -28,6 +28,7 @@ const OUTSIDE: [(&str, bool); 9] = [
     ("devices", false),
     ("external_links", false),
     ("provider", false),
+    ("models", false),
     ("network_mode", true),
     ("volumes_from", true),
 ];
@@ -52,6 +53,8 @@ pub struct Changes {
     pub taken: Vec<Subnet>,
     /// The volume that replaces each bind-mounted directory. Other bind mounts become read-only.
     pub volumes: BTreeMap<PathBuf, String>,
+    /// By their names in the project, the volumes that exist already, with their content.
+    pub filled: BTreeMap<String, String>,
     pub may_reach_outside: bool,
 }
 
@@ -59,7 +62,7 @@ pub fn escaped(text: &str) -> String {
     text.replace('$', "$$")
 }
 
-fn unescaped(value: &Json) -> String {
+pub fn unescaped(value: &Json) -> String {
     value.as_str().unwrap_or_default().replace("$$", "$")
 }
 
@@ -127,20 +130,6 @@ pub fn published_ports(config: &Json) -> Vec<u16> {
     ports.filter_map(published).collect()
 }
 
-/// Enables the services of these comma-separated profiles.
-pub fn activate(config: &mut Json, profiles: &str) {
-    let is_active = |it: &Json| {
-        profiles
-            .split(',')
-            .any(|name| name == "*" || it == name.trim())
-    };
-    for (_, service) in entries(&mut config["services"]) {
-        if items(&service["profiles"]).any(is_active) {
-            remove(service, "profiles");
-        }
-    }
-}
-
 /// Enables a service and those that it requires, such as a job that has finished.
 fn enable(config: &mut Json, name: &str, seen: &mut BTreeSet<String>) {
     let Some(service) = config["services"]
@@ -178,6 +167,7 @@ pub fn copy(mut config: Json, changes: &Changes) -> Result<Json, String> {
         }
         // The original's image is used as it is.
         remove(service, "pull_policy");
+        remove(service, "build");
         if service["image"].is_null() {
             service["image"] = json!(format!("{original}-{name}"));
         }
@@ -189,8 +179,15 @@ pub fn copy(mut config: Json, changes: &Changes) -> Result<Json, String> {
         }
     }
     let mut volumes = Map::new();
-    for (name, _) in entries(&mut config["volumes"]) {
-        volumes.insert(name.clone(), json!({"labels": labels}));
+    for (name, old) in entries(&mut config["volumes"]) {
+        let new = match changes.filled.get(name) {
+            Some(filled) => json!({"external": true, "name": filled}),
+            None if old["driver_opts"]["type"] == "tmpfs" => {
+                json!({"labels": labels, "driver_opts": old["driver_opts"]})
+            }
+            None => json!({"labels": labels}),
+        };
+        volumes.insert(name.clone(), new);
     }
     for name in changes.volumes.values() {
         volumes.insert(name.clone(), json!({"external": true, "name": name}));
@@ -218,7 +215,8 @@ pub fn copy(mut config: Json, changes: &Changes) -> Result<Json, String> {
     Ok(config)
 }
 
-fn check_contained(name: &str, service: &Json) -> Result<(), String> {
+/// Fails if a service has a setting that reaches outside the project.
+pub fn check_contained(name: &str, service: &Json) -> Result<(), String> {
     if let Some(mount) = items(&service["volumes"]).find(|it| exposes_socket(it)) {
         return Err(format!(
             "`volumes` of service {name} mounts {}, which is or holds a Unix socket, so a copy \
@@ -261,10 +259,18 @@ fn keep_host_name(service: &mut Json, default: &str) {
     let name = remove(service, "container_name").unwrap_or(json!(default));
     let networks = service.get_mut("networks").into_iter().flat_map(entries);
     for (_, network) in networks {
-        let mut aliases = Vec::from_iter(items(&network["aliases"]).cloned());
-        aliases.push(name.clone());
-        network["aliases"] = aliases.into();
+        add_alias(network, name.clone());
     }
+}
+
+/// Adds a host name to a service's entry in `networks`.
+pub fn add_alias(network: &mut Json, name: Json) {
+    let mut aliases = Vec::from_iter(items(&network["aliases"]).cloned());
+    // Compose refuses a repeated alias.
+    if !aliases.contains(&name) {
+        aliases.push(name);
+    }
+    network["aliases"] = aliases.into();
 }
 
 fn publish(service: &mut Json, advertised: Option<u16>, changes: &Changes) {
@@ -527,23 +533,18 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_has_the_active_profiles_and_what_running_services_require() {
-        for (profiles, running) in [("other,kafka", None), ("", Some("log".to_owned()))] {
-            let mut config = json!({"name": "mine", "services": {
-                "format": {"profiles": ["kafka"]},
-                "log": {"profiles": ["kafka"], "depends_on": {"format": {}}},
-                "ui": {"profiles": ["tools"]},
-            }});
-            activate(&mut config, profiles);
-            let changes = Changes {
-                running: running.into_iter().collect(),
-                ..Changes::default()
-            };
-            let copied = copy(config, &changes).expect("a copy");
-            assert_eq!(
-                Vec::from_iter(services(&copied).map(|it| it.0)),
-                ["format", "log"]
-            );
-        }
+    fn a_copy_has_the_running_services_of_a_profile_and_what_they_require() {
+        let config = json!({"name": "mine", "services": {
+            "format": {"profiles": ["kafka"]},
+            "log": {"profiles": ["kafka"], "depends_on": {"format": {}}},
+            "ui": {"profiles": ["tools"]},
+        }});
+        let changes = Changes {
+            running: ["log".to_owned()].into(),
+            ..Changes::default()
+        };
+        let copied = copy(config, &changes).expect("a copy");
+        let names = Vec::from_iter(services(&copied).map(|(name, _)| name));
+        assert_eq!(names, ["format", "log"]);
     }
 }

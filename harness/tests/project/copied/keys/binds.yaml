@@ -1,0 +1,3 @@
+services:
+  app:
+    volumes: ["./templates:/seen/templates", "./parts/word:/seen/word:ro", /seen/anonymous]

@@ -1,0 +1,5 @@
+services:
+  app:
+    build:
+      context: parts
+      additional_contexts: { base: "docker-image://${IMAGE}" }

@@ -1,0 +1,5 @@
+services:
+  app:
+    links: ["kafka:broker", "linked:store"]
+  linked:
+    extends: { file: parts/idle.yaml, service: idle }

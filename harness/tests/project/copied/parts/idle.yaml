@@ -1,0 +1,6 @@
+services:
+  idle:
+    image: ${IMAGE}
+    command: [sleep, "600"]
+    init: true
+    networks: [default]

@@ -1,0 +1,3 @@
+services:
+  included:
+    extends: { file: idle.yaml, service: idle }
