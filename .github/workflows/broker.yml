@@ -75,7 +75,7 @@ permissions:
   contents: read
 jobs:
   build:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 60
     outputs:
       seed: ${{ steps.plan.outputs.seed }}
@@ -145,7 +145,7 @@ jobs:
           echo "shard-count=$SHARDS" >> "$GITHUB_OUTPUT"
   shard:
     needs: build
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 330
     strategy:
       fail-fast: false
@@ -235,16 +235,18 @@ jobs:
         if: always()
         with:
           name: ${{ inputs.name }}.shard-${{ matrix.shard }}
+          # The wildcard keeps the shard's folder in the artifact. A download would not create that
+          # folder for a single shard.
           path: |
-            results/${{ inputs.name }}.shard-${{ matrix.shard }}/2*/
-            results/${{ inputs.name }}.shard-${{ matrix.shard }}/series/
-            results/${{ inputs.name }}.shard-${{ matrix.shard }}/coverage/
+            results/${{ inputs.name }}.shard-*/2*/
+            results/${{ inputs.name }}.shard-*/series/
+            results/${{ inputs.name }}.shard-*/coverage/
           overwrite: true
           retention-days: 7
   verdict:
     needs: [build, shard]
     if: ${{ !cancelled() && needs.build.result == 'success' }}
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
       - uses: actions/download-artifact@v8
@@ -254,6 +256,7 @@ jobs:
       - uses: actions/download-artifact@v8
         with:
           pattern: ${{ inputs.name }}.shard-*
+          merge-multiple: true
           path: results
       - uses: actions/cache/restore@v5
         id: trends

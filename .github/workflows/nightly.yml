@@ -10,7 +10,7 @@ permissions:
 jobs:
   packages:
     # What users install, with the broker that is shipped: the runs below have nothing else.
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v6
@@ -28,7 +28,7 @@ jobs:
           path: target/packages/harness-*.tar.gz
           retention-days: 30
   licenses:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 15
     steps:
       - uses: actions/checkout@v6
@@ -39,7 +39,7 @@ jobs:
           PATH=$RUNNER_TEMP/deny/bin:$PATH packaging/licenses.py --check
   nemesis:
     needs: packages
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 60
     strategy:
       fail-fast: false
@@ -87,7 +87,7 @@ jobs:
     # The runs above on one page, beside those of earlier nights.
     needs: [packages, nemesis]
     if: ${{ !cancelled() && needs.packages.result == 'success' }}
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
       - uses: actions/download-artifact@v8
@@ -155,7 +155,7 @@ jobs:
   adapter:
     # A hunt through the protocol for client libraries, with the one adapter that has every feature.
     needs: packages
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
       - uses: actions/download-artifact@v8
@@ -175,7 +175,7 @@ jobs:
   reports:
     # Pages in a browser, and files in the parsers and linters of build servers.
     needs: packages
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v6
@@ -196,14 +196,14 @@ jobs:
           retention-days: 30
   slow:
     # Long searches, other programs and other builds.
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 150
     strategy:
       fail-fast: false
       matrix:
         part: [models, checker, simulation, gross, java, upgrade, installed, conform,
           conform-settings, applications, shop, libraries, reproductions, seeds, latency, error-codes,
-          planted]
+          planted, compose]
     steps:
       - uses: actions/checkout@v6
         with:
@@ -213,12 +213,24 @@ jobs:
         uses: actions/setup-node@v4
         with:
           node-version: 24
+      - if: matrix.part == 'compose' || matrix.part == 'installed'
+        uses: mamba-org/setup-micromamba@v2
+      - if: matrix.part == 'compose'
+        run: sudo apt-get update -q && sudo apt-get install -q -y kcat
       - if: matrix.part == 'gross'
-        run: sudo apt-get install -q -y socat
+        run: sudo apt-get update -q && sudo apt-get install -q -y socat
       - run: ci/nightly ${{ matrix.part }}
+  image:
+    # The container image, and its commands in three shells. The runner has PowerShell.
+    runs-on: ubuntu-24.04
+    timeout-minutes: 150
+    steps:
+      - uses: actions/checkout@v6
+      - run: sudo apt-get update -q && sudo apt-get install -q -y zsh
+      - run: sudo ci/nightly image
   faults:
     # Every fault where the system tests take a sample, as an ordinary user, on Docker and Podman.
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 90
     env:
       ALL_FAULTS: "1"
@@ -244,7 +256,7 @@ jobs:
       - run: ci/nightly kubernetes
   odd:
     # Brokers that are odd and keep every promise: whoever accuses them is wrong.
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 120
     strategy:
       fail-fast: false
@@ -274,7 +286,7 @@ jobs:
           retention-days: 30
   kafka:
     # Apache Kafka with safe settings is valid; with unsafe ones it must be caught.
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 150
     steps:
       - uses: actions/checkout@v6
@@ -330,7 +342,7 @@ jobs:
           retention-days: 30
   kafka-bugs:
     # Published bugs of Apache Kafka must be found, and the releases that fix them must be valid.
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 150
     strategy:
       fail-fast: false
@@ -356,7 +368,7 @@ jobs:
           retention-days: 30
   object-store:
     # The manual's example with a real S3 server.
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v6
@@ -365,7 +377,7 @@ jobs:
       - run: ci/nightly object-store
   disks:
     # The fault-injecting disk beside real file systems, and under real databases.
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 90
     strategy:
       fail-fast: false
@@ -381,7 +393,7 @@ jobs:
       - run: ci/nightly ${{ matrix.part }}
   canary:
     # A night in which a seeded bug is not caught is a night in which green means nothing.
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 60
     strategy:
       fail-fast: false

@@ -1,5 +1,5 @@
-# For a tag such as v0.1.2: builds the packages of both architectures, attaches them to a draft of
-# the release, and pushes the image.
+# For a tag such as v0.1.2: builds the packages of both architectures, tries and pushes the image,
+# and attaches the packages to a draft of the release.
 name: release
 on:
   push:
@@ -9,7 +9,7 @@ permissions:
   packages: write
 jobs:
   packages:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     timeout-minutes: 180
     steps:
       - uses: actions/checkout@v6
@@ -31,6 +31,17 @@ jobs:
           RELEASE_FOR=amd64 ci/installed tar deb
           packaging/build --for arm64
       - uses: docker/setup-buildx-action@v3
+      - name: Each image must start, and give a verdict
+        run: |
+          for architecture in amd64 arm64; do
+            docker buildx build --load --platform "linux/$architecture" --build-arg PACKAGES=given \
+              -t "harness:$architecture" -f packaging/harness.Dockerfile .
+            docker run --rm --platform "linux/$architecture" "harness:$architecture" \
+              --runtime sim --nemesis partition --seed 1
+          done
+          docker tag harness:amd64 harness
+          sudo ci/container-image first target compose refusals
+      # The builder has the layers that were tried.
       - name: Push one image for both architectures
         env:
           GH_TOKEN: ${{ github.token }}
