@@ -60,23 +60,11 @@ pub enum FaultInk {
     Other,
 }
 
-/// A hatch pattern.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Hatch {
-    /// Up to the right: `/`.
-    Rising(FaultInk),
-    /// Up to the left: `\`.
-    Falling(FaultInk),
-    /// Both.
-    Crossed(FaultInk),
-    /// Vertical.
-    Upright(FaultInk),
-    /// Horizontal.
-    Level(FaultInk),
-}
-
 /// The number of series colours. Further series reuse them.
 pub(crate) const SERIES: usize = 8;
+
+/// The distance between the lines of a hatch, in CSS pixels.
+pub(crate) const HATCH_STEP: f64 = 7.0;
 
 /// Name, colour on light, colour on dark.
 type Row = (&'static str, u32, u32);
@@ -120,42 +108,16 @@ impl FaultInk {
         FaultInk::Other,
     ];
 
-    /// The hatch of this kind.
-    pub fn hatch(self) -> Hatch {
+    /// Which lines its hatch has: rising, falling, vertical, horizontal.
+    pub(crate) fn hatch_lines(self) -> [bool; 4] {
         match self {
-            FaultInk::Partition => Hatch::Rising(self),
-            FaultInk::Kill => Hatch::Crossed(self),
-            FaultInk::Pause => Hatch::Upright(self),
-            FaultInk::Delay => Hatch::Level(self),
-            FaultInk::Other => Hatch::Falling(self),
+            FaultInk::Partition => [true, false, false, false],
+            FaultInk::Kill => [true, true, false, false],
+            FaultInk::Pause => [false, false, true, false],
+            FaultInk::Delay => [false, false, false, true],
+            FaultInk::Other => [false, true, false, false],
         }
     }
-}
-
-impl Hatch {
-    /// The ink of the lines.
-    pub fn ink(self) -> Ink {
-        let (Hatch::Rising(ink)
-        | Hatch::Falling(ink)
-        | Hatch::Crossed(ink)
-        | Hatch::Upright(ink)
-        | Hatch::Level(ink)) = self;
-        Ink::Fault(ink)
-    }
-
-    /// Which lines it has: rising, falling, vertical, horizontal.
-    pub fn lines(self) -> [bool; 4] {
-        match self {
-            Hatch::Rising(_) => [true, false, false, false],
-            Hatch::Falling(_) => [false, true, false, false],
-            Hatch::Crossed(_) => [true, true, false, false],
-            Hatch::Upright(_) => [false, false, true, false],
-            Hatch::Level(_) => [false, false, false, true],
-        }
-    }
-
-    /// Distance between lines, in CSS pixels.
-    pub const STEP: f64 = 7.0;
 }
 
 impl Ink {

@@ -12,7 +12,7 @@ pub mod ink;
 pub mod png;
 pub mod svg;
 
-pub use ink::{Hatch, Ink, Theme};
+pub use ink::{FaultInk, Ink, Theme};
 
 /// A point, in CSS pixels from the top left corner.
 pub type Point = (f64, f64);
@@ -31,6 +31,11 @@ pub struct Frame {
 }
 
 impl Frame {
+    /// A rectangle from its left edge, top edge, width and height.
+    pub fn new(x: f64, y: f64, w: f64, h: f64) -> Frame {
+        Frame { x, y, w, h }
+    }
+
     /// Right edge.
     pub fn right(&self) -> f64 {
         self.x + self.w
@@ -39,6 +44,12 @@ impl Frame {
     /// Bottom edge.
     pub fn bottom(&self) -> f64 {
         self.y + self.h
+    }
+
+    /// The corners, clockwise from the top left.
+    fn corners(&self) -> [Point; 4] {
+        let (left, top, right, bottom) = (self.x, self.y, self.right(), self.bottom());
+        [(left, top), (right, top), (right, bottom), (left, bottom)]
     }
 }
 
@@ -49,8 +60,8 @@ pub struct Fill {
     pub ink: Ink,
     /// Opacity of the colour, 0 to 1.
     pub alpha: f64,
-    /// A hatch over the colour, so that fills differ without colour too.
-    pub hatch: Option<Hatch>,
+    /// The hatch of a kind of fault over the colour, so that fills differ without colour too.
+    pub hatch: Option<FaultInk>,
 }
 
 impl Fill {
@@ -157,16 +168,8 @@ pub enum Shape {
         at: Point,
         /// The text.
         text: String,
-        /// Role of the colour.
-        ink: Ink,
-        /// Size of the em square.
-        size: f64,
-        /// Whether bold.
-        bold: bool,
-        /// The alignment relative to the point.
-        anchor: Anchor,
-        /// Whether to clear the background around the text, so that lines do not cross it.
-        halo: bool,
+        /// Its colour, size and alignment.
+        style: TextStyle,
     },
 }
 
@@ -270,6 +273,39 @@ impl Scene {
 }
 
 impl Shape {
+    /// One unbroken line through the points.
+    pub fn path(points: Vec<Point>, ink: Ink, width: f64, dash: Dash) -> Shape {
+        let parts = vec![points];
+        Shape::Path {
+            parts,
+            ink,
+            width,
+            dash,
+        }
+    }
+
+    /// One solid line through the points.
+    pub fn line(points: &[Point], ink: Ink, width: f64) -> Shape {
+        Shape::path(points.to_vec(), ink, width, Dash::Solid)
+    }
+
+    /// The edges of a rectangle.
+    pub fn outline(frame: &Frame, ink: Ink, width: f64) -> Shape {
+        let [first, second, third, fourth] = frame.corners();
+        Shape::line(&[first, second, third, fourth, first], ink, width)
+    }
+
+    /// A mark at one point.
+    pub fn mark(at: Point, mark: Mark, ink: Ink, radius: f64) -> Shape {
+        let points = vec![at];
+        Shape::Marks {
+            points,
+            mark,
+            ink,
+            radius,
+        }
+    }
+
     fn shift_down(&mut self, by: f64) {
         let points: Vec<&mut Point> = match self {
             Shape::Rect(frame, _) => {
@@ -351,11 +387,7 @@ impl TextStyle {
         Shape::Text {
             at,
             text: text.into(),
-            ink: self.ink,
-            size: self.size,
-            bold: self.bold,
-            anchor: self.anchor,
-            halo: self.halo,
+            style: self,
         }
     }
 

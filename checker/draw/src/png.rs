@@ -6,7 +6,9 @@ use std::path::Path;
 use plotters::backend::{BitMapBackend, DrawingBackend, RGBPixel};
 use plotters::style::{Color, RGBAColor, ShapeStyle};
 
-use crate::{Anchor, Dash, Fill, Frame, Hatch, Ink, Mark, Point, Scene, Shape, Theme, font};
+use crate::{
+    Anchor, Dash, FaultInk, Fill, Frame, Ink, Mark, Point, Scene, Shape, TextStyle, Theme, font,
+};
 
 /// Pixels of the file per CSS pixel.
 const SCALE: f64 = 1.5;
@@ -140,31 +142,23 @@ impl Canvas<'_> {
                     self.mark(*point, *mark, colour, *radius);
                 }
             }
-            Shape::Text {
-                at,
-                text,
-                ink,
-                size,
-                bold,
-                anchor,
-                halo,
-            } => {
-                let width = font::width(text, *size, *bold);
-                let x = match anchor {
+            Shape::Text { at, text, style } => {
+                let width = style.width(text);
+                let x = match style.anchor {
                     Anchor::Start => at.0,
                     Anchor::Middle => at.0 - width / 2.0,
                     Anchor::End => at.0 - width,
                 };
-                if *halo {
-                    let patch = Frame {
-                        x: x - 2.5,
-                        y: at.1 - size * 0.92,
-                        w: width + 5.0,
-                        h: size * 1.2,
-                    };
+                if style.halo {
+                    let patch = Frame::new(
+                        x - 2.5,
+                        at.1 - style.size * 0.92,
+                        width + 5.0,
+                        style.size * 1.2,
+                    );
                     self.rect(&patch, &Fill::plain(Ink::Ground, 0.78));
                 }
-                self.text((x, at.1), text, *ink, (*size, *bold));
+                self.text((x, at.1), text, style);
             }
         }
     }
@@ -181,7 +175,7 @@ impl Canvas<'_> {
         }
         if let Some(hatch) = fill.hatch {
             for (a, b) in hatch_lines(frame, hatch) {
-                let colour = self.colour(hatch.ink(), 0.42);
+                let colour = self.colour(Ink::Fault(hatch), 0.42);
                 self.line(&[a, b], colour, 0.8, Dash::Solid);
             }
         }
@@ -246,22 +240,28 @@ impl Canvas<'_> {
         }
     }
 
-    fn text(&mut self, (x, y): Point, text: &str, ink: Ink, (size, bold): (f64, bool)) {
-        let (r, g, b) = ink.rgb(self.theme);
+    fn text(&mut self, (x, y): Point, text: &str, style: &TextStyle) {
+        let (r, g, b) = style.ink.rgb(self.theme);
         let backend = &mut self.backend;
         let origin = (x * ZOOM, y * ZOOM);
-        font::draw(text, size * ZOOM, bold, origin, |x, y, cover| {
-            let colour = RGBAColor(r, g, b, f64::from(cover.min(1.0)));
-            drawn(backend.draw_pixel((x, y), colour.to_backend_color()));
-        });
+        font::draw(
+            text,
+            style.size * ZOOM,
+            style.bold,
+            origin,
+            |x, y, cover| {
+                let colour = RGBAColor(r, g, b, f64::from(cover.min(1.0)));
+                drawn(backend.draw_pixel((x, y), colour.to_backend_color()));
+            },
+        );
     }
 }
 
 /// The lines of a hatch within a frame. Their phase depends on the page, not on the frame, so
 /// that neighbouring frames continue each other's lines.
-fn hatch_lines(frame: &Frame, hatch: Hatch) -> Vec<(Point, Point)> {
-    let step = Hatch::STEP;
-    let [rising, falling, upright, level] = hatch.lines();
+fn hatch_lines(frame: &Frame, hatch: FaultInk) -> Vec<(Point, Point)> {
+    let step = crate::ink::HATCH_STEP;
+    let [rising, falling, upright, level] = hatch.hatch_lines();
     let mut lines = Vec::new();
     let (left, right, top, bottom) = (frame.x, frame.right(), frame.y, frame.bottom());
     let multiples = |from: f64, to: f64| {
@@ -333,7 +333,7 @@ mod tests {
             h: 20.0,
         };
         for ink in FaultInk::ALL {
-            let lines = hatch_lines(&frame, ink.hatch());
+            let lines = hatch_lines(&frame, ink);
             assert!(!lines.is_empty(), "{ink:?}");
             for (x, y) in lines.into_iter().flat_map(|(a, b)| [a, b]) {
                 assert!((2.99..=43.01).contains(&x), "{ink:?} x {x}");

@@ -8,8 +8,8 @@ use std::fmt::Write as _;
 
 use checker_base::text::escape;
 
-use crate::ink::{self, FaultInk, Hatch};
-use crate::{Anchor, Fill, Frame, Item, Mark, OnZoom, Point, Scene, Shape, Theme};
+use crate::ink::{self, FaultInk};
+use crate::{Anchor, Fill, Frame, Ink, Item, Mark, OnZoom, Point, Scene, Shape, Theme};
 
 /// Writes the picture. `id` must be unique within the page: the clip path is named after it.
 pub fn draw(scene: &Scene, id: &str) -> String {
@@ -67,10 +67,9 @@ pub fn patterns() -> String {
         "<svg class=\"defs\" width=\"0\" height=\"0\" aria-hidden=\"true\" focusable=\"false\"><defs>",
     );
     for ink in FaultInk::ALL {
-        let hatch = ink.hatch();
-        let step = Hatch::STEP;
+        let step = ink::HATCH_STEP;
         let (half, over) = (step / 2.0, step + 1.0);
-        let [rising, falling, upright, level] = hatch.lines();
+        let [rising, falling, upright, level] = ink.hatch_lines();
         let mut lines = String::new();
         if rising {
             let _ = write!(
@@ -93,7 +92,7 @@ pub fn patterns() -> String {
             out,
             "<pattern id=\"h-{0}\" width=\"{step}\" height=\"{step}\" \
              patternUnits=\"userSpaceOnUse\"><path class=\"l-{0}\" d=\"{lines}\"/></pattern>",
-            hatch.ink().name(),
+            Ink::Fault(ink).name(),
         );
     }
     out.push_str("</defs></svg>");
@@ -121,15 +120,7 @@ fn draw_item(out: &mut String, item: &Item) {
 
 fn draw_shape(out: &mut String, shape: &Shape) {
     match shape {
-        Shape::Rect(frame, fill) => {
-            let corners = [
-                (frame.x, frame.y),
-                (frame.right(), frame.y),
-                (frame.right(), frame.bottom()),
-                (frame.x, frame.bottom()),
-            ];
-            surface(out, &[corners.to_vec()], fill);
-        }
+        Shape::Rect(frame, fill) => surface(out, &[frame.corners().to_vec()], fill),
         Shape::Area { parts, fill } => surface(out, parts, fill),
         Shape::Path {
             parts,
@@ -157,25 +148,21 @@ fn draw_shape(out: &mut String, shape: &Shape) {
             ink,
             radius,
         } => marks(out, points, *mark, ink.name(), *radius),
-        Shape::Text {
-            at,
-            text,
-            ink,
-            size,
-            bold,
-            anchor,
-            halo,
-        } => {
+        Shape::Text { at, text, style } => {
             let _ = write!(
                 out,
                 "<text class=\"f-{}{}\" x=\"{}\" y=\"{}\" font-size=\"{}\"{}{}>{}</text>",
-                ink.name(),
-                if *halo { " halo" } else { "" },
+                style.ink.name(),
+                if style.halo { " halo" } else { "" },
                 Short(at.0),
                 Short(at.1),
-                Short(*size),
-                if *bold { " font-weight=\"700\"" } else { "" },
-                match anchor {
+                Short(style.size),
+                if style.bold {
+                    " font-weight=\"700\""
+                } else {
+                    ""
+                },
+                match style.anchor {
                     Anchor::Start => "",
                     Anchor::Middle => " text-anchor=\"middle\"",
                     Anchor::End => " text-anchor=\"end\"",
@@ -195,12 +182,12 @@ fn surface(out: &mut String, parts: &[Vec<Point>], fill: &Fill) {
     if fill.alpha > 0.0 {
         let _ = write!(out, "<path class=\"f-{}\"", fill.ink.name());
         if fill.alpha < 1.0 {
-            let _ = write!(out, " fill-opacity=\"{}\"", Short2(fill.alpha));
+            let _ = write!(out, " fill-opacity=\"{:.2}\"", fill.alpha);
         }
         let _ = write!(out, " d=\"{path}\"/>");
     }
     if let Some(hatch) = fill.hatch {
-        let name = hatch.ink().name();
+        let name = Ink::Fault(hatch).name();
         let _ = write!(
             out,
             "<path class=\"hatch\" fill=\"url(#h-{name})\" d=\"{path}\"/>"
@@ -291,15 +278,6 @@ impl std::fmt::Display for Short {
             let sign = if tenths < 0 { "-" } else { "" };
             write!(f, "{sign}{}.{}", tenths.abs() / 10, tenths.abs() % 10)
         }
-    }
-}
-
-/// A number with two decimals.
-struct Short2(f64);
-
-impl std::fmt::Display for Short2 {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{:.2}", self.0)
     }
 }
 

@@ -39,12 +39,7 @@ fn verdict(scene: &mut Scene, head: &Head) -> f64 {
     let pill = format!("{} {}", head.sign, head.word.to_uppercase());
     let words = TextStyle::TITLE.sized(17.0).inked(Ink::Ground);
     let width = words.width(&pill) + 26.0;
-    let frame = Frame {
-        x: 14.0,
-        y: 14.0,
-        w: width,
-        h: 32.0,
-    };
+    let frame = Frame::new(14.0, 14.0, width, 32.0);
     scene.fixed(Shape::Rect(frame, Fill::plain(ink, 1.0)));
     scene.words((27.0, 36.0), pill, words);
     let settings: Vec<String> = head
@@ -80,12 +75,7 @@ fn tiles(scene: &mut Scene, tiles: &[Tile], top: f64) -> f64 {
     for (at, tile) in tiles.iter().enumerate() {
         let x = 14.0 + at as f64 * (width + gap);
         let ink = if tile.alarm { Ink::Alarm } else { Ink::Axis };
-        let frame = Frame {
-            x,
-            y: top,
-            w: width,
-            h: 66.0,
-        };
+        let frame = Frame::new(x, top, width, 66.0);
         scene.fixed(Shape::Rect(frame, Fill::plain(ink, 0.13)));
         let edge = Frame { w: 3.0, ..frame };
         scene.fixed(Shape::Rect(edge, Fill::plain(ink, 1.0)));

@@ -45,12 +45,11 @@ pub fn availability(time: TimeAxis<'_>, names: &Names<'_>, available: &Availabil
         let middle = top + ROW / 2.0;
         chart.name_row(names.short(*key), middle);
         if let Some((first, last)) = available.span(*key) {
-            chart.scene.timed(Shape::Path {
-                parts: vec![vec![(chart.x(first), middle), (chart.x(last), middle)]],
-                ink: Ink::Read,
-                width: 2.0,
-                dash: Dash::Solid,
-            });
+            chart.scene.timed(Shape::line(
+                &[(chart.x(first), middle), (chart.x(last), middle)],
+                Ink::Read,
+                2.0,
+            ));
         }
         let mut drawn_to = f64::MIN;
         for gap in &available.keys[key.at()] {
@@ -97,12 +96,7 @@ fn rows(names: &Names<'_>, available: &Availability) -> (Vec<KeyId>, usize) {
 
 fn bar(chart: &mut Chart<'_>, key: &str, gap: &Gap, top: f64) {
     let (x0, x1) = (chart.x(gap.from), chart.x(gap.until));
-    let frame = Frame {
-        x: x0,
-        y: top + 3.0,
-        w: (x1 - x0).max(1.5),
-        h: ROW - 6.0,
-    };
+    let frame = Frame::new(x0, top + 3.0, (x1 - x0).max(1.5), ROW - 6.0);
     let length = duration(gap.length());
     let end = match gap.ended {
         true => "",

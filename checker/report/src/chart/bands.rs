@@ -72,7 +72,7 @@ impl<'a> Bar<'a> {
                 } else {
                     stage.alpha
                 },
-                hatch: (stage.is_effective && !is_thin).then(|| fault.ink().hatch()),
+                hatch: (stage.is_effective && !is_thin).then(|| fault.ink()),
             };
             let shape = Shape::Rect(stage.frame(time, top, height), fill);
             scene.noted(shape, note(fault, time.end), Some(fault.position as usize));
@@ -81,15 +81,8 @@ impl<'a> Bar<'a> {
             && let Some(from) = fault.start()
         {
             let (left, right) = (time.x(from), time.x(fault.until(time.end)));
-            let bottom = top + height;
-            let corners = [
-                (left, top),
-                (right, top),
-                (right, bottom),
-                (left, bottom),
-                (left, top),
-            ];
-            scene.timed(super::line(&corners, Ink::Alarm, 1.6));
+            let frame = Frame::new(left, top, right - left, height);
+            scene.timed(Shape::outline(&frame, Ink::Alarm, 1.6));
         }
         if let Some((x, label)) = self.label.as_ref().filter(|_| height > THIN_LANE) {
             let style = if self.is_suspect {
@@ -180,13 +173,8 @@ impl<'a> Bands<'a> {
             (ns(fault.healed), Dash::Short),
         ] {
             if let Some(x) = at.map(|at| self.time.x(at)) {
-                let parts = vec![vec![(x, plot.y), (x, plot.bottom())]];
-                scene.timed(Shape::Path {
-                    parts,
-                    ink,
-                    width: 0.8,
-                    dash,
-                });
+                let ends = vec![(x, plot.y), (x, plot.bottom())];
+                scene.timed(Shape::path(ends, ink, 0.8, dash));
             }
         }
     }
@@ -227,12 +215,7 @@ struct Stage {
 impl Stage {
     fn frame(&self, time: &TimeAxis<'_>, y: f64, h: f64) -> Frame {
         let x = time.x(self.from);
-        Frame {
-            x,
-            y,
-            w: (time.x(self.until) - x).max(1.0),
-            h,
-        }
+        Frame::new(x, y, (time.x(self.until) - x).max(1.0), h)
     }
 }
 

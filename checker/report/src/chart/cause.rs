@@ -5,7 +5,7 @@ use checker_draw::{Anchor, Dash, Fill, Frame, Ink, Mark, Point, Scene, Shape, Te
 use checker_history::Moment;
 
 use super::scale::Scale;
-use super::{Chart, Head, Key, RIGHT, Sample, TimeAxis, WIDTH, line};
+use super::{Chart, Head, Key, RIGHT, Sample, TimeAxis, WIDTH};
 use crate::cause::{Effect, Experiments, Fork, Forks};
 use crate::data::faults::DRAWN;
 use checker_analysis::timeline::Fault;
@@ -35,12 +35,7 @@ pub(crate) fn conditions(experiments: &Experiments) -> Scene {
         };
         rows.push((condition.change.as_str(), condition.rate, ink, mark));
     }
-    let plot = Frame {
-        x: NAMES,
-        y: TOP,
-        w: WIDTH - NAMES - RIGHT,
-        h: rows.len() as f64 * ROW,
-    };
+    let plot = Frame::new(NAMES, TOP, WIDTH - NAMES - RIGHT, rows.len() as f64 * ROW);
     let mut scene = Scene {
         size: (WIDTH, plot.bottom() + 24.0),
         plot,
@@ -63,12 +58,12 @@ pub(crate) fn conditions(experiments: &Experiments) -> Scene {
     let x = |percent: f64| plot.x + percent / 100.0 * plot.w;
     let upright = |percent: f64| vec![(x(percent), plot.y), (x(percent), plot.bottom())];
     for tick in [0.0, 25.0, 50.0, 75.0, 100.0] {
-        scene.fixed(line(&upright(tick), Ink::Grid, 1.0));
+        scene.fixed(Shape::line(&upright(tick), Ink::Grid, 1.0));
         let style = TextStyle::SMALL.anchored(Anchor::Middle);
         scene.words((x(tick), plot.bottom() + 15.0), format!("{tick} %"), style);
     }
     if let Some([_, share, _]) = unchanged.percent() {
-        scene.fixed(path(upright(share), Ink::Text, Dash::Short));
+        scene.fixed(Shape::path(upright(share), Ink::Text, 1.5, Dash::Short));
     }
     let style = TextStyle::SMALL.inked(Ink::Text).anchored(Anchor::End);
     for (row, (name, rate, ink, mark)) in rows.into_iter().enumerate() {
@@ -77,8 +72,8 @@ pub(crate) fn conditions(experiments: &Experiments) -> Scene {
         scene.words((NAMES - 10.0, y + 3.5), name, style);
         match rate.percent() {
             Some([low, share, high]) => {
-                scene.fixed(line(&[(x(low), y), (x(high), y)], ink, 2.0));
-                scene.fixed(marks(vec![(x(share), y)], ink, mark));
+                scene.fixed(Shape::line(&[(x(low), y), (x(high), y)], ink, 2.0));
+                scene.fixed(Shape::mark((x(share), y), mark, ink, 3.6));
             }
             None => scene.words(
                 (NAMES + 6.0, y + 3.5),
@@ -181,26 +176,15 @@ fn curve(chart: &mut Chart<'_>, forks: &[Fork], ink: Ink, dash: Dash) {
         parts: vec![low.into_iter().chain(high.into_iter().rev()).collect()],
         fill: Fill::plain(ink, 0.18),
     });
-    chart.scene.fixed(path(share.clone(), ink, dash));
-    chart.scene.fixed(marks(share, ink, Mark::Dot));
-}
-
-fn path(points: Vec<Point>, ink: Ink, dash: Dash) -> Shape {
-    Shape::Path {
-        parts: vec![points],
-        ink,
-        width: 1.5,
-        dash,
-    }
-}
-
-fn marks(points: Vec<Point>, ink: Ink, mark: Mark) -> Shape {
-    Shape::Marks {
-        points,
-        mark,
+    chart
+        .scene
+        .fixed(Shape::path(share.clone(), ink, 1.5, dash));
+    chart.scene.fixed(Shape::Marks {
+        points: share,
+        mark: Mark::Dot,
         ink,
         radius: 3.6,
-    }
+    });
 }
 
 /// Converts an untrusted time, bounded so that the axis's arithmetic cannot overflow.

@@ -10,7 +10,6 @@ use checker_history::KeyId;
 use checker_verdict::Incident;
 use std::ops::RangeInclusive;
 
-use super::line;
 use checker_analysis::timeline::Fault;
 
 /// Narrow enough to stay legible on a phone.
@@ -131,12 +130,7 @@ impl Drawing {
     /// A bar in the current row. Its label is the first that fits into it, or else may overflow.
     fn bar(&mut self, (from, until): (i64, i64), ink: Ink, labels: &[String], overflows: bool) {
         let (x, end) = (self.x(from), self.x(until));
-        let frame = Frame {
-            x,
-            y: self.y + 2.0,
-            w: (end - x).max(2.0),
-            h: ROW - 4.0,
-        };
+        let frame = Frame::new(x, self.y + 2.0, (end - x).max(2.0), ROW - 4.0);
         self.scene.fixed(Shape::Rect(frame, Fill::plain(ink, 0.35)));
         let style = TEXT.inked(Ink::Text);
         let fitting = labels.iter().find(|it| style.width(it) + 8.0 <= frame.w);
@@ -196,15 +190,10 @@ impl Drawing {
         for offset in std::collections::BTreeSet::from([least, most]) {
             self.name_row(&offset.to_string(), y(offset) + 4.0);
             let grid = [(LEFT, y(offset)), (RIGHT, y(offset))];
-            self.scene.fixed(line(&grid, Ink::Grid, 1.0));
+            self.scene.fixed(Shape::line(&grid, Ink::Grid, 1.0));
         }
         if let Some((low, end)) = band {
-            let frame = Frame {
-                x: LEFT,
-                y: y(end),
-                w: RIGHT - LEFT,
-                h: (y(low) - y(end)).max(2.0),
-            };
+            let frame = Frame::new(LEFT, y(end), RIGHT - LEFT, (y(low) - y(end)).max(2.0));
             let fill = Fill::plain(Ink::Alarm, 0.2);
             self.scene.fixed(Shape::Rect(frame, fill));
             let label = match end - 1 {
@@ -218,7 +207,8 @@ impl Drawing {
         for term in terms {
             let points = term.responses.iter().map(|it| (self.x(it.0), y(it.1)));
             let points = Vec::from_iter(points);
-            self.scene.fixed(line(&points, ink(term.broker), 2.0));
+            self.scene
+                .fixed(Shape::line(&points, ink(term.broker), 2.0));
             self.scene.fixed(Shape::Marks {
                 points: Vec::from_iter(points.first().copied()),
                 mark: Mark::Dot,
@@ -242,15 +232,11 @@ impl Drawing {
             let (x, later) = (self.x(*time), (timed.len() - 1 - at) as f64);
             previous = x.max(previous + APART).min(RIGHT - later * APART);
             let path = [(previous, 20.0), (x, 30.0), (x, self.y)];
-            self.scene.fixed(line(&path, Ink::Axis, 1.0));
+            self.scene.fixed(Shape::line(&path, Ink::Axis, 1.0));
             // Behind all labels.
             self.scene.items.rotate_right(1);
-            self.scene.fixed(Shape::Marks {
-                points: vec![(previous, 12.5)],
-                mark: Mark::Dot,
-                ink: Ink::Text,
-                radius: 9.0,
-            });
+            self.scene
+                .fixed(Shape::mark((previous, 12.5), Mark::Dot, Ink::Text, 9.0));
             let style = TEXT.inked(Ink::Ground).bold().anchored(Anchor::Middle);
             self.scene
                 .words((previous, 17.0), number.to_string(), style);
@@ -260,7 +246,7 @@ impl Drawing {
     fn axis(&mut self) {
         let y = self.y;
         let axis = [(LEFT, y), (RIGHT, y)];
-        self.scene.fixed(line(&axis, Ink::Axis, 1.0));
+        self.scene.fixed(Shape::line(&axis, Ink::Axis, 1.0));
         let ticks = super::scale::time_ticks(self.until - self.from);
         let step = ticks
             .get(1)
@@ -272,7 +258,7 @@ impl Drawing {
         for tick in ticks.take_while(|it| *it < until).take(12) {
             let x = self.x(tick);
             self.scene
-                .fixed(line(&[(x, y), (x, y + 4.0)], Ink::Axis, 1.0));
+                .fixed(Shape::line(&[(x, y), (x, y + 4.0)], Ink::Axis, 1.0));
             let at = (x.min(RIGHT - 16.0), y + 17.0);
             self.scene
                 .words(at, moment(tick), TEXT.anchored(Anchor::Middle));

@@ -66,12 +66,12 @@ pub(crate) fn titled(
     if !sightings.is_empty() {
         name(&mut chart, "anomalies", top);
         for (time, note) in gathered(&chart, sightings) {
-            let mark = Shape::Marks {
-                points: vec![(chart.x(time), top + ROW / 2.0)],
-                mark: Mark::Diamond,
-                ink: Ink::Alarm,
-                radius: 4.5,
-            };
+            let mark = Shape::mark(
+                (chart.x(time), top + ROW / 2.0),
+                Mark::Diamond,
+                Ink::Alarm,
+                4.5,
+            );
             chart.scene.noted(mark, note, None);
         }
     }
@@ -122,7 +122,7 @@ fn legend(time: &TimeAxis<'_>) -> Vec<Key> {
     let hatched = Fill {
         ink,
         alpha: 0.30,
-        hatch: Some(first.ink().hatch()),
+        hatch: Some(first.ink()),
     };
     let mut legend = vec![
         Key::new(Sample::Surface(Fill::plain(ink, 0.10)), "injected"),
@@ -163,12 +163,7 @@ fn phases(chart: &mut Chart<'_>, top: f64) {
     for (at, (from, word)) in phases.iter().enumerate() {
         let until = phases.get(at + 1).map_or(chart.time.end, |(next, _)| *next);
         let (x0, x1) = (chart.x(*from), chart.x(until));
-        let frame = Frame {
-            x: x0,
-            y: top + 2.0,
-            w: (x1 - x0 - 1.0).max(0.5),
-            h: ROW - 4.0,
-        };
+        let frame = Frame::new(x0, top + 2.0, (x1 - x0 - 1.0).max(0.5), ROW - 4.0);
         let note = format!("phase {word}: {}", super::span(*from, until));
         let fill = Fill::plain(Ink::Axis, if at % 2 == 0 { 0.22 } else { 0.36 });
         chart.scene.noted(Shape::Rect(frame, fill), note, None);

@@ -45,22 +45,7 @@ pub fn quantiles(time: TimeAxis<'_>, bins: &Bins, latency: &Latency) -> Picture 
     spread(&mut chart, bins, latency);
     for (_, ink, dash, of) in LINES.iter().rev() {
         let parts = parts(&chart, bins, latency, *of);
-        let single = |part: &&Vec<Point>| part.len() == 1;
-        let points: Vec<Point> = parts.iter().filter(single).flatten().copied().collect();
-        chart.scene.timed(Shape::Path {
-            parts: parts.into_iter().filter(|part| part.len() > 1).collect(),
-            ink: *ink,
-            width: 1.6,
-            dash: *dash,
-        });
-        if !points.is_empty() {
-            chart.scene.timed(Shape::Marks {
-                points,
-                mark: Mark::Dot,
-                ink: *ink,
-                radius: 2.0,
-            });
-        }
+        chart.draw_parts(parts, (*ink, *dash), 1.6, 2.0);
     }
     let summary = match latency.whole {
         None => "Latency of writes: nothing was acknowledged.".to_owned(),
@@ -104,21 +89,11 @@ fn parts(
     latency: &Latency,
     of: fn(&Quantiles) -> i64,
 ) -> Vec<Vec<Point>> {
-    let mut parts: Vec<Vec<Point>> = Vec::new();
-    let mut last = None;
-    for (bin, quantiles) in latency.bins.iter().enumerate() {
-        let Some(quantiles) = quantiles else {
-            continue;
-        };
-        let middle = i64::midpoint(bins.start(bin), bins.stop(bin));
-        let point = (chart.x(middle), chart.y(of(quantiles) as f64));
-        match parts.last_mut() {
-            Some(part) if last.is_some_and(|last| bin - last <= BRIDGE) => part.push(point),
-            _ => parts.push(vec![point]),
-        }
-        last = Some(bin);
-    }
-    parts
+    let values = latency
+        .bins
+        .iter()
+        .map(|all| Some(of(all.as_ref()?) as f64));
+    chart.unbroken_parts(bins, values, BRIDGE)
 }
 
 /// Fills the area between the median and the 99th percentile.

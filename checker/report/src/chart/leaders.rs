@@ -1,7 +1,7 @@
 //! The leadership chart: one row per partition, one block per leader epoch.
 
 use checker_base::text::{clip, plural};
-use checker_draw::{Dash, Fill, Frame, Ink, Shape, TextStyle};
+use checker_draw::{Fill, Frame, Ink, Shape, TextStyle};
 use checker_history::KeyId;
 
 use super::{Chart, Head, Key, Picture, Sample, TimeAxis, span};
@@ -107,12 +107,7 @@ fn ink(brokers: &[i64], leader: i64) -> Ink {
 
 fn block(chart: &mut Chart<'_>, key: &str, (term, until): (&Term, i64), top: f64, ink: Ink) {
     let (x0, x1) = (chart.x(term.first.time), chart.x(until));
-    let frame = Frame {
-        x: x0,
-        y: top + 1.5,
-        w: (x1 - x0).max(1.0),
-        h: ROW - 3.0,
-    };
+    let frame = Frame::new(x0, top + 1.5, (x1 - x0).max(1.0), ROW - 3.0);
 
     let epoch = term
         .epoch
@@ -129,12 +124,11 @@ fn block(chart: &mut Chart<'_>, key: &str, (term, until): (&Term, i64), top: f64
     chart
         .scene
         .noted(Shape::Rect(frame, Fill::plain(ink, 0.38)), note, None);
-    chart.scene.timed(Shape::Path {
-        parts: vec![vec![(x0, top + 1.5), (x0, top + ROW - 1.5)]],
+    chart.scene.timed(Shape::line(
+        &[(x0, top + 1.5), (x0, top + ROW - 1.5)],
         ink,
-        width: 2.0,
-        dash: Dash::Solid,
-    });
+        2.0,
+    ));
     let words = TextStyle::SMALL.inked(Ink::Text).sized(10.0);
     let short = format!("{} · e{epoch}", term.broker);
     let long = format!("{leader} · epoch {epoch}");

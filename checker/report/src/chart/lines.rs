@@ -1,6 +1,6 @@
 //! Lines over time, one for each partition, follower or consumer.
 
-use checker_draw::{Dash, Ink, Mark, Point, Shape, font};
+use checker_draw::{Dash, Ink, font};
 
 use super::scale::Scale;
 use super::{Chart, Head, Key, Picture, Readout, Sample, TimeAxis};
@@ -100,34 +100,7 @@ pub fn lines(
 const BRIDGE: i64 = 2_500_000_000;
 
 fn draw(chart: &mut Chart<'_>, bins: &Bins, values: &[Option<f64>], ink: Ink, dash: Dash) {
-    let mut parts: Vec<Vec<Point>> = Vec::new();
-    let mut last: Option<usize> = None;
     let bridge = (BRIDGE / bins.width).max(1) as usize;
-    for (bin, value) in values.iter().enumerate() {
-        let Some(value) = value else {
-            continue;
-        };
-        let middle = i64::midpoint(bins.start(bin), bins.stop(bin));
-        let point = (chart.x(middle), chart.y(*value));
-        match parts.last_mut() {
-            Some(part) if last.is_some_and(|last| bin - last <= bridge) => part.push(point),
-            _ => parts.push(vec![point]),
-        }
-        last = Some(bin);
-    }
-    let (lines, single): (Vec<_>, Vec<_>) = parts.into_iter().partition(|part| part.len() > 1);
-    chart.scene.timed(Shape::Path {
-        parts: lines,
-        ink,
-        width: 1.5,
-        dash,
-    });
-    if !single.is_empty() {
-        chart.scene.timed(Shape::Marks {
-            points: single.into_iter().flatten().collect(),
-            mark: Mark::Dot,
-            ink,
-            radius: 1.8,
-        });
-    }
+    let parts = chart.unbroken_parts(bins, values.iter().copied(), bridge);
+    chart.draw_parts(parts, (ink, dash), 1.5, 1.8);
 }

@@ -18,8 +18,9 @@ pub mod story;
 pub mod unseen;
 pub mod watermark;
 
+use crate::data::Bins;
 use checker_base::text::moment;
-use checker_draw::{Anchor, Dash, Fill, Frame, Ink, Mark, Scene, Shape, TextStyle, font};
+use checker_draw::{Anchor, Dash, Fill, Frame, Ink, Mark, Point, Scene, Shape, TextStyle, font};
 
 use checker_analysis::timeline::Fault;
 use scale::Scale;
@@ -151,12 +152,12 @@ impl<'a> Chart<'a> {
         let hint = font::fit(head.hint, TextStyle::SMALL.size, false, hint_room);
         scene.words((hint_from, 17.0), hint, TextStyle::SMALL);
         let bands = bands::Bands::of(time);
-        let plot = Frame {
-            x: LEFT,
-            y: below + bands.height(),
-            w: WIDTH - LEFT - RIGHT,
-            h: head.height,
-        };
+        let plot = Frame::new(
+            LEFT,
+            below + bands.height(),
+            WIDTH - LEFT - RIGHT,
+            head.height,
+        );
         scene.plot = Frame {
             y: below,
             h: plot.bottom() - below,
@@ -216,6 +217,56 @@ impl<'a> Chart<'a> {
         self.scene.words((LEFT - 7.0, middle + 3.5), name, words);
     }
 
+    /// The unbroken parts of a line through one value for each bin. Values that are at most
+    /// `bridge` bins apart are joined.
+    fn unbroken_parts(
+        &self,
+        bins: &Bins,
+        values: impl Iterator<Item = Option<f64>>,
+        bridge: usize,
+    ) -> Vec<Vec<Point>> {
+        let mut parts: Vec<Vec<Point>> = Vec::new();
+        let mut last: Option<usize> = None;
+        for (bin, value) in values.enumerate() {
+            let Some(value) = value else {
+                continue;
+            };
+            let middle = i64::midpoint(bins.start(bin), bins.stop(bin));
+            let point = (self.x(middle), self.y(value));
+            match parts.last_mut() {
+                Some(part) if last.is_some_and(|last| bin - last <= bridge) => part.push(point),
+                _ => parts.push(vec![point]),
+            }
+            last = Some(bin);
+        }
+        parts
+    }
+
+    /// Draws the parts of a line. A part with only one point becomes a dot of that radius.
+    fn draw_parts(
+        &mut self,
+        parts: Vec<Vec<Point>>,
+        (ink, dash): (Ink, Dash),
+        width: f64,
+        radius: f64,
+    ) {
+        let (parts, single): (Vec<_>, Vec<_>) = parts.into_iter().partition(|part| part.len() > 1);
+        self.scene.timed(Shape::Path {
+            parts,
+            ink,
+            width,
+            dash,
+        });
+        if !single.is_empty() {
+            self.scene.timed(Shape::Marks {
+                points: single.into_iter().flatten().collect(),
+                mark: Mark::Dot,
+                ink,
+                radius,
+            });
+        }
+    }
+
     /// Writes a message in the middle of an empty plot.
     pub fn empty(&mut self, why: &str) {
         let plot = self.plot();
@@ -228,32 +279,35 @@ impl<'a> Chart<'a> {
         if let Some(scale) = self.scale {
             for tick in scale.ticks() {
                 let y = plot.bottom() - scale.share(tick) * plot.h;
-                self.scene
-                    .fixed(line(&[(plot.x, y), (plot.right(), y)], Ink::Grid, 1.0));
+                self.scene.fixed(Shape::line(
+                    &[(plot.x, y), (plot.right(), y)],
+                    Ink::Grid,
+                    1.0,
+                ));
                 let words = TextStyle::SMALL.anchored(Anchor::End);
                 self.scene
                     .words((plot.x - 7.0, y + 3.5), scale.label(tick), words);
             }
         }
         let foot = plot.bottom();
-        self.scene.fixed(line(
+        self.scene.fixed(Shape::line(
             &[(plot.x, foot), (plot.right(), foot)],
             Ink::Axis,
             1.0,
         ));
         for (from, _) in self.time.phases.iter().filter(|(from, _)| *from > 0) {
             let x = self.time.x(*from);
-            self.scene.timed(Shape::Path {
-                parts: vec![vec![(x, plot.y), (x, foot)]],
-                ink: Ink::Axis,
-                width: 1.0,
-                dash: Dash::Dots,
-            });
+            self.scene.timed(Shape::path(
+                vec![(x, plot.y), (x, foot)],
+                Ink::Axis,
+                1.0,
+                Dash::Dots,
+            ));
         }
         for tick in scale::time_ticks(self.time.end) {
             let x = self.time.x(tick);
             self.scene
-                .tick(line(&[(x, foot), (x, foot + 4.0)], Ink::Axis, 1.0));
+                .tick(Shape::line(&[(x, foot), (x, foot + 4.0)], Ink::Axis, 1.0));
             let anchor = match x > WIDTH - RIGHT - 14.0 {
                 true => Anchor::End,
                 false => Anchor::Middle,
@@ -270,16 +324,6 @@ fn ending(name: &str, room: f64) -> String {
     let backwards: String = name.chars().rev().collect();
     let fitted = font::fit(&backwards, TextStyle::SMALL.size, false, room);
     fitted.chars().rev().collect()
-}
-
-/// A solid line.
-pub fn line(points: &[checker_draw::Point], ink: Ink, width: f64) -> Shape {
-    Shape::Path {
-        parts: vec![points.to_vec()],
-        ink,
-        width,
-        dash: Dash::Solid,
-    }
 }
 
 const SAMPLE: f64 = 20.0;
@@ -303,25 +347,17 @@ fn draw_legend(scene: &mut Scene, legend: &[Key], from: (f64, f64)) -> f64 {
         }
         let middle = y - 3.5;
         match key.sample {
-            Sample::Line(ink, dash) => scene.fixed(Shape::Path {
-                parts: vec![vec![(x, middle), (x + SAMPLE, middle)]],
+            Sample::Line(ink, dash) => scene.fixed(Shape::path(
+                vec![(x, middle), (x + SAMPLE, middle)],
                 ink,
-                width: 2.0,
+                2.0,
                 dash,
-            }),
-            Sample::Mark(ink, mark) => scene.fixed(Shape::Marks {
-                points: vec![(x + SAMPLE / 2.0, middle)],
-                mark,
-                ink,
-                radius: 3.6,
-            }),
+            )),
+            Sample::Mark(ink, mark) => {
+                scene.fixed(Shape::mark((x + SAMPLE / 2.0, middle), mark, ink, 3.6))
+            }
             Sample::Surface(fill) => {
-                let frame = Frame {
-                    x,
-                    y: middle - 5.0,
-                    w: SAMPLE,
-                    h: 10.0,
-                };
+                let frame = Frame::new(x, middle - 5.0, SAMPLE, 10.0);
                 scene.fixed(Shape::Rect(frame, fill));
             }
         }

@@ -7,7 +7,7 @@
 use checker_base::text::{axis_number, count};
 use checker_draw::{Anchor, Fill, Frame, Ink, Point, Shape, TextStyle};
 
-use super::{Chart, Head, Key, Picture, Readout, Sample, TimeAxis, line};
+use super::{Chart, Head, Key, Picture, Readout, Sample, TimeAxis};
 use crate::data::Bins;
 use crate::data::rate::Rates;
 
@@ -51,7 +51,7 @@ impl Axis {
             let rate = f64::from(power.signum()) * 10f64.powi(power.abs());
             let (y, ink) = (self.y(rate), if power == 0 { Ink::Axis } else { Ink::Grid });
             let ends = [(self.plot.x, y), (self.plot.right(), y)];
-            chart.scene.fixed(line(&ends, ink, 1.0));
+            chart.scene.fixed(Shape::line(&ends, ink, 1.0));
             let at = (self.plot.x - 7.0, y + 3.5);
             chart.scene.words(at, axis_number(rate.abs()), words);
         }
@@ -235,12 +235,7 @@ fn bar(
     }
     let (x0, x1) = (chart.x(from), chart.x(until));
     let (top, foot) = (axis.y(a.max(b)), axis.y(a.min(b)));
-    let frame = Frame {
-        x: x0,
-        y: top,
-        w: (x1 - x0).max(1.0),
-        h: (foot - top).max(2.5),
-    };
+    let frame = Frame::new(x0, top, (x1 - x0).max(1.0), (foot - top).max(2.5));
     chart
         .scene
         .timed(Shape::Rect(frame, Fill::plain(ink, 0.85)));

@@ -8,8 +8,6 @@ use checker_draw::{Anchor, Dash, Fill, Frame, Ink, Scene, Shape, TextStyle, font
 use checker_history::requests::Request;
 use checker_verdict::Incident;
 
-use super::line;
-
 /// Narrow enough to show all parties on a phone.
 const WIDTH: f64 = 560.0;
 const RIGHT: f64 = WIDTH - 12.0;
@@ -191,7 +189,7 @@ impl Diagram<'_> {
         for (at, (name, x)) in self.lifelines.iter().enumerate() {
             let y = (at % rows + 1) as f64 * LINE;
             self.scene
-                .fixed(line(&[(*x, y + 4.0), (*x, bottom)], Ink::Axis, 1.0));
+                .fixed(Shape::line(&[(*x, y + 4.0), (*x, bottom)], Ink::Axis, 1.0));
             let width = style.width(name);
             let left = (x - width / 2.0).min(WIDTH - width).max(0.0);
             self.scene.words((left, y), name, style.haloed());
@@ -208,12 +206,7 @@ impl Diagram<'_> {
         let top = own.next().unwrap_or(LINE);
         let bottom = own.next().unwrap_or(self.bottom());
         for target in targets(fault) {
-            let frame = Frame {
-                x: self.x(&target) - BAND / 2.0,
-                y: top,
-                w: BAND,
-                h: bottom - top,
-            };
+            let frame = Frame::new(self.x(&target) - BAND / 2.0, top, BAND, bottom - top);
             self.scene
                 .fixed(Shape::Rect(frame, Fill::plain(Ink::Muted, 0.12)));
         }
@@ -233,12 +226,12 @@ impl Diagram<'_> {
                 let (client, broker) = ends(request);
                 self.arrow((broker, client), row.y, style.ink, Dash::Short);
             }
-            Event::FaultBegan(_) | Event::FaultEnded(_) => self.scene.fixed(Shape::Path {
-                parts: vec![vec![(LABELS, row.y), (RIGHT, row.y)]],
-                ink: Ink::Muted,
-                width: 1.0,
-                dash: Dash::Dots,
-            }),
+            Event::FaultBegan(_) | Event::FaultEnded(_) => self.scene.fixed(Shape::path(
+                vec![(LABELS, row.y), (RIGHT, row.y)],
+                Ink::Muted,
+                1.0,
+                Dash::Dots,
+            )),
         }
         for (above, text) in row.lines.iter().rev().enumerate() {
             let text = font::fit(text, style.size, style.bold, RIGHT - LABELS);
@@ -248,12 +241,8 @@ impl Diagram<'_> {
     }
 
     fn arrow(&mut self, (from, to): (f64, f64), y: f64, ink: Ink, dash: Dash) {
-        self.scene.fixed(Shape::Path {
-            parts: vec![vec![(from, y), (to, y)]],
-            ink,
-            width: 1.2,
-            dash,
-        });
+        self.scene
+            .fixed(Shape::path(vec![(from, y), (to, y)], ink, 1.2, dash));
         let base = to - ARROWHEAD * (to - from).signum();
         self.scene.fixed(Shape::Area {
             parts: vec![vec![(to, y), (base, y - 3.5), (base, y + 3.5)]],

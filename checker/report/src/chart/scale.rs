@@ -43,18 +43,6 @@ impl Scale {
         }
     }
 
-    /// The same scale, extended down to at least `low`, with the same ticks.
-    pub fn reaching(self, low: f64) -> Scale {
-        match self {
-            Scale::Linear { from, to, step } => Scale::Linear {
-                from: from.min(low),
-                to,
-                step,
-            },
-            log @ Scale::Log { .. } => log,
-        }
-    }
-
     /// A logarithmic scale for durations of `low..=high` ns.
     pub fn log(low: i64, high: i64) -> Scale {
         let from = 10f64.powf((low.max(1) as f64).log10().floor());

@@ -64,11 +64,6 @@ fn mark(chart: &mut Chart<'_>, evidence: &Evidence, y: f64) {
         clip(&evidence.who(), 80),
         clip(&evidence.says, 200)
     );
-    let shape = Shape::Marks {
-        points: vec![(chart.x(evidence.time), y)],
-        mark,
-        ink,
-        radius,
-    };
+    let shape = Shape::mark((chart.x(evidence.time), y), mark, ink, radius);
     chart.scene.noted(shape, note, None);
 }

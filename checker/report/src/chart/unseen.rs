@@ -1,7 +1,7 @@
 //! Unseen messages over time, stacked by partition. The total must return to zero.
 
 use checker_base::text::{count, plural};
-use checker_draw::{Anchor, Dash, Fill, Ink, Mark, Point, Shape, TextStyle, font};
+use checker_draw::{Anchor, Fill, Ink, Mark, Point, Shape, TextStyle, font};
 
 use super::scale::Scale;
 use super::{Chart, Head, Key, Picture, Readout, Sample, TimeAxis};
@@ -117,22 +117,14 @@ fn draw(chart: &mut Chart<'_>, bins: &Bins, layers: &[Layer], total: &[u64]) {
             parts: vec![line.iter().chain(&foot).copied().collect()],
             fill: Fill::plain(layer.ink, 0.55),
         });
-        chart.scene.timed(Shape::Path {
-            parts: vec![line],
-            ink: layer.ink,
-            width: 0.8,
-            dash: Dash::Solid,
-        });
+        chart.scene.timed(Shape::line(&line, layer.ink, 0.8));
     }
     let top: Vec<Point> = (0..bins.count)
         .map(|bin| (chart.x(bins.stop(bin)), chart.y(total[bin] as f64)))
         .collect();
-    chart.scene.timed(Shape::Path {
-        parts: vec![thinned(&top)],
-        ink: Ink::Text,
-        width: 1.2,
-        dash: Dash::Solid,
-    });
+    chart
+        .scene
+        .timed(Shape::line(&thinned(&top), Ink::Text, 1.2));
 }
 
 /// Removes the interior points of horizontal segments.
@@ -176,11 +168,6 @@ fn verdict(chart: &mut Chart<'_>, never: u64, acknowledged: u64) {
         .words(at, text, words.anchored(Anchor::End).haloed());
     if let Some(mark) = mark {
         let end = (plot.right(), chart.y(never as f64));
-        chart.scene.timed(Shape::Marks {
-            points: vec![end],
-            mark,
-            ink,
-            radius: 4.5,
-        });
+        chart.scene.timed(Shape::mark(end, mark, ink, 4.5));
     }
 }

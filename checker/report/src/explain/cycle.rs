@@ -8,7 +8,7 @@ use serde_json::Value as Json;
 
 use crate::explain::Step;
 use crate::explain::operations::{Operations, function, outcome};
-use crate::explain::shapes::{background, outline};
+use crate::explain::shapes::background;
 use crate::explain::steps::{numbers, short};
 
 const WIDTH: f64 = 1000.0;
@@ -177,15 +177,10 @@ pub fn picture(kind: Kind, operations: &Operations, detail: &Json, steps: &[Step
 }
 
 fn draw_node(scene: &mut Scene, operations: &Operations, index: i64, at: usize, (x, y): Point) {
-    let frame = Frame {
-        x: x - BOX.0 / 2.0,
-        y: y - BOX.1 / 2.0,
-        w: BOX.0,
-        h: BOX.1,
-    };
+    let frame = Frame::new(x - BOX.0 / 2.0, y - BOX.1 / 2.0, BOX.0, BOX.1);
     scene.fixed(Shape::Rect(frame, Fill::plain(Ink::Ground, 1.0)));
     scene.fixed(Shape::Rect(frame, Fill::plain(Ink::Series(0), 0.12)));
-    scene.fixed(outline(&frame, Ink::Series(0)));
+    scene.fixed(Shape::outline(&frame, Ink::Series(0), 1.4));
     let who = match operations.op(index) {
         Some(op) => {
             let process = operations.history.client_name(op);
@@ -249,12 +244,7 @@ fn arrow(scene: &mut Scene, ends: (Point, Point), centre: Point, bend: Bend, ste
     if let [.., before, tip] = points[..] {
         scene.fixed(head(before, tip, ink));
     }
-    scene.fixed(Shape::Path {
-        parts: vec![points],
-        ink,
-        width: 2.0,
-        dash,
-    });
+    scene.fixed(Shape::path(points, ink, 2.0, dash));
     let label = font::fit(&label(relation, step), 12.0, true, 260.0);
     let anchor = match middle.0 - centre.0 {
         off if off > 60.0 => Anchor::Start,

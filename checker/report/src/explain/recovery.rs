@@ -124,19 +124,14 @@ fn attempt(history: &History, op: &Op, until: i64) -> Bar {
 
 /// Draws the time allowed for recovery.
 fn allowed(scene: &mut Scene, (from, to): (f64, f64), bottom: f64) {
-    let frame = Frame {
-        x: from,
-        y: TOP - 6.0,
-        w: to - from,
-        h: bottom - TOP + 12.0,
-    };
+    let frame = Frame::new(from, TOP - 6.0, to - from, bottom - TOP + 12.0);
     scene.fixed(Shape::Rect(frame, Fill::plain(Ink::Read, 0.12)));
-    scene.fixed(Shape::Path {
-        parts: vec![vec![(to, TOP - 6.0), (to, bottom + 6.0)]],
-        ink: Ink::Alarm,
-        width: 1.6,
-        dash: Dash::Long,
-    });
+    scene.fixed(Shape::path(
+        vec![(to, TOP - 6.0), (to, bottom + 6.0)],
+        Ink::Alarm,
+        1.6,
+        Dash::Long,
+    ));
     let words = TextStyle::SMALL.inked(Ink::Alarm).bold().haloed();
     let words = words.anchored(Anchor::Middle);
     let half = words.width("recovery limit") / 2.0;
@@ -148,22 +143,21 @@ fn draw(scene: &mut Scene, bar: &Bar, y: f64, x: &impl Fn(i64) -> f64) {
     let words = TextStyle::SMALL.inked(Ink::Text).sized(11.5);
     let head = font::fit(&bar.head, words.size, false, HEAD - MARGIN - 10.0);
     scene.words((MARGIN, y + 16.0), head, words);
-    let frame = Frame {
-        x: x(bar.from),
-        y: y + 6.0,
-        w: (x(bar.to) - x(bar.from)).max(3.0),
-        h: ROW - 12.0,
-    };
+    let frame = Frame::new(
+        x(bar.from),
+        y + 6.0,
+        (x(bar.to) - x(bar.from)).max(3.0),
+        ROW - 12.0,
+    );
     scene.fixed(Shape::Rect(frame, Fill::plain(bar.ink, 0.75)));
 }
 
 fn axis(scene: &mut Scene, times: &[i64], bottom: f64, x: &impl Fn(i64) -> f64) {
-    scene.fixed(Shape::Path {
-        parts: vec![vec![(HEAD, bottom + 8.0), (HEAD + PLOT, bottom + 8.0)]],
-        ink: Ink::Axis,
-        width: 1.0,
-        dash: Dash::Solid,
-    });
+    scene.fixed(Shape::line(
+        &[(HEAD, bottom + 8.0), (HEAD + PLOT, bottom + 8.0)],
+        Ink::Axis,
+        1.0,
+    ));
     let mut free = f64::MIN;
     for &time in times {
         let words = TextStyle::SMALL.anchored(Anchor::Middle);

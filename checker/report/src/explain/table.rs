@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use checker_draw::{Anchor, Fill, Frame, Ink, Scene, Shape, TextStyle, font};
 
-use crate::explain::shapes::{background, outline};
+use crate::explain::shapes::background;
 
 const MARGIN: f64 = 24.0;
 const ROW: f64 = 24.0;
@@ -128,12 +128,7 @@ impl Table {
             let x = left + at as f64 * width;
             let mut words = TextStyle::SMALL.anchored(Anchor::Middle);
             if column.highlighted {
-                let frame = Frame {
-                    x,
-                    y: TOP,
-                    w: width,
-                    h: self.rows.len() as f64 * ROW,
-                };
+                let frame = Frame::new(x, TOP, width, self.rows.len() as f64 * ROW);
                 scene.fixed(Shape::Rect(frame, Fill::plain(Ink::Alarm, 0.08)));
                 words = words.inked(Ink::Alarm).bold();
             }
@@ -149,33 +144,28 @@ impl Table {
         let text = font::fit(&row.head, words.size, words.bold, head);
         scene.words((MARGIN, y + 16.0), text, words);
         if let Some(ink) = row.outcome {
-            let bar = Frame {
-                x: left - 10.0,
-                y: y + 3.0,
-                w: 4.0,
-                h: ROW - 6.0,
-            };
+            let bar = Frame::new(left - 10.0, y + 3.0, 4.0, ROW - 6.0);
             scene.fixed(Shape::Rect(bar, Fill::plain(ink, 1.0)));
         }
         if let Some((from, to)) = row.span.filter(|(from, to)| from < to) {
-            let band = Frame {
-                x: left + from as f64 * column + 1.0,
-                y: y + 7.0,
-                w: (to - from) as f64 * column - 2.0,
-                h: ROW - 14.0,
-            };
+            let band = Frame::new(
+                left + from as f64 * column + 1.0,
+                y + 7.0,
+                (to - from) as f64 * column - 2.0,
+                ROW - 14.0,
+            );
             scene.fixed(Shape::Rect(band, Fill::plain(Ink::Muted, 0.22)));
         }
         for (&at, cell) in &row.cells {
-            let frame = Frame {
-                x: left + at as f64 * column + 2.0,
-                y: y + 2.0,
-                w: column - 4.0,
-                h: ROW - 4.0,
-            };
+            let frame = Frame::new(
+                left + at as f64 * column + 2.0,
+                y + 2.0,
+                column - 4.0,
+                ROW - 4.0,
+            );
             scene.fixed(Shape::Rect(frame, Fill::plain(Ink::Ground, 1.0)));
             scene.fixed(Shape::Rect(frame, Fill::plain(cell.ink, 0.16)));
-            scene.fixed(outline(&frame, cell.ink));
+            scene.fixed(Shape::outline(&frame, cell.ink, 1.4));
             let words = TextStyle::SMALL.inked(Ink::Text).anchored(Anchor::Middle);
             let text = font::fit(&cell.text, words.size, false, column - 6.0);
             scene.words((frame.x + frame.w / 2.0, y + 16.0), text, words);
@@ -193,12 +183,12 @@ fn legend(scene: &mut Scene, entries: &[(Ink, &'static str)], width: f64, top: f
         }
         // Outcomes are thin bars, as in the rows.
         let bar = matches!(ink, Ink::Ok | Ink::Info | Ink::Fail);
-        let frame = Frame {
-            x: if bar { x + 7.0 } else { x },
-            y: y - 9.0,
-            w: if bar { 4.0 } else { 11.0 },
-            h: 11.0,
-        };
+        let frame = Frame::new(
+            if bar { x + 7.0 } else { x },
+            y - 9.0,
+            if bar { 4.0 } else { 11.0 },
+            11.0,
+        );
         scene.fixed(Shape::Rect(frame, Fill::plain(ink, 0.9)));
         scene.words((x + 16.0, y), word, TextStyle::SMALL);
         x += room;

@@ -14,7 +14,7 @@ use checker::api::{Conclusion, History, Model, Options, Verdict, check};
 use checker_analysis::Kind;
 use checker_analysis::models;
 use checker_analysis::profile::Profile;
-use checker_draw::{Scene, Shape, TextStyle, Theme, png, svg};
+use checker_draw::{Scene, Shape, Theme, png, svg};
 use checker_history::OpId;
 use checker_history::read::{read_from, read_path};
 use checker_report::explain::{Explanation, explain};
@@ -189,24 +189,12 @@ fn area(shape: &Shape) -> Option<Area> {
 
 fn text_area(shape: &Shape) -> Option<(&str, Area)> {
     use checker_draw::Anchor;
-    let Shape::Text {
-        at,
-        text,
-        size,
-        bold,
-        anchor,
-        ..
-    } = shape
-    else {
+    let Shape::Text { at, text, style } = shape else {
         return None;
     };
-    let words = TextStyle {
-        size: *size,
-        bold: *bold,
-        ..TextStyle::SMALL
-    };
-    let width = words.width(text);
-    let left = match anchor {
+    let size = style.size;
+    let width = style.width(text);
+    let left = match style.anchor {
         Anchor::Start => at.0,
         Anchor::Middle => at.0 - width / 2.0,
         Anchor::End => at.0 - width,

@@ -2,8 +2,8 @@
 
 use checker_draw::ink::FaultInk;
 use checker_draw::{Anchor, Fill, Frame, Ink, Mark, Scene, Shape, TextStyle};
+use checker_report::chart::WIDTH;
 use checker_report::chart::scale::Scale;
-use checker_report::chart::{WIDTH, line};
 use checker_verdict::Conclusion;
 
 use super::overview::in_words;
@@ -26,7 +26,7 @@ fn blank(w: f64, h: f64, summary: String) -> Scene {
 /// The layers of a bar, from the bottom up.
 fn layers() -> [(&'static str, Fill); 3] {
     let hatched = Fill {
-        hatch: Some(FaultInk::Kill.hatch()),
+        hatch: Some(FaultInk::Kill),
         ..Fill::plain(Ink::Axis, 0.4)
     };
     [
@@ -88,7 +88,11 @@ pub fn bars(nights: &[(&str, Verdicts)]) -> Scene {
     let scale = Scale::linear(0.0, most.unwrap_or(0) as f64);
     for tick in scale.ticks() {
         let y = plot.bottom() - scale.share(tick) * plot.h;
-        scene.fixed(line(&[(plot.x, y), (plot.right(), y)], Ink::Grid, 1.0));
+        scene.fixed(Shape::line(
+            &[(plot.x, y), (plot.right(), y)],
+            Ink::Grid,
+            1.0,
+        ));
         scene.words(
             (plot.x - 7.0, y + 3.5),
             scale.label(tick),
@@ -144,7 +148,7 @@ pub fn spark(values: &[(&str, Option<u64>)], shown: fn(u64) -> String) -> Option
         false => format!("{} to {}", shown(least), shown(most)),
     };
     let mut scene = blank(290.0, 36.0, format!("Over the nights: {range}"));
-    scene.fixed(line(&[(0.0, 32.0), (180.0, 32.0)], Ink::Grid, 1.0));
+    scene.fixed(Shape::line(&[(0.0, 32.0), (180.0, 32.0)], Ink::Grid, 1.0));
     scene.words((188.0, 22.0), range, TextStyle::SMALL);
     let step = 172.0 / (values.len() - 1).max(1) as f64;
     let mut points = Vec::new();
@@ -166,7 +170,7 @@ pub fn spark(values: &[(&str, Option<u64>)], shown: fn(u64) -> String) -> Option
         scene.noted(dot, format!("{night}: {}", shown(value)), None);
         points.push(point);
     }
-    scene.fixed(line(&points, Ink::Ok, 1.3));
+    scene.fixed(Shape::line(&points, Ink::Ok, 1.3));
     points.extend([(points.last()?.0, 32.0), (points[0].0, 32.0)]);
     scene.fixed(Shape::Area {
         parts: vec![points],
