@@ -9,7 +9,7 @@ use std::path::Path;
 
 use checker::api::{History, Model, Options, check};
 use checker_history::compression::Output;
-use checker_history::read::{edn_to_jsonl, jsonl_to_edn, read_edn, read_from, read_path};
+use checker_history::read::{edn_file_to_jsonl, jsonl_to_edn, read_edn, read_from, read_path};
 use proptest::prelude::*;
 use serde_json::{Value as Json, json};
 
@@ -159,7 +159,7 @@ proptest! {
             let _ = read_edn(Cursor::new(&edn), "fuzz");
         }
         let _ = read_edn(Cursor::new(&text), "fuzz");
-        let _ = edn_to_jsonl(Cursor::new(&text), "fuzz", &mut Vec::new());
+        let _ = edn_file_to_jsonl("-".as_ref(), Cursor::new(&text), "fuzz", &mut Vec::new());
     }
 
     #[test]
@@ -181,7 +181,7 @@ proptest! {
         let text = lines.concat();
         let (mut edn, mut back) = (Vec::new(), Vec::new());
         jsonl_to_edn(Cursor::new(&text), "jsonl", &mut edn).expect("a history");
-        edn_to_jsonl(Cursor::new(&edn), "edn", &mut back).expect("a history");
+        edn_file_to_jsonl("-".as_ref(), Cursor::new(&edn), "edn", &mut back).expect("a history");
         let parsed = |text: &str| -> Vec<Json> {
             text.lines().map(|line| one_key(serde_json::from_str(line).expect("JSON"))).collect()
         };
@@ -256,7 +256,7 @@ fn deep_nesting_huge_keys_and_huge_offsets() {
     for open in ["[", "{:a ", "#{", "#tag ", "#_ ", "("] {
         let text = open.repeat(200_000);
         let _ = read_edn(Cursor::new(&text), "deep");
-        let _ = edn_to_jsonl(Cursor::new(&text), "deep", &mut Vec::new());
+        let _ = edn_file_to_jsonl("-".as_ref(), Cursor::new(&text), "deep", &mut Vec::new());
     }
     let key = "k".repeat(3 << 20);
     let send = json!({"process": 0, "type": "ok", "f": "send", "value": [

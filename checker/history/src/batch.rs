@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 use rustc_hash::FxHashMap;
 use serde_json::{Map, Value as Json};
 
-use crate::events::{AuditRecord, Detail, FaultStage};
+use crate::events::{Detail, FaultStage};
 use crate::short_text::ShortText;
-use crate::{Function, KeyId, Keys, Process, Record, Run, RunKind, Values};
+use crate::{Audit, Function, KeyId, Keys, Process, Record, Run, RunKind, Sample, Values};
 
 /// Nanoseconds by which times may go back.
 pub(crate) const CLOCK_JITTER: i64 = 1_000_000;
@@ -47,9 +47,9 @@ pub(crate) enum Payload {
     Data,
     /// JSON that has not been interpreted yet.
     Json(Json),
-    Samples(Vec<SampleValue>),
+    Samples(Vec<Sample>),
     Ranges(Vec<(KeyId, i64, i64)>),
-    Audits(Vec<AuditValue>),
+    Audits(Vec<Audit>),
     Nemesis {
         fault: String,
         id: String,
@@ -62,29 +62,6 @@ pub(crate) enum Payload {
         group: String,
         offsets: Vec<(KeyId, Option<i64>)>,
     },
-}
-
-/// One key's part of a `list-offsets` value.
-#[derive(Debug)]
-pub(crate) struct SampleValue {
-    pub key: KeyId,
-    pub log_start: Option<i64>,
-    pub last_stable: Option<i64>,
-    pub high_watermark: Option<i64>,
-    pub leader: Option<i64>,
-    pub epoch: Option<i64>,
-    pub asked: Option<i64>,
-}
-
-/// One key's part of an `audit` value.
-#[derive(Debug)]
-pub(crate) struct AuditValue {
-    pub key: KeyId,
-    pub broker: i64,
-    pub high_watermark: Option<i64>,
-    pub log_start: Option<i64>,
-    pub log_end: Option<i64>,
-    pub records: Vec<AuditRecord>,
 }
 
 /// The longest recently read list of one key.

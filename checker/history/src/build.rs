@@ -11,6 +11,7 @@ mod tables;
 
 use std::mem;
 
+use checker_base::CheckError;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use self::pending::{Pending, inherit, push_open, sorted};
@@ -66,13 +67,25 @@ struct Slice<'b> {
 }
 
 impl Builder {
-    /// Whether a batch might overflow the arenas' numbering.
-    pub fn has_room_for(&self, batch: &Batch) -> bool {
+    /// Refuses a batch that might overflow the arenas' numbering.
+    ///
+    /// # Errors
+    /// [`CheckError::TooLarge`], at that line of that file.
+    pub fn require_room(&self, batch: &Batch, file: &str, line: u64) -> Result<(), CheckError> {
         const LIMIT: usize = u32::MAX as usize - 1;
         let history = &self.history;
-        history.events as usize + batch.events.len() < LIMIT
+        let has_room = history.events as usize + batch.events.len() < LIMIT
             && history.runs.len() + batch.runs.len() < LIMIT
-            && history.records.stored() + batch.records.len() < LIMIT
+            && history.records.stored() + batch.records.len() < LIMIT;
+        if has_room {
+            return Ok(());
+        }
+        Err(CheckError::TooLarge {
+            file: file.to_owned(),
+            line,
+            what: "events, micro-ops or records",
+            limit: u64::from(u32::MAX),
+        })
     }
 
     /// Takes the next events; leaves the batch empty.

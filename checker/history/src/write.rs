@@ -21,7 +21,7 @@ impl History {
     /// Those of the writer.
     pub fn write_to(&self, out: &mut impl Write) -> io::Result<()> {
         let mut events: Vec<(u32, Json)> = Vec::new();
-        let tables = Tables::new(self);
+        let tables = table_values(self);
         for (id, op) in self.iter() {
             if self.is_context(id) {
                 continue;
@@ -52,7 +52,7 @@ impl History {
     /// for those that never completed.
     #[doc(hidden)]
     pub fn values_written(&self) -> Vec<Json> {
-        let tables = Tables::new(self);
+        let tables = table_values(self);
         let values = self.iter().map(|(id, op)| self.value(&tables, id, op));
         values.collect()
     }
@@ -115,7 +115,7 @@ impl History {
         Json::Object(event)
     }
 
-    fn completion(&self, tables: &Tables, id: OpId, op: &Op) -> Json {
+    fn completion(&self, tables: &BTreeMap<OpId, Json>, id: OpId, op: &Op) -> Json {
         let kind = match op.outcome {
             Outcome::Ok => "ok",
             Outcome::Fail => "fail",
@@ -129,7 +129,7 @@ impl History {
         Json::Object(event)
     }
 
-    fn value(&self, tables: &Tables, id: OpId, op: &Op) -> Json {
+    fn value(&self, tables: &BTreeMap<OpId, Json>, id: OpId, op: &Op) -> Json {
         match op.function {
             Function::Send
             | Function::Poll
@@ -145,7 +145,7 @@ impl History {
             | Function::Audit
             | Function::ListOffsets
             | Function::Crash
-            | Function::Nemesis => tables.values.get(&id).cloned().unwrap_or(Json::Null),
+            | Function::Nemesis => tables.get(&id).cloned().unwrap_or(Json::Null),
             Function::DeleteRecords
             | Function::FetchAt
             | Function::OffsetForTime
@@ -292,62 +292,57 @@ fn was_unknown(op: &Op) -> bool {
     invoked.seq == 0 && completed.seq != 0 && invoked.time == completed.time
 }
 
-/// Values of the operations that carry no messages.
-struct Tables {
-    values: BTreeMap<OpId, Json>,
-}
-
-impl Tables {
-    fn new(history: &History) -> Tables {
-        let name = |key| history.keys.name(key).to_owned();
-        let mut values: BTreeMap<OpId, Json> = BTreeMap::new();
-        let mut put = |op: OpId, key: String, value: Json| {
-            values.entry(op).or_insert_with(|| json!({}))[key] = value;
-        };
-        for sample in &history.samples {
-            let mut fields = Map::new();
-            for (field, number) in [
-                ("log-start", sample.log_start),
-                ("lso", sample.last_stable),
-                ("high-watermark", sample.high_watermark),
-                ("leader", sample.leader),
-                ("epoch", sample.epoch),
-                ("asked", sample.asked),
-            ] {
-                fields.extend(number.map(|number| (field.to_owned(), json!(number))));
-            }
-            put(sample.op, name(sample.key), Json::Object(fields));
+/// The values of the operations that have rows in the tables of samples, drains, audits and
+/// offsets.
+fn table_values(history: &History) -> BTreeMap<OpId, Json> {
+    let name = |key| history.keys.name(key).to_owned();
+    let mut values: BTreeMap<OpId, Json> = BTreeMap::new();
+    let mut put = |op: OpId, key: String, value: Json| {
+        values.entry(op).or_insert_with(|| json!({}))[key] = value;
+    };
+    for sample in &history.samples {
+        let mut fields = Map::new();
+        for (field, number) in [
+            ("log-start", sample.log_start),
+            ("lso", sample.last_stable),
+            ("high-watermark", sample.high_watermark),
+            ("leader", sample.leader),
+            ("epoch", sample.epoch),
+            ("asked", sample.asked),
+        ] {
+            fields.extend(number.map(|number| (field.to_owned(), json!(number))));
         }
-        for drain in &history.drains {
-            put(drain.op, name(drain.key), json!([drain.from, drain.to]));
-        }
-        for audit in &history.audits {
-            let records = audit.records.iter();
-            let records: Json = records
-                .map(|record| match record.value {
-                    Value::NULL => json!([record.offset, record.epoch, null, {"corrupt": true}]),
-                    value => json!([record.offset, record.epoch, history.values.json(value)]),
-                })
-                .collect();
-            let mut value = json!({"broker": audit.broker, "high-watermark": audit.high_watermark,
-                "records": records});
-            for (field, entry) in [("log-start", audit.log_start), ("log-end", audit.log_end)] {
-                if let Some(offset) = entry {
-                    value[field] = json!(offset);
-                }
-            }
-            put(audit.op, name(audit.key), value);
-        }
-        for entry in &history.group_offsets {
-            let offsets = entry.offsets.iter();
-            let offsets: Map<String, Json> = offsets
-                .map(|&(key, offset)| (name(key), json!(offset)))
-                .collect();
-            let value = json!({"group": entry.group, "offsets": offsets});
-            values.insert(entry.op, value);
-        }
-        Tables { values }
+        put(sample.op, name(sample.key), Json::Object(fields));
     }
+    for drain in &history.drains {
+        put(drain.op, name(drain.key), json!([drain.from, drain.to]));
+    }
+    for audit in &history.audits {
+        let records = audit.records.iter();
+        let records: Json = records
+            .map(|record| match record.value {
+                Value::NULL => json!([record.offset, record.epoch, null, {"corrupt": true}]),
+                value => json!([record.offset, record.epoch, history.values.json(value)]),
+            })
+            .collect();
+        let mut value = json!({"broker": audit.broker, "high-watermark": audit.high_watermark,
+                "records": records});
+        for (field, entry) in [("log-start", audit.log_start), ("log-end", audit.log_end)] {
+            if let Some(offset) = entry {
+                value[field] = json!(offset);
+            }
+        }
+        put(audit.op, name(audit.key), value);
+    }
+    for entry in &history.group_offsets {
+        let offsets = entry.offsets.iter();
+        let offsets: Map<String, Json> = offsets
+            .map(|&(key, offset)| (name(key), json!(offset)))
+            .collect();
+        let value = json!({"group": entry.group, "offsets": offsets});
+        values.insert(entry.op, value);
+    }
+    values
 }
 
 fn settings(config: &Map<String, Json>) -> Json {

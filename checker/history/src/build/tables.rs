@@ -4,7 +4,7 @@
 use serde_json::Value as Json;
 
 use super::Builder;
-use crate::batch::{AuditValue, Payload};
+use crate::batch::Payload;
 use crate::events::{Audit, Detail, Drain, FaultStage, GroupOffsets, NemesisStep, Phase, Sample};
 use crate::select::strip;
 use crate::{KeyId, Moment, Op, OpId, Outcome};
@@ -56,18 +56,10 @@ impl Builder {
         let error = || history.detail(&op).and_then(|detail| detail.error.clone());
         match payload {
             Payload::Samples(samples) => {
+                let samples = samples.into_iter();
                 history
                     .samples
-                    .extend(samples.into_iter().map(|sample| Sample {
-                        op: id,
-                        key: sample.key,
-                        log_start: sample.log_start,
-                        last_stable: sample.last_stable,
-                        high_watermark: sample.high_watermark,
-                        leader: sample.leader,
-                        epoch: sample.epoch,
-                        asked: sample.asked,
-                    }));
+                    .extend(samples.map(|sample| Sample { op: id, ..sample }));
             }
             Payload::Ranges(ranges) => {
                 history
@@ -80,7 +72,7 @@ impl Builder {
                     }))
             }
             Payload::Audits(audits) => {
-                let audits = audits.into_iter().map(|value| audit(id, value));
+                let audits = audits.into_iter().map(|audit| Audit { op: id, ..audit });
                 history.audits.extend(audits);
             }
             Payload::Phase(name) => history.phases.push(Phase {
@@ -127,17 +119,5 @@ impl Builder {
             | Payload::Phase(_)
             | Payload::Config(_) => {}
         }
-    }
-}
-
-fn audit(op: OpId, value: AuditValue) -> Audit {
-    Audit {
-        op,
-        key: value.key,
-        broker: value.broker,
-        high_watermark: value.high_watermark,
-        log_start: value.log_start,
-        log_end: value.log_end,
-        records: value.records,
     }
 }

@@ -4,9 +4,12 @@ use serde_json::Value as Json;
 
 use super::micro_op::key;
 use super::scan::{Scan, Scanner, Within};
-use crate::batch::{AuditValue, Batch, SampleValue};
+use crate::batch::Batch;
 use crate::events::{AuditRecord, FaultStage};
-use crate::{KeyId, Value};
+use crate::{Audit, KeyId, OpId, Sample, Value};
+
+/// The operation of a row until the builder adds it to the history.
+const NOT_YET_KNOWN: OpId = OpId(u32::MAX);
 
 /// Calls `member` for each member of an object whose names are keys.
 fn by_key(
@@ -17,24 +20,15 @@ fn by_key(
     if scanner.null()? {
         return Ok(());
     }
-    scanner.expect(b'{', "an object by key")?;
-    if scanner.eat(b'}') {
-        return Ok(());
-    }
-    loop {
+    scanner.object("an object by key", |scanner| {
         let key = key(batch, scanner)?;
         scanner.expect(b':', "`:`")?;
-        if let Err(fault) = member(batch, scanner, key) {
-            return Err(fault).within(batch.keys.name(key));
-        }
-        if !scanner.more(b'}', "`,` or `}`")? {
-            return Ok(());
-        }
-    }
+        member(batch, scanner, key).within(batch.keys.name(key))
+    })
 }
 
 /// `{key: {"log-start", "lso", "high-watermark", "leader", "epoch", "asked"}}`.
-pub(super) fn samples(batch: &mut Batch, scanner: &mut Scanner) -> Scan<Vec<SampleValue>> {
+pub(super) fn samples(batch: &mut Batch, scanner: &mut Scanner) -> Scan<Vec<Sample>> {
     let mut samples = Vec::new();
     by_key(batch, scanner, |_, scanner, key| {
         let start = scanner.clone();
@@ -44,7 +38,8 @@ pub(super) fn samples(batch: &mut Batch, scanner: &mut Scanner) -> Scan<Vec<Samp
         if !scanner.eat(b'{') {
             return start.syntax_error("an object");
         }
-        let mut sample = SampleValue {
+        let mut sample = Sample {
+            op: NOT_YET_KNOWN,
             key,
             log_start: None,
             last_stable: None,
@@ -65,7 +60,7 @@ pub(super) fn samples(batch: &mut Batch, scanner: &mut Scanner) -> Scan<Vec<Samp
     Ok(samples)
 }
 
-fn sample_field(scanner: &mut Scanner, sample: &mut SampleValue) -> Scan<()> {
+fn sample_field(scanner: &mut Scanner, sample: &mut Sample) -> Scan<()> {
     let name = scanner.raw_text()?.0;
     scanner.expect(b':', "`:`")?;
     let field = match name {
@@ -77,21 +72,12 @@ fn sample_field(scanner: &mut Scanner, sample: &mut SampleValue) -> Scan<()> {
         b"asked" => &mut sample.asked,
         _ => return scanner.skip(),
     };
-    match nullable(scanner) {
+    match scanner.nullable_integer() {
         // Kafka uses -1 for "unknown", but a leader of -1 is meaningful: there is no leader.
         Ok(integer) => *field = integer.filter(|&integer| integer >= 0 || name == b"leader"),
         Err(fault) => return Err(fault).within(&String::from_utf8_lossy(name)),
     }
     Ok(())
-}
-
-#[inline]
-fn nullable(scanner: &mut Scanner) -> Scan<Option<i64>> {
-    if scanner.null()? {
-        Ok(None)
-    } else {
-        scanner.integer().map(Some)
-    }
 }
 
 /// `{key: [from, to]}`.
@@ -111,14 +97,15 @@ pub(super) fn ranges(batch: &mut Batch, scanner: &mut Scanner) -> Scan<Vec<(KeyI
 
 /// `{key: {"broker", "high-watermark", "log-start", "log-end", "records": [[offset, epoch, v],
 /// ...]}}`. `log-start` and `log-end` are optional.
-pub(super) fn audits(batch: &mut Batch, scanner: &mut Scanner) -> Scan<Vec<AuditValue>> {
+pub(super) fn audits(batch: &mut Batch, scanner: &mut Scanner) -> Scan<Vec<Audit>> {
     let mut audits = Vec::new();
     by_key(batch, scanner, |batch, scanner, key| {
         scanner.expect(
             b'{',
             "an object with `broker`, `high-watermark` and `records`",
         )?;
-        let mut audit = AuditValue {
+        let mut audit = Audit {
+            op: NOT_YET_KNOWN,
             key,
             broker: -1,
             high_watermark: None,
@@ -155,21 +142,14 @@ pub(super) fn audits(batch: &mut Batch, scanner: &mut Scanner) -> Scan<Vec<Audit
 }
 
 fn integer(scanner: &mut Scanner, field: &str) -> Scan<Option<i64>> {
-    nullable(scanner).within(field)
+    scanner.nullable_integer().within(field)
 }
 
-fn audit_records(batch: &mut Batch, scanner: &mut Scanner, audit: &mut AuditValue) -> Scan<()> {
-    scanner.expect(b'[', "a list of [offset, epoch, value]")?;
-    if scanner.eat(b']') {
-        return Ok(());
-    }
-    loop {
-        let record = audit_record(batch, scanner).within_item(audit.records.len())?;
-        audit.records.push(record);
-        if !scanner.more(b']', "`,` or `]`")? {
-            return Ok(());
-        }
-    }
+fn audit_records(batch: &mut Batch, scanner: &mut Scanner, audit: &mut Audit) -> Scan<()> {
+    scanner.list("a list of [offset, epoch, value]", |scanner, _| {
+        audit.records.push(audit_record(batch, scanner)?);
+        Ok(())
+    })
 }
 
 fn audit_record(batch: &mut Batch, scanner: &mut Scanner) -> Scan<AuditRecord> {
@@ -185,10 +165,7 @@ fn audit_record(batch: &mut Batch, scanner: &mut Scanner) -> Scan<AuditRecord> {
     scanner.expect(b',', "`,`")?;
     let epoch = integer(scanner, "epoch")?.unwrap_or(-1);
     scanner.expect(b',', "`,`")?;
-    let mut value = match scanner.try_integer() {
-        Some(integer) => batch.values.integer(integer),
-        None => batch.values.scalar(scanner.scalar()?),
-    };
+    let mut value = super::micro_op::value(batch, scanner)?;
     while scanner.more(b']', "`,` or `]`")? {
         let remark = scanner.json()?;
         if remark.get("corrupt").is_some() {

@@ -42,9 +42,7 @@ pub(super) fn read_with_companion(
             return Err(place.malformed(&event, *error));
         }
         batch.note_times();
-        if !builder.has_room_for(&batch) {
-            return Err(place.too_large("events, micro-ops or records", u64::from(u32::MAX)));
-        }
+        builder.require_room(&batch, name, place.line)?;
         builder.absorb(&mut batch);
         Ok(())
     })?;
@@ -104,15 +102,6 @@ impl FormLocation<'_> {
             field,
             expected,
             found: shown(&self.text[at..]),
-        }
-    }
-
-    fn too_large(&self, what: &'static str, limit: u64) -> CheckError {
-        CheckError::TooLarge {
-            file: self.file.to_owned(),
-            line: self.line,
-            what,
-            limit,
         }
     }
 }

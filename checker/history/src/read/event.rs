@@ -136,8 +136,8 @@ fn field<'a>(batch: &mut Batch, scanner: &mut Scanner<'a>, fields: &mut Fields<'
         return scanner.syntax_error("each field once").within(&name);
     }
     match name {
-        b"index" => fields.index = nullable_integer(scanner).within("index")?,
-        b"time" => fields.time = nullable_integer(scanner).within("time")?,
+        b"index" => fields.index = scanner.nullable_integer().within("index")?,
+        b"time" => fields.time = scanner.nullable_integer().within("time")?,
         b"process" => fields.process = Some(process(scanner).within("process")?),
         b"type" => fields.kind = Some(event_type(scanner).within("type")?),
         b"f" if scanner.peek() == Some(b'n') => _ = scanner.null().within("f")?,
@@ -202,14 +202,6 @@ fn extra_field<'a>(scanner: &mut Scanner<'a>, fields: &mut Fields<'a>, name: &[u
         }
     }
     Ok(())
-}
-
-fn nullable_integer(scanner: &mut Scanner) -> Scan<Option<i64>> {
-    if scanner.null()? {
-        Ok(None)
-    } else {
-        scanner.integer().map(Some)
-    }
 }
 
 fn process(scanner: &mut Scanner) -> Scan<Process> {

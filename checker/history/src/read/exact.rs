@@ -30,26 +30,17 @@ fn value(scanner: &mut Scanner) -> Scan<Json> {
 }
 
 fn list(scanner: &mut Scanner) -> Scan<Json> {
-    scanner.expect(b'[', "a list")?;
     let mut items = Vec::new();
-    if scanner.eat(b']') {
-        return Ok(Json::Array(items));
-    }
-    loop {
-        items.push(value(scanner).within_item(items.len())?);
-        if !scanner.more(b']', "`,` or `]`")? {
-            return Ok(Json::Array(items));
-        }
-    }
+    scanner.list("a list", |scanner, _| {
+        items.push(value(scanner)?);
+        Ok(())
+    })?;
+    Ok(Json::Array(items))
 }
 
 fn members(scanner: &mut Scanner) -> Scan<Json> {
-    scanner.expect(b'{', "an object")?;
     let mut members = Map::new();
-    if scanner.eat(b'}') {
-        return Ok(Json::Object(members));
-    }
-    loop {
+    scanner.object("an object", |scanner| {
         scanner.peek();
         let before = scanner.clone();
         let name = scanner.text()?.into_owned();
@@ -59,10 +50,9 @@ fn members(scanner: &mut Scanner) -> Scan<Json> {
             return before.syntax_error("each name once").within(&name);
         }
         members.insert(name, member);
-        if !scanner.more(b'}', "`,` or `}`")? {
-            return Ok(Json::Object(members));
-        }
-    }
+        Ok(())
+    })?;
+    Ok(Json::Object(members))
 }
 
 fn number(scanner: &mut Scanner) -> Scan<Json> {

@@ -141,12 +141,7 @@ impl<'n, R: Read> Forms<'n, R> {
         self.text.drain(..self.at);
         (self.at, self.counted) = (0, 0);
         if self.text.len() >= LINE_BYTES_MAX {
-            return Err(CheckError::TooLarge {
-                file: self.name.to_owned(),
-                line: self.line,
-                what: "bytes in one form",
-                limit: LINE_BYTES_MAX as u64,
-            });
+            return Err(super::too_long(self.name, self.line, "bytes in one form"));
         }
         let wanted = BUFFER_BYTES.max(self.text.len()) as u64;
         let read = self
@@ -154,10 +149,7 @@ impl<'n, R: Read> Forms<'n, R> {
             .by_ref()
             .take(wanted)
             .read_to_end(&mut self.text);
-        let read = read.map_err(|reason| CheckError::Unreadable {
-            path: self.name.into(),
-            reason,
-        })?;
+        let read = read.map_err(|reason| super::unreadable(self.name, reason))?;
         self.ended = (read as u64) < wanted;
         Ok(())
     }

@@ -131,7 +131,7 @@ impl<R: Read> Joined<R> {
     }
 
     /// Maps an error's position back to the file.
-    fn in_file(&self, error: CheckError) -> CheckError {
+    fn in_file(&self, mut error: CheckError) -> CheckError {
         let place = |line: u64, column: usize| {
             let line = usize::try_from(line).unwrap_or(usize::MAX);
             let begins = line.checked_sub(1).and_then(|line| self.output.get(line));
@@ -140,38 +140,12 @@ impl<R: Read> Joined<R> {
             let begins = self.lines[line - 1];
             (line as u64, (at - begins) as usize + 1)
         };
-        match error {
-            CheckError::Malformed {
-                file,
-                line,
-                column,
-                field,
-                expected,
-                found,
-            } => {
-                let (line, column) = place(line, column);
-                CheckError::Malformed {
-                    file,
-                    line,
-                    column,
-                    field,
-                    expected,
-                    found,
-                }
-            }
-            CheckError::TooLarge {
-                file,
-                line,
-                what,
-                limit,
-            } => CheckError::TooLarge {
-                file,
-                line: place(line, 1).0,
-                what,
-                limit,
-            },
-            other => other,
+        match &mut error {
+            CheckError::Malformed { line, column, .. } => (*line, *column) = place(*line, *column),
+            CheckError::TooLarge { line, .. } => *line = place(*line, 1).0,
+            _ => {}
         }
+        error
     }
 }
 

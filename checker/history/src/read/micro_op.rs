@@ -253,7 +253,7 @@ fn offset(scanner: &mut Scanner) -> Scan<i64> {
     }
 }
 
-fn value(batch: &mut Batch, scanner: &mut Scanner) -> Scan<Value> {
+pub(super) fn value(batch: &mut Batch, scanner: &mut Scanner) -> Scan<Value> {
     match scanner.try_integer() {
         Some(integer) => Ok(batch.values.integer(integer)),
         None => Ok(batch.values.scalar(scanner.scalar()?)),
@@ -294,39 +294,23 @@ fn poll(batch: &mut Batch, scanner: &mut Scanner, index: u32) -> Scan<()> {
         batch.note_missing_result();
         return close(scanner);
     }
-    scanner.expect(b'{', "an object of records by key")?;
-    if scanner.eat(b'}') {
-        return close(scanner);
-    }
     batch.begin_poll();
-    loop {
+    scanner.object("an object of records by key", |scanner| {
         let before = scanner.clone();
         let key = key(batch, scanner)?;
         if batch.polled_before(key) {
             return before.syntax_error("each key once");
         }
         scanner.expect(b':', "`:`")?;
-        records(batch, scanner, key, index)
-            .map_err(|error| (batch.keys.name(key).to_owned(), error))
-            .or_else(|(name, error)| Err(error).within(&name))?;
-        if !scanner.more(b'}', "`,` or `}`")? {
-            return close(scanner);
-        }
-    }
+        records(batch, scanner, key, index).within(batch.keys.name(key))
+    })?;
+    close(scanner)
 }
 
 fn records(batch: &mut Batch, scanner: &mut Scanner, key: KeyId, micro_op: u32) -> Scan<()> {
     let start = batch.records.len();
-    scanner.expect(b'[', "a list of [offset, value] pairs")?;
-    if !scanner.eat(b']') {
-        loop {
-            let index = batch.records.len() - start;
-            record(batch, scanner).within_item(index)?;
-            if !scanner.more(b']', "`,` or `]`")? {
-                break;
-            }
-        }
-    }
+    let expected = "a list of [offset, value] pairs";
+    scanner.list(expected, |scanner, _| record(batch, scanner))?;
     batch.push_run(RunKind::Poll, key, micro_op, start);
     Ok(())
 }
@@ -412,37 +396,24 @@ fn sent_offsets(batch: &mut Batch, scanner: &mut Scanner) -> Scan<()> {
     };
     comma(scanner)?;
     let mut offsets = Vec::new();
-    scanner.expect(b'{', "an object of offsets by key")?;
-    if !scanner.eat(b'}') {
-        loop {
-            let key = key(batch, scanner)?;
-            scanner.expect(b':', "`:`")?;
-            offsets.push((key, scanner.integer().within("offset")?));
-            if !scanner.more(b'}', "`,` or `}`")? {
-                break;
-            }
-        }
-    }
+    scanner.object("an object of offsets by key", |scanner| {
+        let key = key(batch, scanner)?;
+        scanner.expect(b':', "`:`")?;
+        offsets.push((key, scanner.integer().within("offset")?));
+        Ok(())
+    })?;
     batch.note_sent_offsets(group, offsets);
     close(scanner)
 }
 
 /// The value of `assign` and `subscribe`: a list of keys.
 pub(super) fn assigned_keys(batch: &mut Batch, scanner: &mut Scanner) -> Scan<()> {
-    scanner.expect(b'[', "a list of keys")?;
-    if scanner.eat(b']') {
-        return Ok(());
-    }
-    let mut index = 0;
-    loop {
-        let key = key(batch, scanner).within_item(index as usize)?;
+    scanner.list("a list of keys", |scanner, index| {
+        let key = key(batch, scanner)?;
         let start = batch.records.len();
-        batch.push_run(RunKind::Assign, key, index, start);
-        if !scanner.more(b']', "`,` or `]`")? {
-            return Ok(());
-        }
-        index += 1;
-    }
+        batch.push_run(RunKind::Assign, key, index as u32, start);
+        Ok(())
+    })
 }
 
 /// Parses a `rebalance-log`, `[{"keys": [...]}, ...]`. Returns all keys, and those not marked as

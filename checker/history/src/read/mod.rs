@@ -45,7 +45,7 @@ use pieces::{LINE_BYTES_MAX, Piece, Pieces};
 use scan::{Scanner, SyntaxError};
 
 pub use edn::read_edn;
-pub use translate::{copy, edn_file_to_jsonl, edn_to_jsonl, jsonl_to_edn};
+pub use translate::{copy, edn_file_to_jsonl, jsonl_to_edn};
 
 /// Name of a history in a run's folder.
 pub(crate) const HISTORY_FILE: &str = "history.jsonl";
@@ -187,10 +187,7 @@ pub fn read_parallel(
     name: &str,
     selection: Selection,
 ) -> Result<(History, Selection), CheckError> {
-    let reader = decompressed(reader).map_err(|reason| CheckError::Unreadable {
-        path: name.into(),
-        reason,
-    })?;
+    let reader = decompressed(reader).map_err(|reason| unreadable(name, reason))?;
     let (history, selection) = read_pieces(reader, name, selection)?;
     Ok((order::of_stream(history, name)?, selection))
 }
@@ -214,6 +211,16 @@ fn unreadable(name: &str, reason: io::Error) -> CheckError {
     CheckError::Unreadable {
         path: name.into(),
         reason,
+    }
+}
+
+/// The error for a line, or a form, that has more than [`LINE_BYTES_MAX`] of `what`.
+fn too_long(file: &str, line: u64, what: &'static str) -> CheckError {
+    CheckError::TooLarge {
+        file: file.to_owned(),
+        line,
+        what,
+        limit: LINE_BYTES_MAX as u64,
     }
 }
 
@@ -289,26 +296,26 @@ impl<'a> Assembly<'a> {
 
     /// Takes the next piece. Returns `false` if reading must stop.
     fn take(&mut self, piece: &mut Piece) -> bool {
-        let place = |line: u64| LineLocation {
-            file: self.name,
-            line,
-        };
-        if !self.builder.has_room_for(&piece.batch) {
-            let place = place(self.lines + 1);
-            self.error = Some(place.too_large("events, micro-ops or records", u64::from(u32::MAX)));
+        let room = self
+            .builder
+            .require_room(&piece.batch, self.name, self.lines + 1);
+        if let Err(error) = room {
+            self.error = Some(error);
             return false;
         }
         self.builder.absorb(&mut piece.batch);
         if let Some(line) = piece.too_long {
-            let place = place(self.lines + line);
-            self.error = Some(place.too_large("bytes in one line", LINE_BYTES_MAX as u64));
+            self.error = Some(too_long(self.name, self.lines + line, "bytes in one line"));
             return false;
         }
         let Some(stop) = piece.stop.take() else {
             self.lines += piece.lines;
             return true;
         };
-        let place = place(self.lines + stop.line);
+        let place = LineLocation {
+            file: self.name,
+            line: self.lines + stop.line,
+        };
         let content = stop.text.trim_ascii();
         let cut_off = stop.error.at >= content.len() || content.iter().all(|&byte| byte == 0);
         if !stop.whole && cut_off {
@@ -320,10 +327,7 @@ impl<'a> Assembly<'a> {
     }
 
     fn finish(self, read: io::Result<()>) -> Result<(History, Selection), CheckError> {
-        read.map_err(|reason| CheckError::Unreadable {
-            path: self.name.into(),
-            reason,
-        })?;
+        read.map_err(|reason| unreadable(self.name, reason))?;
         match self.error {
             Some(error) => Err(error),
             None => Ok(self.builder.finish_part()),
@@ -337,24 +341,12 @@ struct LineLocation<'a> {
 }
 
 impl LineLocation<'_> {
-    fn too_large(&self, what: &'static str, limit: u64) -> CheckError {
-        CheckError::TooLarge {
-            file: self.file.to_owned(),
-            line: self.line,
-            what,
-            limit,
-        }
-    }
-
     fn malformed(&self, line: &[u8], error: SyntaxError) -> CheckError {
         let indent = line.len() - line.trim_ascii_start().len();
         let at = error.at + indent;
-        let rest = line.get(at..).unwrap_or_default().trim_ascii();
-        let found = if rest.is_empty() {
-            "the end of the line".to_owned()
-        } else {
-            let shown = String::from_utf8_lossy(&rest[..rest.len().min(24)]).into_owned();
-            format!("`{}`", shown.replace(char::is_control, "?"))
+        let found = match line.get(at..).unwrap_or_default().trim_ascii() {
+            [] => "the end of the line".to_owned(),
+            rest => forms::shown(rest),
         };
         CheckError::Malformed {
             file: self.file.to_owned(),

@@ -101,10 +101,7 @@ impl<R: Read> Printed<R> {
             self.line.clear();
             let mut line = self.reader.by_ref().take(LINE_BYTES_MAX as u64);
             let read = line.read_until(b'\n', &mut self.line);
-            let read = read.map_err(|reason| CheckError::Unreadable {
-                path: self.name.clone().into(),
-                reason,
-            })?;
+            let read = read.map_err(|reason| super::unreadable(&self.name, reason))?;
             if read == 0 {
                 return Ok(None);
             }

@@ -169,6 +169,40 @@ impl<'a> Scanner<'a> {
         }
     }
 
+    /// Reads a list. `item` reads each of its items, and is given the item's position.
+    #[inline]
+    pub fn list(
+        &mut self,
+        expected: &'static str,
+        mut item: impl FnMut(&mut Self, usize) -> Scan<()>,
+    ) -> Scan<()> {
+        self.expect(b'[', expected)?;
+        let mut position = 0;
+        let mut more = !self.eat(b']');
+        while more {
+            item(self, position).within_item(position)?;
+            more = self.more(b']', "`,` or `]`")?;
+            position += 1;
+        }
+        Ok(())
+    }
+
+    /// Reads an object. `member` reads the name, the colon and the value of each of its members.
+    #[inline]
+    pub fn object(
+        &mut self,
+        expected: &'static str,
+        mut member: impl FnMut(&mut Self) -> Scan<()>,
+    ) -> Scan<()> {
+        self.expect(b'{', expected)?;
+        let mut more = !self.eat(b'}');
+        while more {
+            member(self)?;
+            more = self.more(b'}', "`,` or `}`")?;
+        }
+        Ok(())
+    }
+
     /// Consumes `null` if it is next.
     #[inline]
     pub fn null(&mut self) -> Scan<bool> {
@@ -226,6 +260,16 @@ impl<'a> Scanner<'a> {
             // A line that was cut in the middle of a number fails at its end, not at the number.
             None if self.rest_is_cut_number() => fault_at(self.line.len(), "an integer"),
             None => self.syntax_error("an integer within 64 bits"),
+        }
+    }
+
+    /// An integer, or `None` for `null`.
+    #[inline]
+    pub fn nullable_integer(&mut self) -> Scan<Option<i64>> {
+        if self.null()? {
+            Ok(None)
+        } else {
+            self.integer().map(Some)
         }
     }
 

@@ -20,21 +20,11 @@ use crate::edn::json;
 /// Converts a history from EDN to JSON lines. Returns whether the file was complete; a truncated
 /// one is converted as far as it goes.
 ///
-/// # Errors
-/// As [`super::read_edn`]; [`CheckError::Unreadable`] if writing fails.
-pub fn edn_to_jsonl(
-    reader: impl Read,
-    name: &str,
-    out: &mut impl Write,
-) -> Result<bool, CheckError> {
-    events(reader, name, None, out)
-}
-
-/// Like [`edn_to_jsonl`], for a file or the history in a run's folder. Completion values that
+/// `path` is the file or the run's folder that `reader` reads. Completion values that
 /// `history.edn` lacks are taken from Jepsen's `history.txt`, if it is next to it.
 ///
 /// # Errors
-/// As [`edn_to_jsonl`].
+/// As [`super::read_edn`]; [`CheckError::Unreadable`] if writing fails.
 pub fn edn_file_to_jsonl(
     path: &Path,
     reader: impl Read,
@@ -42,16 +32,7 @@ pub fn edn_file_to_jsonl(
     out: &mut impl Write,
 ) -> Result<bool, CheckError> {
     let mut companion = Companion::of(&history_file(path)?);
-    events(reader, name, companion.as_mut(), out)
-}
-
-fn events(
-    reader: impl Read,
-    name: &str,
-    companion: Option<&mut Companion>,
-    out: &mut impl Write,
-) -> Result<bool, CheckError> {
-    each_op(reader, name, companion, |op, place| {
+    each_op(reader, name, companion.as_mut(), |op, place| {
         let event = place.event(op)?;
         writeln!(out, "{event}").map_err(|reason| unreadable(name, reason))
     })
@@ -151,12 +132,7 @@ fn each_of(
             .read_until(b'\n', &mut line);
         let read = read.map_err(|reason| unreadable(name, reason))?;
         if read >= LINE_BYTES_MAX {
-            return Err(CheckError::TooLarge {
-                file: name.to_owned(),
-                line: number,
-                what: "bytes in one line",
-                limit: LINE_BYTES_MAX as u64,
-            });
+            return Err(super::too_long(name, number, "bytes in one line"));
         }
         let whole = line.ends_with(b"\n");
         if read == 0 {

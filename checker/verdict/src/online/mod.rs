@@ -88,14 +88,8 @@ impl Session {
         self.lines += 1;
         read_line(&mut self.batch, line.as_bytes(), self.lines)?;
         let before = self.builder.history.ops().len();
-        if !self.builder.has_room_for(&self.batch) {
-            return Err(CheckError::TooLarge {
-                file: "the run".to_owned(),
-                line: self.lines,
-                what: "events, micro-ops or records",
-                limit: u64::from(u32::MAX),
-            });
-        }
+        self.builder
+            .require_room(&self.batch, "the run", self.lines)?;
         self.builder.absorb(&mut self.batch);
         let Some(op) = self.builder.history.ops().get(before).copied() else {
             return Ok(Vec::new());
