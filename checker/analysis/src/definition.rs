@@ -193,6 +193,8 @@ pub enum Picture {
 pub(crate) enum Search {
     /// Needs no further evidence.
     Alone(FindAlone),
+    /// No analysis: the test bed records each finding as an observation with the anomaly's name.
+    Observed,
     /// Full reads, and the messages that earlier anomalies in the list have proven lost.
     Messages(FindInMessages),
     /// Consecutive reads or sends that are not adjacent in the log.

@@ -13,6 +13,7 @@ use checker_base::parallel::both_if;
 use checker_history::KeyId;
 
 use crate::accounts::{self, Accounts};
+use crate::anomalies::shared::observed;
 use crate::cycles;
 use crate::cycles::read_skew::{self, SearchExtent};
 use crate::definition::{
@@ -116,6 +117,7 @@ pub fn run<'j>(facts: &Facts, judge: &'j dyn Judge, options: &Options) -> (Findi
 #[derive(Default)]
 struct Searches {
     alone: Vec<FindAlone>,
+    observed: Vec<Kind>,
     messages: Vec<FindInMessages>,
     jumps: Vec<FindInJumps>,
     reach: Vec<FindInReach>,
@@ -126,9 +128,10 @@ impl Searches {
     fn of(dialect: Dialect) -> Searches {
         let mut all = Searches::default();
         let kinds = Kind::of_logs().filter(|kind| dialect == Dialect::Own || !kind.is_ours());
-        for anomaly in kinds.filter_map(|kind| kind.definition().logs) {
+        for (kind, anomaly) in kinds.filter_map(|kind| Some((kind, kind.definition().logs?))) {
             match anomaly.search {
                 Search::Alone(find) => all.alone.push(find),
+                Search::Observed => all.observed.push(kind),
                 Search::Messages(find) => all.messages.push(find),
                 Search::Jumps(find) => all.jumps.push(find),
                 Search::Reach(find) => all.reach.push(find),
@@ -186,6 +189,9 @@ impl Searches {
         cycles::find(facts, options.ww_deps, findings);
         for find in &self.alone {
             find(context, findings);
+        }
+        for &kind in &self.observed {
+            observed::report(facts.history, kind, findings);
         }
         for find in &self.groups {
             find(context, context.excuses.group_offsets(), findings);

@@ -3,9 +3,7 @@
 //! Only the test bed sees the process, so it records this as an observation.
 
 use super::shared::observed;
-use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Picture, Search, Tag};
-use crate::findings::Findings;
-use crate::kind::Kind;
+use crate::definition::{Anomaly, Counted, Describe, InLogs, Picture, Search, Tag};
 use crate::need::Need;
 use crate::promise::{Allowed, rule, source};
 
@@ -30,9 +28,5 @@ const IN_LOGS: InLogs = InLogs {
     counted: Counted::Once("the application failed"),
     picture: Picture::Recovery,
     needs: &[Need::Application],
-    ..InLogs::found_by(Search::Alone(find), observed::recheck)
+    ..InLogs::found_by(Search::Observed, observed::recheck)
 };
-
-fn find(context: &Context, findings: &mut Findings) {
-    observed::report(context.facts.history, Kind::ApplicationFailed, findings);
-}

@@ -3,9 +3,7 @@
 //! Only the test bed can see this, and records it as an observation.
 
 use super::shared::observed;
-use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Picture, Search, Tag};
-use crate::findings::Findings;
-use crate::kind::Kind;
+use crate::definition::{Anomaly, Counted, Describe, InLogs, Picture, Search, Tag};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule};
 
@@ -31,9 +29,5 @@ const IN_LOGS: InLogs = InLogs {
     needs: &[Need::BrokerProcesses],
     counted: Counted::Each("broker exited unexpectedly", "brokers exited unexpectedly"),
     picture: Picture::Recovery,
-    ..InLogs::found_by(Search::Alone(find), observed::recheck)
+    ..InLogs::found_by(Search::Observed, observed::recheck)
 };
-
-fn find(context: &Context, findings: &mut Findings) {
-    observed::report(context.facts.history, Kind::BrokerExit, findings);
-}

@@ -4,9 +4,7 @@
 //! within the limit. A command that fails is not this, but a failure of the test bed.
 
 use super::shared::observed;
-use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Picture, Search, Tag};
-use crate::findings::Findings;
-use crate::kind::Kind;
+use crate::definition::{Anomaly, Counted, Describe, InLogs, Picture, Search, Tag};
 use crate::need::Need;
 use crate::promise::{Allowed, Guarantee, rule};
 
@@ -32,9 +30,5 @@ const IN_LOGS: InLogs = InLogs {
     needs: &[Need::BrokerProcesses],
     counted: Counted::Each("broker did not come back", "brokers did not come back"),
     picture: Picture::Recovery,
-    ..InLogs::found_by(Search::Alone(find), observed::recheck)
+    ..InLogs::found_by(Search::Observed, observed::recheck)
 };
-
-fn find(context: &Context, findings: &mut Findings) {
-    observed::report(context.facts.history, Kind::BrokerUnavailable, findings);
-}

@@ -4,9 +4,7 @@
 //! without them. A simulation records this as an observation.
 
 use super::shared::observed;
-use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Picture, Search, Tag};
-use crate::findings::Findings;
-use crate::kind::Kind;
+use crate::definition::{Anomaly, Counted, Describe, InLogs, Picture, Search, Tag};
 use crate::need::Need;
 use crate::promise::{Allowed, rule};
 
@@ -31,9 +29,5 @@ const IN_LOGS: InLogs = InLogs {
     counted: Counted::Each("failed fsync was ignored", "failed fsyncs were ignored"),
     picture: Picture::Recovery,
     needs: &[Need::FailedSync],
-    ..InLogs::found_by(Search::Alone(find), observed::recheck)
+    ..InLogs::found_by(Search::Observed, observed::recheck)
 };
-
-fn find(context: &Context, findings: &mut Findings) {
-    observed::report(context.facts.history, Kind::GoesOnAfterFailedSync, findings);
-}

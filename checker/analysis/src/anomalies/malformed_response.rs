@@ -3,9 +3,7 @@
 //! The broker had advertised that version. The harness's own client records this as an observation.
 
 use super::shared::observed;
-use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Picture, Search, Tag};
-use crate::findings::Findings;
-use crate::kind::Kind;
+use crate::definition::{Anomaly, Counted, Describe, InLogs, Picture, Search, Tag};
 use crate::need::Need;
 use crate::promise::{Allowed, rule};
 
@@ -33,9 +31,5 @@ const IN_LOGS: InLogs = InLogs {
         "responses could not be decoded",
     ),
     needs: &[Need::Harness],
-    ..InLogs::found_by(Search::Alone(find), observed::recheck)
+    ..InLogs::found_by(Search::Observed, observed::recheck)
 };
-
-fn find(context: &Context, findings: &mut Findings) {
-    observed::report(context.facts.history, Kind::MalformedResponse, findings);
-}

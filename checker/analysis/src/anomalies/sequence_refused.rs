@@ -4,9 +4,7 @@
 //! record this as an observation; librdkafka does not report sequence numbers.
 
 use super::shared::observed;
-use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Picture, Search, Tag};
-use crate::findings::Findings;
-use crate::kind::Kind;
+use crate::definition::{Anomaly, Counted, Describe, InLogs, Picture, Search, Tag};
 use crate::need::Need;
 use crate::promise::{Allowed, rule, source};
 
@@ -36,9 +34,5 @@ const IN_LOGS: InLogs = InLogs {
         "valid producer sequence numbers were rejected",
     ),
     picture: Picture::Recovery,
-    ..InLogs::found_by(Search::Alone(find), observed::recheck)
+    ..InLogs::found_by(Search::Observed, observed::recheck)
 };
-
-fn find(context: &Context, findings: &mut Findings) {
-    observed::report(context.facts.history, Kind::SequenceRefused, findings);
-}

@@ -6,9 +6,7 @@
 //! what a fault took away, so it records this as an observation.
 
 use super::shared::observed;
-use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Picture, Search, Tag};
-use crate::findings::Findings;
-use crate::kind::Kind;
+use crate::definition::{Anomaly, Counted, Describe, InLogs, Picture, Search, Tag};
 use crate::need::Need;
 use crate::promise::{Allowed, rule};
 
@@ -39,9 +37,5 @@ const IN_LOGS: InLogs = InLogs {
     ),
     picture: Picture::Recovery,
     needs: &[Need::FailoverLimit],
-    ..InLogs::found_by(Search::Alone(find), observed::recheck)
+    ..InLogs::found_by(Search::Observed, observed::recheck)
 };
-
-fn find(context: &Context, findings: &mut Findings) {
-    observed::report(context.facts.history, Kind::WritesBlocked, findings);
-}

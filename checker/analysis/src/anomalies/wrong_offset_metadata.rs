@@ -5,9 +5,7 @@
 //! any other as an observation.
 
 use super::shared::observed;
-use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Picture, Search, Tag};
-use crate::findings::Findings;
-use crate::kind::Kind;
+use crate::definition::{Anomaly, Counted, Describe, InLogs, Picture, Search, Tag};
 use crate::need::Need;
 use crate::promise::{Allowed, rule};
 
@@ -36,9 +34,5 @@ const IN_LOGS: InLogs = InLogs {
         "committed offsets came back with wrong metadata",
     ),
     needs: &[Need::Commits],
-    ..InLogs::found_by(Search::Alone(find), observed::recheck)
+    ..InLogs::found_by(Search::Observed, observed::recheck)
 };
-
-fn find(context: &Context, findings: &mut Findings) {
-    observed::report(context.facts.history, Kind::WrongOffsetMetadata, findings);
-}
