@@ -38,7 +38,7 @@ pub fn expected_messages(
             require.sighting = sighting;
         }
     };
-    for op in history.ops().iter().filter(|op| op.function.is_data()) {
+    for op in history.data_ops() {
         for run in history.runs(op) {
             for &record in history.records(run) {
                 let acked = run.kind == RunKind::Send && acknowledged(op, record);

@@ -169,6 +169,12 @@ impl History {
         &self.ops
     }
 
+    /// The sends, polls and transactions.
+    #[inline]
+    pub fn data_ops(&self) -> impl Iterator<Item = &Op> + Clone {
+        self.ops.iter().filter(|op| op.function.is_data())
+    }
+
     /// One operation.
     #[inline]
     pub fn op(&self, id: OpId) -> &Op {
@@ -251,6 +257,11 @@ impl History {
         (op.detail != NO_DETAIL).then(|| &self.details[op.detail as usize])
     }
 
+    /// The error with which an operation ended.
+    pub fn error(&self, op: &Op) -> Option<&Json> {
+        self.detail(op)?.error.as_ref()
+    }
+
     /// Whether the producer's epoch was bumped during the operation.
     pub fn renewed(&self, op: &Op) -> bool {
         self.detail(op).is_some_and(|detail| detail.epoch_bumped)
@@ -309,8 +320,7 @@ impl History {
 
     /// Whether the client aborted the transaction deliberately, or provoked its failure.
     pub fn aborted_on_purpose(&self, op: &Op) -> bool {
-        let error = self.detail(op).and_then(|detail| detail.error.as_ref());
-        let code = error.and_then(|error| error.get("code")?.as_str());
+        let code = self.error(op).and_then(|error| error.get("code")?.as_str());
         op.outcome != Outcome::Ok && code == Some("_ABORTED")
     }
 

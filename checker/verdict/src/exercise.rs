@@ -21,7 +21,7 @@ pub(super) fn operations_in_faults(history: &History, faults: &[Fault]) -> Optio
         return None;
     }
     let mut met = vec![0_u64; effective.len()];
-    for op in history.ops().iter().filter(|op| op.function.is_data()) {
+    for op in history.data_ops() {
         for (count, fault) in met.iter_mut().zip(&effective) {
             *count += u64::from(fault.overlaps(op));
         }
@@ -69,7 +69,7 @@ impl Partitions {
         let last_change = |key| timeline.leader_changes(key).last();
         let changed: Vec<_> = history.keys().iter().map(last_change).collect();
         let (mut counts, mut at_risk) = (vec![0_u64; keys], 0);
-        for op in history.ops().iter().filter(|op| op.function.is_data()) {
+        for op in history.data_ops() {
             for (key, count) in acknowledged_by_key(history, op) {
                 counts[key] += count;
                 if changed[key].is_some_and(|change| op.completed.seq < change.seq) {
@@ -137,8 +137,7 @@ fn acknowledged_by_key<'a>(
     history: &'a History,
     op: &'a Op,
 ) -> impl Iterator<Item = (usize, u64)> + 'a {
-    let sends = history.runs(op).iter();
-    let sends = sends.filter(|run| run.kind == RunKind::Send);
+    let sends = history.runs_of(op, RunKind::Send);
     sends.map(move |run| {
         let records = history.records(run).iter();
         let count = records.filter(|&&record| acknowledged(op, record)).count();

@@ -35,7 +35,7 @@ pub struct FaultWindow {
 impl FaultWindow {
     pub(crate) fn list(history: &History, faults: &[Fault]) -> Vec<Self> {
         let mut windows: Vec<Self> = faults.iter().map(Self::of).collect();
-        for op in history.ops().iter().filter(|op| op.function.is_data()) {
+        for op in history.data_ops() {
             let mut count = None;
             for (fault, window) in faults.iter().zip(&mut windows) {
                 let has_ceased = fault.over().is_some_and(|over| over.seq < op.invoked.seq);
@@ -83,10 +83,7 @@ impl FaultWindow {
 
 /// How many messages an operation acknowledged.
 pub(crate) fn acknowledged_in(history: &History, op: &Op) -> u64 {
-    let sends = history
-        .runs(op)
-        .iter()
-        .filter(|run| run.kind == RunKind::Send);
+    let sends = history.runs_of(op, RunKind::Send);
     let records = sends.flat_map(|run| history.records(run));
     records.filter(|&&record| acknowledged(op, record)).count() as u64
 }

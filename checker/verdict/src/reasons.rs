@@ -72,8 +72,11 @@ pub(super) fn of_stall(facts: &Facts, findings: &Findings) -> Option<String> {
         unread.iter().flatten().next()?;
         let history = facts.history;
         // librdkafka skips a corrupt batch, and can then be out of range. That hides the cause.
-        let is_reset =
-            |op: &Op| error_of(history, op).is_some_and(|it| it["code"] == "_AUTO_OFFSET_RESET");
+        let is_reset = |op: &Op| {
+            history
+                .error(op)
+                .is_some_and(|it| it["code"] == "_AUTO_OFFSET_RESET")
+        };
         let of_polls = |with_resets: bool| {
             most_frequent_error(history, "consumer", |op| {
                 op.function == Function::Poll && (with_resets || !is_reset(op))
@@ -83,7 +86,7 @@ pub(super) fn of_stall(facts: &Facts, findings: &Findings) -> Option<String> {
             .or_else(|| of_polls(false))
             .or_else(|| {
                 let mut passes = history.drains.iter().map(|pass| history.op(pass.op));
-                let error = passes.find_map(|op| error_of(history, op))?;
+                let error = passes.find_map(|op| history.error(op))?;
                 Some(clip(error.get("message")?.as_str()?, QUOTED))
             })
             .or_else(|| of_polls(true))
@@ -144,10 +147,6 @@ pub(super) fn of_failed_operations(history: &History) -> Option<String> {
     })
 }
 
-fn error_of<'h>(history: &'h History, op: &Op) -> Option<&'h Json> {
-    history.detail(op)?.error.as_ref()
-}
-
 fn most_frequent_error(
     history: &History,
     whose: &str,
@@ -157,7 +156,7 @@ fn most_frequent_error(
     let mut by_detail: BTreeMap<u32, (u64, &Json)> = BTreeMap::new();
     let ops = history.ops().iter();
     for op in ops.filter(|op| chosen(op) && !history.aborted_on_purpose(op)) {
-        if let Some(error) = error_of(history, op) {
+        if let Some(error) = history.error(op) {
             by_detail.entry(op.detail).or_insert((0, error)).0 += 1;
         }
     }
@@ -203,7 +202,7 @@ pub(super) fn is_throttled(history: &History, kind: Kind) -> bool {
         Kind::Unseen if history.drains.is_empty() => for_long("Fetch", 0),
         Kind::Unseen | Kind::IncompleteRead => {
             let passes = history.drains.iter().map(|pass| history.op(pass.op));
-            let mut errors = passes.filter_map(|op| error_of(history, op)).peekable();
+            let mut errors = passes.filter_map(|op| history.error(op)).peekable();
             errors.peek().is_some()
                 && errors.all(|error| error["code"] == THROTTLED_CODE)
                 && for_long("Fetch", 0)

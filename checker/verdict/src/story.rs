@@ -9,7 +9,7 @@ mod fetches;
 mod whereabouts;
 
 use checker_analysis::definition::Tag;
-use checker_analysis::facts::{Dialect, Facts, Message, NONE};
+use checker_analysis::facts::{Dialect, Facts, Message};
 use checker_analysis::timeline::Fault;
 use checker_analysis::{Evidence, Findings, Kind};
 use checker_base::text::clip;
@@ -114,12 +114,11 @@ pub(crate) fn polls_of(facts: &Facts, messages: &[(KeyId, u32)]) -> Vec<(Vec<OpI
 
 fn subject(facts: &Facts, kind: Option<Kind>, key: KeyId, number: u32) -> Subject {
     let of_key = facts.key(key);
-    let first = of_key.first(&of_key.messages[number as usize]);
     Subject {
         kind,
         key,
         number,
-        offset: (first != NONE).then(|| of_key.log.offsets.at(first)),
+        offset: of_key.first_offset(&of_key.messages[number as usize]),
     }
 }
 

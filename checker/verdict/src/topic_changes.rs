@@ -37,7 +37,7 @@ pub(super) fn criteria(history: &History) -> Vec<Criterion> {
         if attempts().any(|op| op.outcome == Outcome::Ok) {
             return None;
         }
-        let mut errors = attempts().filter_map(|op| history.detail(op)?.error.as_ref());
+        let mut errors = attempts().filter_map(|op| history.error(op));
         let refusal = errors.find(|error| REFUSALS.iter().any(|code| error["code"] == *code))?;
         let why = refusal["message"].as_str().or(refusal["code"].as_str())?;
         Some(Criterion {

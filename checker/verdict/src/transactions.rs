@@ -21,7 +21,7 @@ pub struct Transactions {
 
 /// The error of an operation; for a failure that the workload provoked, the broker's.
 pub(crate) fn error_code<'h>(history: &'h History, op: &Op) -> Option<&'h str> {
-    let error = history.detail(op)?.error.as_ref()?;
+    let error = history.error(op)?;
     let error = if history.aborted_on_purpose(op) {
         &error["cause"]
     } else {

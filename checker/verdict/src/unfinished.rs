@@ -101,8 +101,7 @@ pub(super) fn truncated_history(history: &History, findings: &Findings) -> Optio
 fn shortfalls(history: &History) -> Vec<String> {
     let mut messages: Vec<String> = Vec::new();
     for drain in &history.drains {
-        let detail = history.detail(history.op(drain.op));
-        let error = detail.and_then(|detail| detail.error.as_ref());
+        let error = history.error(history.op(drain.op));
         let message = error.and_then(|error| error.get("message")?.as_str());
         if let Some(message) = message.filter(|&message| !messages.iter().any(|one| one == message))
         {

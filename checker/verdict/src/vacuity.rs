@@ -338,10 +338,7 @@ impl Tally {
     }
 
     fn add(&mut self, history: &History, faults: &[Fault], op: &Op) {
-        let sends = history
-            .runs(op)
-            .iter()
-            .filter(|run| run.kind == RunKind::Send);
+        let sends = history.runs_of(op, RunKind::Send);
         let sent: u64 = sends.map(|run| history.records(run).len() as u64).sum();
         if sent == 0 || history.aborted_on_purpose(op) {
             return;

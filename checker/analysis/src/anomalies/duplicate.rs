@@ -69,7 +69,7 @@ fn find(context: &Context, findings: &mut Findings) {
         let mut twice: Vec<u32> = (0..key.messages.len() as u32)
             .filter(|&number| {
                 let message = &key.messages[number as usize];
-                key.first(message) != key.last(message)
+                key.is_duplicated(message)
                     && (message.sends < 2 || facts.dialect == Dialect::Jepsen)
             })
             .collect();
@@ -82,7 +82,7 @@ fn find(context: &Context, findings: &mut Findings) {
             .entries()
             .filter(|&(_, number)| {
                 let message = &key.messages[number as usize];
-                key.first(message) != key.last(message)
+                key.is_duplicated(message)
             })
             .map(|(index, number)| (number, key.log.offsets.at(index)))
             .collect();

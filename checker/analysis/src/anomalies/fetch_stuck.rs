@@ -124,7 +124,7 @@ fn response<'h>(history: &'h History, fetch: &Read) -> Option<&'h str> {
     if fetch.is_ok {
         return (fetch.value.offset <= Some(fetch.value.at)).then_some("no records");
     }
-    let error = history.detail(history.op(fetch.op))?.error.as_ref()?;
+    let error = history.error(history.op(fetch.op))?;
     error["code"].as_str().filter(|it| ERRORS.contains(it))
 }
 

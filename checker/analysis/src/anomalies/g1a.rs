@@ -220,7 +220,7 @@ fn hint(history: &History, details: &[&Map<String, Json>]) -> Option<String> {
     let failed = history.ops().iter();
     let mut failed = failed.filter(|op| op.outcome == Outcome::Fail && writers.contains(&op.index));
     failed.find_map(|op| {
-        let error = history.detail(op)?.error.as_ref()?;
+        let error = history.error(op)?;
         let text = error.get("code").unwrap_or(error).to_string();
         let letters = text.chars().filter(char::is_ascii_alphabetic);
         let letters = letters.collect::<String>().to_lowercase();

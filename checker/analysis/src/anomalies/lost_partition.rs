@@ -11,7 +11,6 @@ use super::shared::observed;
 use crate::definition::{Anomaly, Context, Counted, Describe, InLogs, Search, Tag};
 use crate::evidence::full_reads::{FullReads, read_is_proof};
 use crate::evidence::presence::known_since;
-use crate::facts::NONE;
 use crate::findings::losses::ProvenLosses;
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
@@ -82,11 +81,10 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
                 }
                 let claim = context.excuses.of_message(key, message).missed(gone_at);
                 let ruling = findings.add(Kind::LostPartition, claim, || {
-                    let first = log.first(message);
                     Details::new(history)
                         .key(key)
                         .value(message.value)
-                        .offset((first != NONE).then(|| log.log.offsets.at(first)))
+                        .offset(log.first_offset(message))
                         .writer(message.writer())
                         .op(Some(recovery.id))
                         .finish()

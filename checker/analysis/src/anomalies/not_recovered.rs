@@ -138,8 +138,7 @@ fn each_attempt(facts: &Facts, healed: i64, mut visit: impl FnMut(&Attempt)) {
         if ended < healed || facts.history.aborted_on_purpose(op) {
             continue;
         }
-        let runs = facts.history.runs(op).iter();
-        for run in runs.filter(|run| run.kind == RunKind::Send) {
+        for run in facts.history.runs_of(op, RunKind::Send) {
             let mut records = facts.history.records(run).iter();
             visit(&Attempt {
                 key: run.key,

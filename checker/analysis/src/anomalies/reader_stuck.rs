@@ -58,7 +58,7 @@ fn find(context: &Context, full_reads: &FullReads, _: &mut ProvenLosses, finding
         let responses = context.watermarks.of(key.key);
         let stuck = |read: &FullRead| {
             let op = history.op(read.drain.op);
-            let error = history.detail(op)?.error.as_ref()?;
+            let error = history.error(op)?;
             let mut before = responses
                 .answers
                 .iter()

@@ -123,8 +123,7 @@ fn first_reads(facts: &Facts) -> Vec<Vec<u32>> {
         .map(|key| vec![NONE; key.messages.len()])
         .collect();
     for (_, op) in facts.data_ops().filter(|(_, op)| op.outcome == Outcome::Ok) {
-        let runs = facts.history.runs(op).iter();
-        for run in runs.filter(|run| run.kind == RunKind::Poll) {
+        for run in facts.history.runs_of(op, RunKind::Poll) {
             for (_, number) in facts.messages_of(run).filter(|&(_, n)| n != NONE) {
                 let slot = &mut first[run.key.at()][number as usize];
                 *slot = (*slot).min(op.completed.seq);
@@ -136,8 +135,7 @@ fn first_reads(facts: &Facts) -> Vec<Vec<u32>> {
 
 /// The messages that only this operation sent.
 fn sent(facts: &Facts, op: &Op) -> Vec<Sent> {
-    let runs = facts.history.runs(op).iter();
-    let sends = runs.filter(|run| run.kind == RunKind::Send);
+    let sends = facts.history.runs_of(op, RunKind::Send);
     let messages = sends.flat_map(|run| {
         let messages = facts.messages_of(run).filter(|&(_, n)| n != NONE);
         messages.map(move |(record, number)| Sent {
@@ -162,10 +160,7 @@ impl Later {
     /// marker.
     fn behind(&mut self, facts: &Facts, op: &Op, key: KeyId, visible: &[Sent]) -> Option<i64> {
         let of_key = facts.key(key);
-        let place = |number: usize| {
-            let first = of_key.first(&of_key.messages[number]);
-            (first != NONE).then(|| of_key.log.offsets.at(first))
-        };
+        let place = |number: usize| of_key.first_offset(&of_key.messages[number]);
         let own = visible.iter().filter(|sent| sent.key == key);
         let own = own.filter_map(|sent| place(sent.number as usize)).min();
         let sent = self.0.entry(key).or_insert_with(|| {

@@ -11,7 +11,7 @@ use crate::definition::{
     Anomaly, Context, Counted, Describe, InLists, InLogs, ListContext, ListSearch, Picture, Search,
     Tag,
 };
-use crate::facts::{Facts, NONE};
+use crate::facts::Facts;
 use crate::findings::{Details, Findings};
 use crate::kind::Kind;
 use crate::list_append::detail::report_elements;
@@ -60,8 +60,7 @@ fn find(context: &Context, findings: &mut Findings) {
     for key in &facts.keys {
         for message in key.messages.iter().filter(|message| message.sends == 0) {
             findings.add(Kind::UnwrittenRead, key.key, || {
-                let first = key.first(message);
-                let offset = (first != NONE).then(|| key.log.offsets.at(first));
+                let offset = key.first_offset(message);
                 Details::new(facts.history)
                     .key(key.key)
                     .value(message.value)

@@ -31,7 +31,7 @@ use crate::evidence::full_reads::{FullRead, FullReads, UNPROVEN};
 use crate::evidence::reported_watermarks::ReportedWatermarks;
 use crate::evidence::survivors::Survivors;
 use crate::excuses::removal::{Reader, Reading, Removal};
-use crate::facts::{Facts, Message, NONE};
+use crate::facts::{Facts, Message};
 use crate::findings::losses::ProvenLosses;
 use crate::findings::{Findings, Repeats};
 use crate::kind::Kind;
@@ -116,8 +116,7 @@ fn find(
             if proven == UNPROVEN {
                 continue;
             }
-            let first = key.first(message);
-            let offset = (first != NONE).then(|| key.log.offsets.at(first));
+            let offset = key.first_offset(message);
             for (at, full_read) in of_key.iter().enumerate() {
                 let is_missed = proven < full_read.invoked
                     && !full_read.returned(number)

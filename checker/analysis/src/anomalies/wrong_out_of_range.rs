@@ -106,7 +106,7 @@ fn find(context: &Context, findings: &mut Findings) {
 
 fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let op = raw.op(finding, "op").ok_or("it names a fetch")?;
-    let error = raw.history.detail(op).and_then(|it| it.error.as_ref());
+    let error = raw.history.error(op);
     require(
         error.is_some_and(|it| it["code"] == ERROR),
         "it was out of range",

@@ -71,7 +71,7 @@ const IN_LOGS: InLogs = InLogs {
 };
 
 fn error_code<'h>(history: &'h History, op: &Op) -> Option<&'h str> {
-    history.detail(op)?.error.as_ref()?.get("code")?.as_str()
+    history.error(op)?.get("code")?.as_str()
 }
 
 fn find(context: &Context, findings: &mut Findings) {

@@ -210,8 +210,9 @@ fn detail(facts: &Facts, cycle: &Cycle) -> crate::findings::Finding {
 
 /// An operation's records of one kind, each as (run, micro-op, message number).
 fn records(facts: &Facts, op: OpId, kind: RunKind) -> impl Iterator<Item = (Run, u32, u32)> {
-    let runs = facts.history.runs(facts.history.op(op)).iter();
-    runs.filter(move |run| run.kind == kind)
+    facts
+        .history
+        .runs_of(facts.history.op(op), kind)
         .flat_map(move |run| {
             // Each send is a micro-op of its own; a poll's records share one.
             let step = u32::from(kind == RunKind::Send);

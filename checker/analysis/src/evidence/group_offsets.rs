@@ -307,10 +307,7 @@ impl GroupOffsets {
             return;
         }
         let group = self.group_mut(group);
-        let polls = || {
-            let runs = history.runs(op).iter();
-            runs.filter(|run| run.kind == RunKind::Poll)
-        };
+        let polls = || history.runs_of(op, RunKind::Poll);
         let undecided = matches!(op.outcome, Outcome::Info | Outcome::Open);
         if undecided && op.function != Function::Send && polls().next().is_none() {
             group.unknown_polls.push(op.invoked.seq);

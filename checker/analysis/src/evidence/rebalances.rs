@@ -236,7 +236,7 @@ fn cause_of(history: &History, op: &Op) -> Option<Cause> {
 }
 
 fn reports_rebalance(history: &History, op: &Op) -> bool {
-    let Some(error) = history.detail(op).and_then(|detail| detail.error.as_ref()) else {
+    let Some(error) = history.error(op) else {
         return false;
     };
     let mut name = error.get("code").unwrap_or(error).to_string();

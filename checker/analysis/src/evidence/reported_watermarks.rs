@@ -74,8 +74,7 @@ fn last_deliveries(facts: &Facts) -> Vec<Vec<u32>> {
             0 => op.completed.seq,
             known => known,
         };
-        let runs = facts.history.runs(op).iter();
-        for run in runs.filter(|run| run.kind == RunKind::Poll) {
+        for run in facts.history.runs_of(op, RunKind::Poll) {
             for (_, number) in facts.messages_of(run).filter(|&(_, n)| n != NONE) {
                 let last = &mut delivered[run.key.at()][number as usize];
                 *last = began.max(*last);

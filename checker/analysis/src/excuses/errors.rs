@@ -235,7 +235,7 @@ impl<'h> Causes<'h> {
         if !self.is_before_kip_890() || messages.any(|record| record.offset().is_some()) {
             return false;
         }
-        let own_error = history.detail(op).and_then(|detail| detail.error.as_ref());
+        let own_error = history.error(op);
         // A client commits only when its messages are acknowledged, so this was an abort.
         // librdkafka sends that without waiting for the response to AddPartitionsToTxn.
         let has_sends = history.runs_of(op, RunKind::Send).next().is_some();
@@ -248,10 +248,7 @@ impl<'h> Causes<'h> {
 
     fn may_be_aborting(&self, transaction: OpId) -> bool {
         let op = self.history.op(transaction);
-        let own_error = self
-            .history
-            .detail(op)
-            .and_then(|detail| detail.error.as_ref());
+        let own_error = self.history.error(op);
         // A killed client does not say whether it was aborting.
         self.history.aborted_on_purpose(op)
             || own_error.is_some_and(|own_error| own_error["code"] == "_CLIENT_CRASHED")

@@ -160,6 +160,19 @@ impl KeyFacts {
         self.span(message).1
     }
 
+    /// The lowest offset at which a message stands in the log.
+    #[inline]
+    pub fn first_offset(&self, message: &Message) -> Option<i64> {
+        let first = self.first(message);
+        (first != NONE).then(|| self.log.offsets.at(first))
+    }
+
+    /// Whether a message stands in the log more than once.
+    #[inline]
+    pub fn is_duplicated(&self, message: &Message) -> bool {
+        self.first(message) != self.last(message)
+    }
+
     #[inline]
     fn span(&self, message: &Message) -> (u32, u32) {
         match message.flags & SPREAD {
@@ -274,8 +287,7 @@ impl<'h> Facts<'h> {
         let keys = self.transactional.get_or_init(|| {
             let mut keys = vec![false; self.keys.len()];
             for (_, op) in self.data_ops().filter(|(_, op)| op.transactional) {
-                let runs = self.history.runs(op).iter();
-                for run in runs.filter(|run| run.kind == RunKind::Send) {
+                for run in self.history.runs_of(op, RunKind::Send) {
                     keys[run.key.at()] = true;
                 }
             }
@@ -423,16 +435,13 @@ impl<'h> Facts<'h> {
         match op.outcome {
             Outcome::Ok => true,
             Outcome::Info if seen_early && self.history.reads_uncommitted() => false,
-            Outcome::Info if op.function.is_data() => self
-                .history
-                .runs(op)
-                .iter()
-                .filter(|run| run.kind == RunKind::Send)
-                .any(|run| {
+            Outcome::Info if op.function.is_data() => {
+                self.history.runs_of(op, RunKind::Send).any(|run| {
                     let messages = &self.key(run.key).messages;
                     self.messages_of(run)
                         .any(|(_, n)| n != NONE && messages[n as usize].read_ok())
-                }),
+                })
+            }
             Outcome::Fail | Outcome::Info | Outcome::Open => false,
         }
     }
@@ -474,8 +483,7 @@ impl<'h> Facts<'h> {
             }
         }
         for (id, op) in self.data_ops() {
-            let runs = self.history.runs(op).iter();
-            let sends = runs.filter(|run| run.kind == RunKind::Send);
+            let sends = self.history.runs_of(op, RunKind::Send);
             for run in sends.filter(|run| shards.shard(run.key) == shard) {
                 let builder = &mut builders[shards.place(run.key)];
                 for (record, number) in self.messages_of(run) {

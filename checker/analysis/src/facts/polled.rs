@@ -13,7 +13,7 @@ pub(super) type PolledMessages = FxHashMap<(KeyId, u32), u32>;
 
 fn is_ambiguous(key: &KeyFacts, index: u32) -> bool {
     let message = key.at_index(index);
-    key.first(message) != key.last(message) || key.log.has_conflict(index)
+    key.is_duplicated(message) || key.log.has_conflict(index)
 }
 
 impl Facts<'_> {

@@ -133,8 +133,7 @@ pub fn detail(lists: &Lists, cycle: &Cycle) -> Finding {
 }
 
 fn runs<'l>(lists: &'l Lists, op: OpId, kind: RunKind) -> impl Iterator<Item = &'l Run> + 'l {
-    let runs = lists.history.runs(lists.history.op(op)).iter();
-    runs.filter(move |run| run.kind == kind)
+    lists.history.runs_of(lists.history.op(op), kind)
 }
 
 fn name<'l>(lists: &'l Lists, run: &Run) -> &'l str {

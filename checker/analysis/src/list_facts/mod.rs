@@ -167,8 +167,7 @@ impl<'h> Lists<'h> {
     pub(crate) fn first_failed(&self) -> Vec<u32> {
         let mut first = vec![NONE; self.keys.len()];
         for (_, op) in self.txns().filter(|(_, op)| op.outcome == Outcome::Fail) {
-            let runs = self.history.runs(op).iter();
-            for run in runs.filter(|run| run.kind == RunKind::Append) {
+            for run in self.history.runs_of(op, RunKind::Append) {
                 let element = &self.key(run.key).elements[self.appended(run) as usize];
                 let first = &mut first[run.key.at()];
                 *first = element.index.min(*first);

@@ -231,7 +231,7 @@ struct Flaws {
 }
 
 fn flaws(history: &History) -> Flaws {
-    let data = || history.ops().iter().filter(|op| op.function.is_data());
+    let data = || history.data_ops();
     let mut sent: FxHashMap<(KeyId, Value), Moment> = FxHashMap::default();
     for op in data() {
         for message in sent_by(history, op) {

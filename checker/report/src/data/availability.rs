@@ -101,10 +101,7 @@ pub fn availability(history: &History, bins: &Bins, floor: i64) -> Availability 
             continue;
         }
         touched.clear();
-        let sends = history
-            .runs(op)
-            .iter()
-            .filter(|run| run.kind == RunKind::Send);
+        let sends = history.runs_of(op, RunKind::Send);
         touched.extend(sends.map(|run| run.key));
         touched.sort_unstable();
         touched.dedup();
@@ -140,7 +137,7 @@ pub fn availability(history: &History, bins: &Bins, floor: i64) -> Availability 
 }
 
 fn invocations(history: &History) -> Vec<i64> {
-    let data = history.ops().iter().filter(|op| op.function.is_data());
+    let data = history.data_ops();
     let mut times: Vec<i64> = data.map(|op| op.invoked.time).collect();
     times.sort_unstable();
     times

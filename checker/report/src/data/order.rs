@@ -139,7 +139,7 @@ pub fn orders(history: &History, places: &[KeyOffset], end: i64) -> BTreeMap<Key
 }
 
 fn clients(history: &History, by_key: &mut BTreeMap<KeyId, Vec<(KeyOffset, Rows)>>, end: i64) {
-    for op in history.ops().iter().filter(|op| op.function.is_data()) {
+    for op in history.data_ops() {
         for run in history.runs(op) {
             let Some(places) = by_key.get_mut(&run.key) else {
                 continue;

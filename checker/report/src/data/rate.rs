@@ -33,7 +33,7 @@ pub fn rates(history: &History, bins: &Bins) -> Rates {
         fail: empty(),
         read: empty(),
     };
-    for op in history.ops().iter().filter(|op| op.function.is_data()) {
+    for op in history.data_ops() {
         sent(history, op, bins.end, |message| {
             let row = match (message.acknowledged, op.outcome) {
                 (true, _) => &mut rates.ok,
@@ -45,10 +45,7 @@ pub fn rates(history: &History, bins: &Bins) -> Rates {
         if op.outcome != Outcome::Ok {
             continue;
         }
-        let polled = history
-            .runs(op)
-            .iter()
-            .filter(|run| run.kind == RunKind::Poll);
+        let polled = history.runs_of(op, RunKind::Poll);
         let read: usize = polled.map(|run| history.records(run).len()).sum();
         rates.read[bins.at(ended(op, bins.end))] += read as u64;
     }

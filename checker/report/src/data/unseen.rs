@@ -35,7 +35,7 @@ pub fn unseen(history: &History, bins: &Bins) -> Unseen {
     let keys = history.keys().len();
     // When each message was acknowledged, and when it was first read.
     let mut life: FxHashMap<(KeyId, Value), (i64, i64)> = FxHashMap::default();
-    for op in history.ops().iter().filter(|op| op.function.is_data()) {
+    for op in history.data_ops() {
         sent(history, op, bins.end, |message| {
             if message.acknowledged {
                 let life = life.entry((message.key, message.record.value));
@@ -47,11 +47,7 @@ pub fn unseen(history: &History, bins: &Bins) -> Unseen {
             continue;
         }
         let time = ended(op, bins.end);
-        for run in history
-            .runs(op)
-            .iter()
-            .filter(|run| run.kind == RunKind::Poll)
-        {
+        for run in history.runs_of(op, RunKind::Poll) {
             for record in history.records(run) {
                 let life = life.entry((run.key, record.value));
                 let (_, read) = life.or_insert((NEVER, NEVER));

@@ -176,7 +176,7 @@ pub fn faults(both: [&Digest; 2]) -> Vec<Row> {
 /// until a change in the broker first affects a client.
 pub fn parting(both: &[Facts<'_>; 2]) -> String {
     let histories = both.each_ref().map(|facts| facts.history);
-    let [a, b] = histories.map(|all| all.ops().iter().filter(|op| op.function.is_data()));
+    let [a, b] = histories.map(|all| all.data_ops());
     let pairs = a.clone().zip(b.clone());
     let same = pairs
         .take_while(|(a, b)| gist(histories[0], a) == gist(histories[1], b))

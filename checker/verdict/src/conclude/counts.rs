@@ -115,7 +115,7 @@ pub(crate) fn info_txn_causes(history: &History) -> Vec<Json> {
         if !is_new_detail {
             continue;
         }
-        let error = history.detail(op).and_then(|detail| detail.error.as_ref());
+        let error = history.error(op);
         if let Some(error) = error.filter(|error| !causes.contains(error)) {
             causes.push(error.clone());
         }

@@ -1,6 +1,6 @@
 //! A final read that ended before a message, where nothing shows whether the log ended there too.
 
-use checker_analysis::facts::{Facts, KeyFacts, NONE};
+use checker_analysis::facts::{Facts, KeyFacts};
 use checker_analysis::{Evidence, ReportedWatermarks, final_end};
 
 /// Describes the first such read.
@@ -21,8 +21,7 @@ pub(super) fn doubt(facts: &Facts, evidence: &Evidence) -> Option<String> {
                 && !reported.delivered_since(last_read.invoked, key.key, number)
         };
         let offset_beyond = (0..).zip(&key.messages).find_map(|(number, message)| {
-            let index = key.first(message);
-            let offset = (index != NONE).then(|| key.log.offsets.at(index))?;
+            let offset = key.first_offset(message)?;
             (offset >= read_end && is_unaccounted(number)).then_some(offset)
         })?;
 

@@ -339,8 +339,7 @@ fn member<'h>(
     if let Some((key, number)) = message {
         let key = facts.key(key);
         let message = &key.messages[number as usize];
-        let first = key.first(message);
-        offset = (first != NONE).then(|| key.log.offsets.at(first));
+        offset = key.first_offset(message);
         let origin = message.writer().or(message.first_reader());
         ops.extend(
             origin

@@ -332,7 +332,7 @@ impl<'a> Search<'a> {
 
     /// ` at 3.10 s with CODE: message`
     fn error_of(&self, op: &Op) -> Option<String> {
-        let error = self.history.detail(op)?.error.as_ref()?;
+        let error = self.history.error(op)?;
         let parts = ["code", "message"].map(|field| error[field].as_str());
         let text = Vec::from_iter(parts.into_iter().flatten()).join(": ");
         let text = clip(text.trim_end_matches('.'), QUOTED);
@@ -362,7 +362,7 @@ impl<'a> Search<'a> {
     fn requests_to(&self, broker: i64) -> impl Iterator<Item = &'a Op> + use<'a> {
         let history = self.history;
         let is_to_broker = move |op: &&Op| {
-            let error = history.detail(op).and_then(|detail| detail.error.as_ref());
+            let error = history.error(op);
             error.is_some_and(|error| error["asked"] == broker)
                 || history
                     .beside_value(op)
@@ -393,8 +393,7 @@ fn keys_of<'h>(
     op: &Op,
     kind: RunKind,
 ) -> impl Iterator<Item = KeyId> + use<'h> {
-    let runs = history.runs(op).iter();
-    runs.filter(move |run| run.kind == kind).map(|run| run.key)
+    history.runs_of(op, kind).map(|run| run.key)
 }
 
 fn numbers(list: &Json) -> Vec<i64> {

@@ -181,7 +181,7 @@ pub fn keys_of<'h>(
             if stored.lacks(message) {
                 continue;
             }
-            let is_duplicated = partition.first(message) != partition.last(message);
+            let is_duplicated = partition.is_duplicated(message);
             let input = Input {
                 writer,
                 partition: partition.key,

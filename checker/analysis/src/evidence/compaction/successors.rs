@@ -147,10 +147,7 @@ pub(super) fn replacements(
                 index => stability.stable_after(vacancies[index as usize], write.invoked),
             };
             let replacement = successors.first(at, write, vacancy_stable);
-            match write
-                .offset
-                .filter(|_| key.first(message) != key.last(message))
-            {
+            match write.offset.filter(|_| key.is_duplicated(message)) {
                 // Compaction may remove an earlier copy as soon as it is stable.
                 Some(last) => _ = last_copies.insert(write.number, (last, replacement)),
                 None => replaced[write.number as usize] = replacement,

@@ -91,7 +91,5 @@ pub(super) fn sent_keys<'h>(
     history: &'h History,
     op: &Op,
 ) -> impl Iterator<Item = KeyId> + use<'h> {
-    let runs = history.runs(op).iter();
-    runs.filter(|run| run.kind == RunKind::Send)
-        .map(|run| run.key)
+    history.runs_of(op, RunKind::Send).map(|run| run.key)
 }

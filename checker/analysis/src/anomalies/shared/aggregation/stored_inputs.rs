@@ -60,7 +60,7 @@ impl<'f> StoredInputs<'f> {
         let partition = self.partition;
         let is_duplicated = |number: u32| {
             let message = &partition.messages[number as usize];
-            partition.first(message) != partition.last(message)
+            partition.is_duplicated(message)
         };
         if !is_duplicated(number) {
             return Some(1);
