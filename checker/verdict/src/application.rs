@@ -70,21 +70,15 @@ pub(super) fn criterion(facts: &Facts) -> Option<Criterion> {
     let unchecked = unchecked(history);
     let is_read = history.observed(END_OF_OUTPUT).next().is_some() && unchecked.is_none();
     let (inputs, _) = inputs(facts);
-    Some(Criterion {
-        name: "pipeline".to_owned(),
-        achieved: if is_read { inputs as f64 } else { 0.0 },
-        required: 1.0,
-        met: is_read && inputs > 0,
-        says: match is_read {
-            true => format!(
-                "the application had {} acknowledged inputs",
-                grouped(inputs)
-            ),
-            false => {
-                unchecked.unwrap_or("the application's output was not read to its end".to_owned())
-            }
-        },
-    })
+    let says = match is_read {
+        true => format!(
+            "the application had {} acknowledged inputs",
+            grouped(inputs)
+        ),
+        false => unchecked.unwrap_or("the application's output was not read to its end".to_owned()),
+    };
+    let inputs = if is_read { inputs } else { 0 };
+    Some(Criterion::at_least("pipeline", inputs, 1, says))
 }
 
 /// A sink with latest values is tested only if what some fault has left is still in its store.
@@ -105,19 +99,19 @@ pub(super) fn criterion_of_latest_values(
         .filter(|sink| sink.faults_with_inputs > 0)
         .min_by_key(visible)?;
     let faults = plural(weakest.faults_with_inputs, "fault", "faults");
-    Some(Criterion {
-        name: "final-values-in-faults".to_owned(),
-        achieved: visible(&weakest) as f64,
-        required: 1.0,
-        met: visible(&weakest) > 0,
-        says: match visible(&weakest) {
-            0 => format!(
-                "later inputs overwrote every key that was written during {faults}, so a stale \
+    let says = match visible(&weakest) {
+        0 => format!(
+            "later inputs overwrote every key that was written during {faults}, so a stale \
                  value would not show; let the input's `key` move on to new keys"
-            ),
-            shown => format!("some key got its final value during {shown} of {faults}"),
-        },
-    })
+        ),
+        shown => format!("some key got its final value during {shown} of {faults}"),
+    };
+    Some(Criterion::at_least(
+        "final-values-in-faults",
+        visible(&weakest),
+        1,
+        says,
+    ))
 }
 
 /// What was found about an application without a finding.

@@ -18,13 +18,7 @@ pub(super) fn criteria(history: &History, faults: &[Fault]) -> Vec<Criterion> {
         all.extend(missed_triggers(history, faults));
     }
     all.extend(left_out);
-    let unmet = |says| Criterion {
-        name: "asked-for".to_owned(),
-        achieved: 0.0,
-        required: 1.0,
-        met: false,
-        says,
-    };
+    let unmet = |says| Criterion::unmet("asked-for", says);
     all.into_iter().map(unmet).collect()
 }
 

@@ -49,17 +49,12 @@ impl Removed {
         let none = "compaction removed no message; run longer, make the brokers' cleaner run more \
                     often (log.cleaner.backoff.ms), or lower any minimum that they impose on \
                     segment.ms";
-        Criterion {
-            name: "compaction".to_owned(),
-            achieved: self.messages as f64,
-            required: 1.0,
-            met: self.messages > 0,
-            says: if self.messages > 0 {
-                self.clause()
-            } else {
-                none.to_owned()
-            },
-        }
+        let says = if self.messages > 0 {
+            self.clause()
+        } else {
+            none.to_owned()
+        };
+        Criterion::at_least("compaction", self.messages, 1, says)
     }
 
     fn clause(self) -> String {

@@ -39,13 +39,13 @@ pub(super) fn operations_in_faults(history: &History, faults: &[Fault]) -> Optio
     if !alone.is_empty() {
         says += &format!(" (exceptions: {})", alone.join(", "));
     }
-    Some(Criterion {
-        name: "operations-in-faults".to_owned(),
-        achieved: achieved as f64,
-        required: effective.len() as f64,
-        met: alone.is_empty(),
+    let (achieved, all) = (achieved as u64, effective.len() as u64);
+    Some(Criterion::at_least(
+        "operations-in-faults",
+        achieved,
+        all,
         says,
-    })
+    ))
 }
 
 /// Acknowledgement statistics over all partitions.
@@ -94,15 +94,9 @@ impl Partitions {
     /// `acks-at-risk`.
     pub(super) fn at_risk(&self) -> Criterion {
         let n = self.at_risk;
-        Criterion {
-            name: "acks-at-risk".to_owned(),
-            achieved: n as f64,
-            required: 1.0,
-            met: n > 0,
-            says: format!(
-                "{n} messages were acknowledged before a leader change on their partition"
-            ),
-        }
+        let says =
+            format!("{n} messages were acknowledged before a leader change on their partition");
+        Criterion::at_least("acks-at-risk", n, 1, says)
     }
 
     /// `partitions-in-use`.
@@ -123,13 +117,12 @@ impl Partitions {
             };
             says += &format!(" (idle: {}{more})", self.idle.join(", "));
         }
-        Some(Criterion {
-            name: "partitions-in-use".to_owned(),
-            achieved: self.used as f64,
-            required: self.sampled as f64,
-            met: self.idle.is_empty(),
+        Some(Criterion::at_least(
+            "partitions-in-use",
+            self.used,
+            self.sampled,
             says,
-        })
+        ))
     }
 }
 

@@ -108,6 +108,24 @@ pub struct Criterion {
     pub says: String,
 }
 
+impl Criterion {
+    /// Requires that a count reaches a minimum.
+    fn at_least(name: &str, achieved: u64, required: u64, says: String) -> Self {
+        Self {
+            name: name.to_owned(),
+            achieved: achieved as f64,
+            required: required as f64,
+            met: achieved >= required,
+            says,
+        }
+    }
+
+    /// Requires something that did not happen.
+    fn unmet(name: &str, says: String) -> Self {
+        Self::at_least(name, 0, 1, says)
+    }
+}
+
 /// One piece of evidence in a message's story.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -184,7 +202,7 @@ pub struct Story {
 }
 
 /// The worst staleness that a consumer saw (a lower bound).
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Lag {
     /// The key; `None` if there was no poll.

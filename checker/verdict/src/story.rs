@@ -61,6 +61,25 @@ struct Subject {
     offset: Option<i64>,
 }
 
+/// What the completion of an operation shows, with the completion's place in the history.
+fn piece_of(
+    op: &Op,
+    actor: String,
+    kind: &str,
+    present: Option<bool>,
+    says: String,
+) -> (u32, Piece) {
+    let piece = Piece {
+        time: op.completed.time,
+        op: Some(op.index),
+        actor,
+        kind: kind.to_owned(),
+        present,
+        says,
+    };
+    (op.completed.seq, piece)
+}
+
 /// Builds at most `limit` stories, one for each message.
 pub(super) fn stories(
     facts: &Facts,
@@ -227,17 +246,8 @@ impl StoryBuilder<'_, '_> {
             (true, None) => "got an acknowledgement without an offset".to_owned(),
             (false, _) => "got no definite response, so the send is indeterminate".to_owned(),
         };
-        pieces.push((
-            op.completed.seq,
-            Piece {
-                time: op.completed.time,
-                op: Some(op.index),
-                actor,
-                kind: "acknowledged".to_owned(),
-                present: message.acknowledged().then_some(true),
-                says,
-            },
-        ));
+        let present = message.acknowledged().then_some(true);
+        pieces.push(piece_of(op, actor, "acknowledged", present, says));
         pieces
     }
 
@@ -284,29 +294,24 @@ impl StoryBuilder<'_, '_> {
                 .map_or(String::new(), |e| format!(" in leader epoch {e}"));
             let settled = response.invoked > known_from;
             let covers = covers(at);
-            let piece = Piece {
-                time: op.completed.time,
-                op: Some(op.index),
-                actor: broker.map_or("a broker".to_owned(), |broker| format!("broker {broker}")),
-                kind: "watermark".to_owned(),
-                present: (covers || settled && held_back_at(at).is_none()).then_some(covers),
-                says: match (begins_behind(at), held_back_at(at), covers) {
-                    (Some(from), ..) => {
-                        format!("returned log start offset {from}{epoch}, which is beyond it")
-                    }
-                    (None, Some(stable), _) => format!(
-                        "returned last stable offset {stable}{epoch}, which hides it from \
+            let actor = broker.map_or("a broker".to_owned(), |broker| format!("broker {broker}"));
+            let present = (covers || settled && held_back_at(at).is_none()).then_some(covers);
+            let says = match (begins_behind(at), held_back_at(at), covers) {
+                (Some(from), ..) => {
+                    format!("returned log start offset {from}{epoch}, which is beyond it")
+                }
+                (None, Some(stable), _) => format!(
+                    "returned last stable offset {stable}{epoch}, which hides it from \
                          read_committed consumers (high watermark {watermark})"
-                    ),
-                    (None, None, true) => {
-                        format!("returned high watermark {watermark}{epoch}, above its offset")
-                    }
-                    (None, None, false) => {
-                        format!("returned high watermark {watermark}{epoch}, which excludes it")
-                    }
-                },
+                ),
+                (None, None, true) => {
+                    format!("returned high watermark {watermark}{epoch}, above its offset")
+                }
+                (None, None, false) => {
+                    format!("returned high watermark {watermark}{epoch}, which excludes it")
+                }
             };
-            Some((op.completed.seq, piece))
+            Some(piece_of(op, actor, "watermark", present, says))
         });
         pieces.collect()
     }
@@ -321,24 +326,17 @@ impl StoryBuilder<'_, '_> {
         let pieces = covering.map(|pass| {
             let op = self.facts.history.op(pass.drain.op);
             let returned = pass.returned(subject.number);
-            let piece = Piece {
-                time: op.completed.time,
-                op: Some(op.index),
-                actor: self.actor(op),
-                kind: "drain".to_owned(),
-                present: Some(returned),
-                says: format!(
-                    "made a final read from offset {} to {} and {}",
-                    pass.drain.from,
-                    pass.drain.to,
-                    if returned {
-                        "found it"
-                    } else {
-                        "did not find it"
-                    }
-                ),
-            };
-            (op.completed.seq, piece)
+            let says = format!(
+                "made a final read from offset {} to {} and {}",
+                pass.drain.from,
+                pass.drain.to,
+                if returned {
+                    "found it"
+                } else {
+                    "did not find it"
+                }
+            );
+            piece_of(op, self.actor(op), "drain", Some(returned), says)
         });
         pieces.collect()
     }

@@ -40,16 +40,11 @@ pub(super) fn criteria(history: &History) -> Vec<Criterion> {
         let mut errors = attempts().filter_map(|op| history.error(op));
         let refusal = errors.find(|error| REFUSALS.iter().any(|code| error["code"] == *code))?;
         let why = refusal["message"].as_str().or(refusal["code"].as_str())?;
-        Some(Criterion {
-            name: "topic-changes".to_owned(),
-            achieved: 0.0,
-            required: 1.0,
-            met: false,
-            says: format!(
-                "0 of {} attempts to {what} succeeded ({why})",
-                attempts().count()
-            ),
-        })
+        let says = format!(
+            "0 of {} attempts to {what} succeeded ({why})",
+            attempts().count()
+        );
+        Some(Criterion::unmet("topic-changes", says))
     };
     KINDS.into_iter().filter_map(unmet).collect()
 }

@@ -85,10 +85,8 @@ pub(super) fn unfinished(
 /// Detects a file truncated before all messages were read, in a run that announced no full reads.
 pub(super) fn truncated_history(history: &History, findings: &Findings) -> Option<Unfinished> {
     let unseen = findings.get(Kind::Unseen).filter(|_| history.truncated)?;
-    let (left, noun) = match unseen.total {
-        1 => ("1".to_owned(), "message"),
-        more => (more.to_string(), "messages"),
-    };
+    let left = unseen.total;
+    let noun = if left == 1 { "message" } else { "messages" };
     Some(Unfinished {
         reason: format!(
             "the history is truncated, and ends before {left} acknowledged {noun} had been polled"

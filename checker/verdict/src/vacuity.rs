@@ -68,12 +68,7 @@ pub fn criteria(history: &History, timeline: &Timeline) -> Vec<Criterion> {
         "acks-in-faults",
         ratio(tally.acknowledged_inside, tally.acknowledged),
         ACKNOWLEDGED_INSIDE,
-        |achieved, required| {
-            format!(
-                "{achieved} of the acknowledged messages were sent during faults ({required} \
-                 required)"
-            )
-        },
+        "of the acknowledged messages were sent during faults",
     );
     // While the only broker is down, a producer blocks on one batch and sends no more.
     let alone = history
@@ -133,13 +128,8 @@ impl Announced {
     fn asked(&self, faults: &[Fault]) -> Option<Criterion> {
         let (asked, scheduled) = (faults.len() as u64, self.faults);
         let of = self.scheduled.map(|all| format!(" of {all} scheduled"));
-        (scheduled > 0).then(|| Criterion {
-            name: "faults-scheduled".to_owned(),
-            achieved: asked as f64,
-            required: scheduled as f64,
-            met: asked >= scheduled,
-            says: format!("{asked}{} faults were started", of.unwrap_or_default()),
-        })
+        let says = format!("{asked}{} faults were started", of.unwrap_or_default());
+        (scheduled > 0).then(|| Criterion::at_least("faults-scheduled", asked, scheduled, says))
     }
 }
 
@@ -147,16 +137,11 @@ impl Announced {
 fn clients_served(history: &History) -> Option<Criterion> {
     let mut steps = history.nemesis.iter();
     let client = steps.find_map(|step| step.value["measured"]["unserved"].as_str())?;
-    Some(Criterion {
-        name: "clients-served".to_owned(),
-        achieved: 0.0,
-        required: 1.0,
-        met: false,
-        says: format!(
-            "{} or its replacement completed no operation after its fault",
-            clip(client, 80)
-        ),
-    })
+    let says = format!(
+        "{} or its replacement completed no operation after its fault",
+        clip(client, 80)
+    );
+    Some(Criterion::unmet("clients-served", says))
 }
 
 /// Availability outside faults. Not evaluated if faults covered the whole run.
@@ -167,12 +152,7 @@ fn available(tally: &Tally) -> Option<Criterion> {
             "available-outside-faults",
             ratio(tally.acknowledged_outside, tally.sent_outside),
             ACKNOWLEDGED_OUTSIDE,
-            |achieved, required| {
-                format!(
-                    "{achieved} of the messages sent outside faults were acknowledged ({required} \
-                     required)"
-                )
-            },
+            "of the messages sent outside faults were acknowledged",
         )
     })
 }
@@ -193,17 +173,12 @@ fn points_occur(history: &History, faults: &[Fault]) -> Option<Criterion> {
             .find_map(|place| place["never-occurred"].as_str())?;
         Some((step, why))
     })?;
-    Some(Criterion {
-        name: "points-occur".to_owned(),
-        achieved: 0.0,
-        required: 1.0,
-        met: false,
-        says: format!(
-            "{} waited in vain: {}",
-            fault_label(&step.id, &step.fault),
-            clip(why, 600)
-        ),
-    })
+    let says = format!(
+        "{} waited in vain: {}",
+        fault_label(&step.id, &step.fault),
+        clip(why, 600)
+    );
+    Some(Criterion::unmet("points-occur", says))
 }
 
 fn effective(faults: &[Fault]) -> Criterion {
@@ -223,13 +198,12 @@ fn effective(faults: &[Fault]) -> Criterion {
     } else if skipped > 0 {
         says += &format!(", not counting {skipped} that found no target or missed it");
     }
-    Criterion {
-        name: "faults-effective".to_owned(),
-        achieved: effective as f64,
-        required: applied.max(1) as f64,
-        met: effective >= applied.max(1),
+    Criterion::at_least(
+        "faults-effective",
+        effective as u64,
+        applied.max(1) as u64,
         says,
-    }
+    )
 }
 
 fn leader_changes(faults: &[Fault]) -> Option<Criterion> {
@@ -253,13 +227,8 @@ fn leader_changes(faults: &[Fault]) -> Option<Criterion> {
     if !without.is_empty() {
         says += &format!(" (exceptions: {})", without.join(", "));
     }
-    Some(Criterion {
-        name: "leader-changes".to_owned(),
-        achieved: achieved as f64,
-        required: aimed.len() as f64,
-        met: without.is_empty(),
-        says,
-    })
+    let (achieved, all) = (achieved as u64, aimed.len() as u64);
+    Some(Criterion::at_least("leader-changes", achieved, all, says))
 }
 
 /// What to change if no fault aimed at a leader has caused an election.
@@ -278,13 +247,7 @@ pub(super) fn too_short(faults: &[Fault]) -> Option<String> {
     })
 }
 
-fn criterion(
-    name: &str,
-    achieved: f64,
-    required: f64,
-    says: impl Fn(String, String) -> String,
-) -> Criterion {
-    let percent = |part: f64| format!("{:.0} %", part * 100.0);
+fn criterion(name: &str, achieved: f64, required: f64, what: &str) -> Criterion {
     // Round down, so that a missed threshold does not appear to be met.
     let only = if achieved < required { "only " } else { "" };
     let shown = format!("{only}{:.1} %", (achieved * 1000.0).floor() / 10.0);
@@ -293,7 +256,7 @@ fn criterion(
         achieved,
         required,
         met: achieved >= required,
-        says: says(shown, percent(required)),
+        says: format!("{shown} {what} ({:.0} % required)", required * 100.0),
     }
 }
 

@@ -135,11 +135,6 @@ pub(super) fn worst_lag(history: &History, evidence: &Evidence) -> Lag {
             time: worst.time,
             lag: worst.lag,
         },
-        None => Lag {
-            key: None,
-            process: None,
-            time: 0,
-            lag: 0,
-        },
+        None => Lag::default(),
     }
 }

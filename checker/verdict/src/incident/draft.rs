@@ -5,7 +5,7 @@ use checker_history::{History, KeyId, Moment, OpId};
 
 use super::records::{Fate, Rewrite};
 use super::scope::Scope;
-use crate::phrase::grouped;
+pub(super) use crate::reasons::plural;
 
 /// A step that comes after all others, and has no time.
 pub(super) const OUTCOME: Moment = Moment {
@@ -61,11 +61,6 @@ pub(super) fn partition(history: &History, key: KeyId) -> String {
         Some(number) => format!("partition {number}"),
         None => format!("partition {}", clip(keys.name(key), 60)),
     }
-}
-
-/// `1 message`, or `1,200 messages`. Unlike the report's thin space, a comma makes no second word.
-pub(super) fn plural(count: u64, one: &str, many: &str) -> String {
-    format!("{} {}", grouped(count), if count == 1 { one } else { many })
 }
 
 /// `offset 3`, or `offsets 3 to 7`.

@@ -4,7 +4,7 @@ use checker_analysis::facts::Facts;
 use checker_history::{History, KeyId, Op, OpId, Outcome, Process, ProcessId, RunKind};
 use rustc_hash::FxHashMap;
 
-use super::{Piece, Subject};
+use super::{Piece, Subject, piece_of};
 
 /// For each subject, the polls that returned it and those that skipped it.
 #[derive(Debug, Default)]
@@ -91,15 +91,13 @@ impl Fetches {
             } else {
                 "read past its offset"
             };
-            let piece = Piece {
-                time: op.completed.time,
-                op: Some(op.index),
-                actor: reader(history, op),
-                kind: "fetch".to_owned(),
-                present: Some(present),
-                says: says.to_owned(),
-            };
-            (op.completed.seq, piece)
+            piece_of(
+                op,
+                reader(history, op),
+                "fetch",
+                Some(present),
+                says.to_owned(),
+            )
         };
         let returned = self.returned[at].iter().map(|id| piece(id, true));
         returned

@@ -6,7 +6,7 @@ use checker_analysis::Kind;
 use checker_analysis::facts::Facts;
 use checker_history::{Audit, AuditRecord};
 
-use super::{Piece, Subject};
+use super::{Piece, Subject, piece_of};
 use crate::Whereabouts;
 
 /// What each audited replica holds at the message's offset.
@@ -19,34 +19,29 @@ pub(super) fn audited(facts: &Facts, subject: &Subject) -> Vec<(u32, Piece)> {
     let pieces = audits.map(|audit| {
         let op = history.op(audit.op);
         let held = held(facts, audit, subject);
-        let piece = Piece {
-            time: op.completed.time,
-            op: Some(op.index),
-            actor: format!("broker {}", audit.broker),
-            kind: "audit".to_owned(),
-            present: Some(matches!(held, Held::It(_))),
-            says: match held {
-                Held::It(record) => {
-                    format!(
-                        "holds it at offset {} (leader epoch {})",
-                        record.offset, record.epoch
-                    )
-                }
-                Held::Another(record) => format!(
-                    "holds {} at its offset (leader epoch {})",
-                    history.describe_record(record),
-                    record.epoch
+        let actor = format!("broker {}", audit.broker);
+        let present = Some(matches!(held, Held::It(_)));
+        let says = match held {
+            Held::It(record) => {
+                format!(
+                    "holds it at offset {} (leader epoch {})",
+                    record.offset, record.epoch
+                )
+            }
+            Held::Another(record) => format!(
+                "holds {} at its offset (leader epoch {})",
+                history.describe_record(record),
+                record.epoch
+            ),
+            Held::Nothing => match audit.records.last() {
+                Some(last) => format!(
+                    "does not hold it; its log end offset is {}",
+                    last.offset + 1
                 ),
-                Held::Nothing => match audit.records.last() {
-                    Some(last) => format!(
-                        "does not hold it; its log end offset is {}",
-                        last.offset + 1
-                    ),
-                    None => "does not hold it; its log is empty".to_owned(),
-                },
+                None => "does not hold it; its log is empty".to_owned(),
             },
         };
-        (op.completed.seq, piece)
+        piece_of(op, actor, "audit", present, says)
     });
     pieces.collect()
 }
