@@ -163,11 +163,11 @@ impl<'j> Findings<'j> {
 
     /// Counts a finding, and keeps it if there is room. Returns the ruling.
     #[inline]
-    pub fn add(
+    pub fn add<F: Into<Finding>>(
         &mut self,
         kind: Kind,
         claim: impl Into<Claim>,
-        detail: impl FnOnce() -> Finding,
+        detail: impl FnOnce() -> F,
     ) -> Ruling {
         self.add_several(kind, 1, claim.into(), detail)
     }
@@ -178,18 +178,23 @@ impl<'j> Findings<'j> {
     }
 
     /// Adds a finding that concerns no single key and counts as `total` findings.
-    pub(crate) fn add_whole(&mut self, kind: Kind, total: u64, detail: impl FnOnce() -> Finding) {
+    pub(crate) fn add_whole<F: Into<Finding>>(
+        &mut self,
+        kind: Kind,
+        total: u64,
+        detail: impl FnOnce() -> F,
+    ) {
         self.add_several(kind, total, Claim::of_run(), detail);
     }
 
     /// Adds a finding that counts as `total` findings; `claim` is about the most severe of them.
     #[inline]
-    pub(crate) fn add_several(
+    pub(crate) fn add_several<F: Into<Finding>>(
         &mut self,
         kind: Kind,
         total: u64,
         claim: Claim,
-        detail: impl FnOnce() -> Finding,
+        detail: impl FnOnce() -> F,
     ) -> Ruling {
         let ruling = self.rule(kind, &claim);
         if Deferred::is_needed(&claim, ruling) {
@@ -198,7 +203,7 @@ impl<'j> Findings<'j> {
                 total,
                 claim,
                 provisional: ruling,
-                finding: detail(),
+                finding: detail().into(),
             });
             return ruling;
         }
@@ -214,7 +219,7 @@ impl<'j> Findings<'j> {
         found.total += total;
         if found.listed.len() < self.limit {
             let place = found.listed.len();
-            found.listed.push(detail());
+            found.listed.push(detail().into());
             if is_explained {
                 self.undescribed.push((kind, place, claim.key, ruling));
             }

@@ -101,7 +101,6 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
                     .from(higher.offset)
                     .to((observed.offset >= 0).then_some(observed.offset))
                     .ops(&[higher.op, observed.op])
-                    .finish()
             });
         }
     }
@@ -131,9 +130,7 @@ fn auto_committed(
 /// Confirms that an offset was known to be committed, and that a later offset fetch returned a
 /// lower one or a consumer resumed at a lower one.
 fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
-    let [earlier, later] = raw.ops(finding, "ops")[..] else {
-        return Err("it names two operations");
-    };
+    let [earlier, later] = raw.pair(finding, "it names two operations")?;
     require(
         earlier.outcome == Outcome::Ok && earlier.completed.seq < later.completed.seq,
         "the first completed before the second was invoked",

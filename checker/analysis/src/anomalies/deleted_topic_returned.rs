@@ -49,7 +49,7 @@ fn find(context: &Context, findings: &mut Findings) {
                 topic.contradiction(history, change, |reported| reported.exists == Some(true))
         {
             findings.add_whole(Kind::DeletedTopicReturned, 1, || {
-                contradiction_details(history, name, contradiction).finish()
+                contradiction_details(history, name, contradiction)
             });
         }
     }

@@ -86,7 +86,6 @@ fn find_in_order(lists: &Lists, key: &KeyLists, order: &[u32], findings: &mut Fi
                         elements(lists, key.key, &order[aborted.index..=last.index]),
                     )
                     .named(Role::Txns, [aborted.writer, last.writer].iter().copied())
-                    .finish()
             });
         }
     }

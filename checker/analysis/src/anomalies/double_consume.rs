@@ -133,7 +133,6 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
                 .offset(offset)
                 .group(group.to_owned())
                 .ops(&by)
-                .finish()
         });
     }
 }

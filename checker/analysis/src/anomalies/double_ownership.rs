@@ -133,7 +133,6 @@ fn find(context: &Context, findings: &mut Findings) {
                 .json("generation", generation)
                 .json("members", members)
                 .ops(&ops)
-                .finish()
         });
     }
 }

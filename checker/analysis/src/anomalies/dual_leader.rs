@@ -76,7 +76,6 @@ fn find(context: &Context, findings: &mut Findings) {
                     .json("epoch", epoch)
                     .json("leaders", leaders)
                     .ops(&ops)
-                    .finish()
             });
         }
     }

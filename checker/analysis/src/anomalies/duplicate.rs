@@ -102,7 +102,6 @@ fn find(context: &Context, findings: &mut Findings) {
                     .value(message.value)
                     .count(offsets.len())
                     .offsets(offsets.clone())
-                    .finish()
             });
         }
     }

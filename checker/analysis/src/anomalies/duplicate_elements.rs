@@ -51,7 +51,7 @@ fn find(context: &ListContext, findings: &mut Findings) {
                     let repeated: Vec<_> = repeated
                         .map(|number| element(lists, run.key, number))
                         .collect();
-                    detail(lists, id, run).json("duplicates", repeated).finish()
+                    detail(lists, id, run).json("duplicates", repeated)
                 });
             }
         }

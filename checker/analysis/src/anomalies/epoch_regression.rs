@@ -80,7 +80,6 @@ fn find(context: &Context, findings: &mut Findings) {
                     .from(earlier.sample.epoch)
                     .to(response.sample.epoch)
                     .ops(&[earlier.sample.op, response.sample.op])
-                    .finish()
             });
         });
     }

@@ -98,7 +98,6 @@ fn find(context: &Context, findings: &mut Findings) {
             details(history, &error, &needed)
                 .json("client", process.as_deref().or(error.client))
                 .ops(operation.filter(|id| *id != error.op).as_slice())
-                .finish()
         });
         if let Ruling::Excused(reason) = ruling {
             findings.excused_errors.push(ExcusedError {

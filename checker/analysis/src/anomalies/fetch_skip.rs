@@ -82,7 +82,7 @@ fn find(context: &Context, findings: &mut Findings) {
                 context.claim_of_read(fetch, offset),
                 || {
                     let details = context.read_details(fetch, offset);
-                    details.value(message.value).finish()
+                    details.value(message.value)
                 },
             );
         }

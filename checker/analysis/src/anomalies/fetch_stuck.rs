@@ -112,7 +112,6 @@ fn find(context: &Context, findings: &mut Findings) {
                     details
                         .json("waited", waited)
                         .json("response", response(history, last))
-                        .finish()
                 },
             );
         }

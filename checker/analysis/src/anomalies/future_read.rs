@@ -36,9 +36,7 @@ fn find(context: &ListContext, findings: &mut Findings) {
         let op = lists.history.op(id);
         if let Some((run, number)) = future(lists, op) {
             findings.add(Kind::FutureRead, run.key, || {
-                detail(lists, id, &run)
-                    .json("element", element(lists, run.key, number))
-                    .finish()
+                detail(lists, id, &run).json("element", element(lists, run.key, number))
             });
         }
     }

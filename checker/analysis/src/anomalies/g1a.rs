@@ -108,7 +108,6 @@ fn find(context: &Context, findings: &mut Findings) {
                             .value(message.value)
                             .writer(message.writer())
                             .reader(Some(id))
-                            .finish()
                     });
                 }
             }
@@ -137,7 +136,6 @@ fn find_in_lists(context: &ListContext, findings: &mut Findings) {
                         detail(lists, id, run)
                             .writer(Some(OpId(aborted[number as usize])))
                             .json("element", element(lists, run.key, number))
-                            .finish()
                     });
                 }
             }

@@ -45,7 +45,6 @@ fn find(context: &ListContext, findings: &mut Findings) {
                     detail(lists, id, run)
                         .writer(last_element.writer())
                         .json("element", element(lists, run.key, last))
-                        .finish()
                 });
             }
         }

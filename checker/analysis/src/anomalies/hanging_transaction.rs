@@ -100,7 +100,6 @@ fn find(context: &Context, findings: &mut Findings) {
                 .json("timeout", timeout)
                 .asked(last.sample.asked)
                 .ops(&[first.sample.op, last.sample.op])
-                .finish()
         });
     }
 }
@@ -168,9 +167,7 @@ fn stuck<'r>(
 }
 
 fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
-    let [first, last] = raw.ops(finding, "ops")[..] else {
-        return Err("it names two ListOffsets requests");
-    };
+    let [first, last] = raw.pair(finding, "it names two ListOffsets requests")?;
     let (stable, end) = (integer(finding, "lso"), integer(finding, "high-watermark"));
     require(
         samples(raw, first, finding).any(|it| it.high_watermark == end),

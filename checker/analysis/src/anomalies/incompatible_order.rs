@@ -46,7 +46,6 @@ fn find(context: &ListContext, findings: &mut Findings) {
                     .key(key.key)
                     .json("values", values.to_vec())
                     .ops(&reads.map(|read| read.txn))
-                    .finish()
             });
         }
     }
@@ -71,9 +70,7 @@ fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
     let lists = values.and_then(|all| Some((all.first()?.as_array()?, all.get(1)?.as_array()?)));
     let (a, b) = lists.ok_or("it has two lists")?;
     let key = text(finding, "key");
-    let [first, second] = raw.ops(finding, "ops")[..] else {
-        return Err("it names two operations");
-    };
+    let [first, second] = raw.pair(finding, "it names two operations")?;
     let has = |op: &Op, list: &[Json]| {
         reads(raw, op, key).any(|read| read.as_array().is_some_and(|read| read == list))
     };

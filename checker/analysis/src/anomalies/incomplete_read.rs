@@ -100,7 +100,6 @@ fn find(
                 .json("reached", drain.to)
                 .reader(message.first_reader())
                 .op(Some(drain.op))
-                .finish()
         });
     }
 }

@@ -116,7 +116,6 @@ fn find(context: &Context, findings: &mut Findings) {
                     .offset(key.log.offsets.at(index))
                     .json("index", index)
                     .values("values", values)
-                    .finish()
             });
         }
     }

@@ -64,7 +64,6 @@ fn find(context: &Context, _: &Jumps, findings: &mut Findings) {
                     .json("delta", jump.delta())
                     .skipped(skipped(context, &context.excuses.skip_in(jump)))
                     .op(Some(jump.to_op))
-                    .finish()
             });
         }
     }

@@ -48,7 +48,7 @@ fn find(context: &ListContext, findings: &mut Findings) {
         let op = lists.history.op(id);
         if let Some((run, expected)) = contradiction(lists, op, &mut buffers) {
             findings.add(Kind::Internal, run.key, || {
-                detail(lists, id, &run).json("expected", expected).finish()
+                detail(lists, id, &run).json("expected", expected)
             });
         }
     }

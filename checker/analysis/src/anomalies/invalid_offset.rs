@@ -88,7 +88,6 @@ fn find(context: &Context, findings: &mut Findings) {
                         .value(record.value)
                         .offset(offset)
                         .op(Some(id))
-                        .finish()
                 });
             }
         }

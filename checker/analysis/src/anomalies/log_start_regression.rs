@@ -106,7 +106,6 @@ fn find_within_terms(
                 .to(later.sample.log_start)
                 .asked(later.sample.asked)
                 .ops(&[earlier.sample.op, later.sample.op])
-                .finish()
         });
     }
 }
@@ -187,9 +186,7 @@ fn find_after_requests(context: &Context, findings: &mut Findings) {
 }
 
 fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
-    let [request, response] = raw.ops(finding, "ops")[..] else {
-        return Err("it names two operations");
-    };
+    let [request, response] = raw.pair(finding, "it names two operations")?;
     let (from, to) = (integer(finding, "from"), integer(finding, "to"));
     let mut deletions = raw
         .history

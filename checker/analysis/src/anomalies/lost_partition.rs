@@ -87,7 +87,6 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
                         .offset(log.first_offset(message))
                         .writer(message.writer())
                         .op(Some(recovery.id))
-                        .finish()
                 });
                 losses.missed(&claim, number, ruling);
             }

@@ -146,7 +146,6 @@ fn find(
                     .writer(message.writer())
                     .reader(message.first_reader())
                     .op(Some(response.sample.op))
-                    .finish()
             });
             losses.missed(&claim, number, ruling);
         }

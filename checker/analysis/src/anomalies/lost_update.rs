@@ -71,7 +71,6 @@ fn find(context: &ListContext, findings: &mut Findings) {
                     elements(lists, first.key, first.state.unwrap_or_default()),
                 )
                 .named(Role::Txns, txns.iter().copied())
-                .finish()
         });
     }
 }

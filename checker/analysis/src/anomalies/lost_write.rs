@@ -155,7 +155,6 @@ fn find(
                     .json("max-read-index", bound)
                     .writer(message.writer())
                     .named(Role::MaxRead, max_read)
-                    .finish()
             });
             losses.missed(&claim, number, ruling);
         }

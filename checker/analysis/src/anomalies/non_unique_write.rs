@@ -57,7 +57,6 @@ fn find(context: &Context, findings: &mut Findings) {
                     .value(message.value)
                     .count(times(facts, key.key, message))
                     .writer(message.writer())
-                    .finish()
             });
         }
     }

@@ -50,7 +50,6 @@ fn find(context: &Context, findings: &mut Findings) {
             Details::new(history)
                 .op(Some(observation.id))
                 .message(message)
-                .finish()
         });
     }
 }

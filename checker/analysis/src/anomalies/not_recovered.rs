@@ -122,7 +122,6 @@ fn find(context: &Context, findings: &mut Findings) {
                     key.recovered.unwrap_or(until).saturating_sub(first),
                 )
                 .json("limit", limit)
-                .finish()
         });
     }
 }

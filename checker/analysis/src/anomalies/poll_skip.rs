@@ -83,7 +83,6 @@ fn find(context: &Context, _: &Jumps, findings: &mut Findings) {
                 .json("delta", jump.delta())
                 .skipped(skipped(context, &context.excuses.skip_in(jump)))
                 .ops(&[jump.from_op, jump.to_op])
-                .finish()
         });
     }
     if facts.dialect == Dialect::Own {
@@ -109,7 +108,6 @@ fn find_in_first_polls(context: &Context, findings: &mut Findings) {
                 .json("delta", skip.indices.len() + 1)
                 .skipped(skipped(context, &skip))
                 .ops(&[first.assign.op, first.poll])
-                .finish()
         });
     }
 }

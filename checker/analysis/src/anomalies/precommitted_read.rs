@@ -77,7 +77,6 @@ fn find(context: &Context, findings: &mut Findings) {
                     .op(Some(id))
                     .key(key)
                     .value(value)
-                    .finish()
             });
         }
     }

@@ -89,7 +89,6 @@ fn find(context: &Context, findings: &mut Findings) {
                     .json("waited", last.completed.time.saturating_sub(since))
                     .json("limit", limit)
                     .ops(&[failures.first, failures.last])
-                    .finish()
             });
         }
     }
@@ -155,9 +154,7 @@ fn only_others_succeeded(history: &History, name: &str, since: i64) -> bool {
 }
 
 fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
-    let [first, last] = raw.ops(finding, "ops")[..] else {
-        return Err("it names two transactions");
-    };
+    let [first, last] = raw.pair(finding, "it names two transactions")?;
     let since = integer(finding, "first-attempt").ok_or("it says when the failures began")?;
     let limit = integer(finding, "limit").ok_or("there is a limit")?;
     for op in [first, last] {

@@ -111,7 +111,6 @@ fn find_in_polls(context: &Context, findings: &mut Findings) {
                     .json("log-start", log_start)
                     .ops(&[response.sample.op])
                     .op(Some(id))
-                    .finish()
             });
         }
     }
@@ -214,7 +213,6 @@ fn find_in_requests(context: &Context, findings: &mut Findings) {
                 .json("version", read.value.version)
                 .ops(&[start.shown_by])
                 .op(Some(read.op))
-                .finish()
         });
     }
 }

@@ -86,7 +86,7 @@ fn find(context: &Context, reached: &Reached, findings: &mut Findings) {
         reported = claim.dismissal().is_none().then_some(read).or(reported);
         findings.add(Kind::ReadPastLso, claim, || {
             let details = response.details(history, Role::Reader);
-            details.lso(sample.last_stable).finish()
+            details.lso(sample.last_stable)
         });
     }
 }

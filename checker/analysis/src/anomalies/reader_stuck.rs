@@ -81,7 +81,6 @@ fn find(context: &Context, full_reads: &FullReads, _: &mut ProvenLosses, finding
                     .lso(sample.last_stable)
                     .reader(Some(drain.op))
                     .op(Some(sample.op))
-                    .finish()
             });
         }
     }

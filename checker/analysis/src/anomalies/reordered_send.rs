@@ -234,7 +234,6 @@ fn report(context: &Context, key: &KeyFacts, both: [Stored; 2], findings: &mut F
             .values("values", [first.value, second.value])
             .offsets(offsets.to_vec())
             .ops(&[earlier.writer, later.writer])
-            .finish()
     });
 }
 
@@ -270,14 +269,11 @@ fn report_watermark(
             .high_watermark(committed_by(response))
             .asked(response.sample.asked)
             .ops(&[response.sample.op, stored.writer])
-            .finish()
     });
 }
 
 fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
-    let [earlier, later] = raw.ops(finding, "ops")[..] else {
-        return Err("it names two operations");
-    };
+    let [earlier, later] = raw.pair(finding, "it names two operations")?;
     require(
         earlier.precedes(later),
         "the first completed before the second was invoked",

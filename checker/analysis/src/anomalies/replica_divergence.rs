@@ -112,7 +112,6 @@ fn compare(facts: &Facts, a: &Audit, b: &Audit, findings: &mut Findings) {
                     .held([x, y].map(|record| Some(record?.value)))
                     .epochs([x, y].map(|record| Some(record?.epoch)))
                     .ops(&ops)
-                    .finish()
             });
         }
     }

@@ -484,7 +484,6 @@ fn find(context: &Context, findings: &mut Findings) {
                     .ops(tombstone.writer().as_slice())
                     .reader(Some(reader))
                     .op(Some(op))
-                    .finish()
             });
         }
     }

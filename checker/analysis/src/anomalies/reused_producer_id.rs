@@ -121,7 +121,7 @@ fn find(context: &Context, findings: &mut Findings) {
         if let Some(&(_, first)) = rival.filter(|_| reported.insert(producer_id)) {
             findings.add_whole(Kind::ReusedProducerId, 1, || {
                 let details = Details::new(history).json("producer-id", producer_id);
-                details.ops(&[first]).op(Some(id)).finish()
+                details.ops(&[first]).op(Some(id))
             });
         }
         of_id.push((producer, id));

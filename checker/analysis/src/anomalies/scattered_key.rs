@@ -81,7 +81,6 @@ fn find_in<'h>(
                 .json("other-offset", other.offset)
                 .op(Some(other.op))
                 .ops(&[first.op, other.op])
-                .finish()
         });
     }
 }

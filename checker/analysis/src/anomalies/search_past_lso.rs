@@ -69,7 +69,6 @@ fn find(context: &Context, findings: &mut Findings) {
                     .lso(stable)
                     .asked(sample.asked)
                     .op(Some(sample.op))
-                    .finish()
             });
         }
     }

@@ -70,7 +70,6 @@ fn find(context: &Context, findings: &mut Findings) {
                 details
                     .json("timestamp", record.timestamp)
                     .json("least", least)
-                    .finish()
             });
         }
     }

@@ -69,7 +69,6 @@ fn find(context: &Context, findings: &mut Findings) {
                         .json("setting", setting.as_str())
                         .json("set", set.as_str())
                         .json("told", reported)
-                        .finish()
                 });
             }
         }

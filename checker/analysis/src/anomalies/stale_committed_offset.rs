@@ -139,9 +139,7 @@ fn winner_of_race(entries: &[Entry], position: usize) -> Option<&Entry> {
 }
 
 fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
-    let [rewind, fetch] = raw.ops(finding, "ops")[..] else {
-        return Err("it names two operations");
-    };
+    let [rewind, fetch] = raw.pair(finding, "it names two operations")?;
     require(
         rewind.outcome == Outcome::Ok && rewind.precedes(fetch),
         "the first completed before the fetch",

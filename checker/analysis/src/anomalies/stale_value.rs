@@ -82,7 +82,6 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
                     )
                     .writer(latest.map(|update| update.writer))
                     .op(Some(end.id))
-                    .finish()
             });
         }
     }

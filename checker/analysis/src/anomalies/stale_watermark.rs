@@ -122,7 +122,7 @@ fn find_in_last_stable_offsets(
             let details = response.details(context.facts.history, Role::Writer);
             let details = details.high_watermark(response.sample.high_watermark);
             let details = details.lso(response.sample.last_stable);
-            details.field(crate::findings::End::Lso).finish()
+            details.field(crate::findings::End::Lso)
         });
     }
 }

@@ -246,7 +246,6 @@ fn report(
             .json("missing", lost)
             .writer(Some(id))
             .op(Some(full_read))
-            .finish()
     });
 }
 

@@ -66,7 +66,7 @@ fn find_in(pipeline: &Pipeline, findings: &mut Findings) {
             if let Some(aggregate) = pipeline.destination.aggregate {
                 details = details.json("aggregate", aggregate.name());
             }
-            details.op(Some(first.op)).finish()
+            details.op(Some(first.op))
         });
     }
 }

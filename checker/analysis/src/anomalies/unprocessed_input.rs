@@ -120,7 +120,6 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
                     .json("committed", highest.offset)
                     .ops(ops)
                     .op(Some(highest.op))
-                    .finish()
             });
         }
     }

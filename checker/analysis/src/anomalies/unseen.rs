@@ -129,7 +129,6 @@ fn find(
                 .time(time)
                 .json("unseen", counts)
                 .json("messages", messages)
-                .finish()
         });
     };
     if facts.dialect == Dialect::Jepsen {

@@ -77,7 +77,6 @@ fn find(context: &Context, offsets: &GroupOffsets, findings: &mut Findings) {
                     .group(group.to_owned())
                     .offset(fetched.offset)
                     .ops(&[known.op, fetched.op])
-                    .finish()
             });
         }
     }
@@ -99,9 +98,7 @@ fn origins(entries: &[Entry]) -> FxHashMap<i64, u32> {
 }
 
 fn recheck(raw: &Lookup, finding: &Listed) -> Confirmed {
-    let [known, fetch] = raw.ops(finding, "ops")[..] else {
-        return Err("it names two operations");
-    };
+    let [known, fetch] = raw.pair(finding, "it names two operations")?;
     let offset = integer(finding, "offset");
     require(
         known.outcome == Outcome::Ok && known.precedes(fetch),

@@ -66,7 +66,6 @@ fn find(context: &Context, findings: &mut Findings) {
                     .value(message.value)
                     .offset(offset)
                     .reader(message.first_reader())
-                    .finish()
             });
         }
     }
@@ -105,7 +104,6 @@ fn damaged(
             .offset(record.offset())
             .reader(Some(id))
             .corrupt(why.to_owned())
-            .finish()
     });
 }
 

@@ -93,7 +93,6 @@ fn find(context: &Context, findings: &mut Findings) {
                     .ops(&[witness.shown_by])
                     .json("epoch", witness.epoch)
                     .isolation(None)
-                    .finish()
             });
         } else if let Some(log_end) = response.exceeded_log_end() {
             let claim = context.claim_of_read(read, end).losing(Lost::Middle);
@@ -102,7 +101,6 @@ fn find(context: &Context, findings: &mut Findings) {
                     .read_details(read, end)
                     .json("log-end", log_end)
                     .isolation(None)
-                    .finish()
             });
         }
     }

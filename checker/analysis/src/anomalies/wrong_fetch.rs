@@ -138,7 +138,7 @@ fn find(context: &Context, full_reads: &FullReads, _: &mut ProvenLosses, finding
                 None => details,
             };
             let details = details.json("fetched", record.json.clone());
-            details.json("difference", flaw.difference).finish()
+            details.json("difference", flaw.difference)
         });
     }
 }

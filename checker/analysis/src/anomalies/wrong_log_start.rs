@@ -127,7 +127,6 @@ fn find(context: &Context, _: &FullReads, losses: &mut ProvenLosses, findings: &
                 .writer(message.writer())
                 .reader(message.first_reader())
                 .op(Some(response.sample.op))
-                .finish()
         });
     }
 }

@@ -99,7 +99,6 @@ fn find(context: &Context, findings: &mut Findings) {
                 .json("version", fetch.value.version)
                 .ops(&[committed.sample.op])
                 .op(Some(fetch.op))
-                .finish()
         });
     }
 }

@@ -106,7 +106,6 @@ fn find(context: &Context, findings: &mut Findings) {
                 .json("age", age)
                 .json("timeout", timeout)
                 .op(Some(id))
-                .finish()
         });
     }
 }

@@ -105,7 +105,6 @@ fn find(context: &Context, findings: &mut Findings) {
                         .json("generation", generation)
                         .json("granted", successor.generation)
                         .ops(&[seen, successor.op, commit.op])
-                        .finish()
                 });
             }
             let owner = Owner {

@@ -83,7 +83,6 @@ fn find(context: &Context, findings: &mut Findings) {
                         .writer(Some(id))
                         .op(Some(by))
                         .reader(message.first_reader())
-                        .finish()
                 });
             }
         }

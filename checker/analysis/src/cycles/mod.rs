@@ -52,7 +52,7 @@ pub(super) fn find(facts: &Facts, ww_deps: bool, findings: &mut Findings) {
     let graph = build(facts, ww_deps);
     if graph.edges() == 0 {
         findings.add_whole(Kind::EmptyTransactionGraph, 1, || {
-            Details::new(facts.history).finish()
+            Details::new(facts.history)
         });
         return;
     }

@@ -305,3 +305,9 @@ impl<'h> Details<'h> {
         self.finding
     }
 }
+
+impl From<Details<'_>> for Finding {
+    fn from(details: Details<'_>) -> Self {
+        details.finish()
+    }
+}

@@ -55,7 +55,6 @@ pub(crate) fn report_elements(
                     .key(key.key)
                     .value(element.value)
                     .writer(element.writer())
-                    .finish()
             });
         }
     }

@@ -216,7 +216,7 @@ fn cycles(lists: &Lists, demand: &Demand, findings: &mut Findings) {
     };
     if graph.edges() == 0 {
         findings.add_whole(Kind::EmptyTransactionGraph, 1, || {
-            Details::new(lists.history).finish()
+            Details::new(lists.history)
         });
     }
     let missed_writes = demand.missed_writes();

@@ -108,7 +108,6 @@ pub(super) fn find(lists: &Lists, component: &Component, kinds: &[Kind], finding
                     .writer(chain.first().copied())
                     .op(chain.last().copied())
                     .named(Role::Txns, chain.iter().copied())
-                    .finish()
             });
         }
     }

@@ -117,9 +117,7 @@ pub fn regression_holds(
     finding: &Listed,
     [from, to]: [fn(&Sample) -> Option<i64>; 2],
 ) -> Confirmed {
-    let [earlier, later] = raw.ops(finding, "ops")[..] else {
-        return Err("it names two responses");
-    };
+    let [earlier, later] = raw.pair(finding, "it names two responses")?;
     require(
         earlier.precedes(later),
         "the first arrived before the second was requested",

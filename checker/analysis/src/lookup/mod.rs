@@ -154,6 +154,11 @@ impl<'h> Lookup<'h> {
         listed.filter_map(|index| self.by_index(index)).collect()
     }
 
+    /// The two operations that a finding names. `claim` is the error if it names another number.
+    pub fn pair(&self, finding: &Listed, claim: &'static str) -> Result<[&'h Op; 2], &'static str> {
+        self.ops(finding, "ops").try_into().map_err(|_| claim)
+    }
+
     /// The message that a finding is about.
     pub fn message(&self, finding: &Listed) -> Result<&Seen, &'static str> {
         let message = finding.key.zip(finding.value);

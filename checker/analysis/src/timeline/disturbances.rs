@@ -130,6 +130,29 @@ impl Disturbance {
         self.effect == Effect::Move && self.partition.as_ref().is_none_or(|it| it == partition)
     }
 
+    /// A kill of any broker that no injected fault made, and that has not ended.
+    fn kill(event: Event, began: Moment, last_step: u32) -> Disturbance {
+        Disturbance {
+            event,
+            effect: Effect::Kill,
+            began,
+            last_step,
+            ended: None,
+            brokers: None,
+            partition: None,
+            is_planned: false,
+            clock_error: None,
+            is_of_clients: false,
+            fails_disk: false,
+            corrupts: false,
+            emptied_at: None,
+            delays: false,
+            is_of_requests: false,
+            outage: None,
+            stopped_at: None,
+        }
+    }
+
     /// Returns `None` if the fault was never applied.
     fn of_fault(history: &History, fault: &Fault) -> Option<Disturbance> {
         let all = || fault.steps.iter();
@@ -247,24 +270,11 @@ fn planned_restarts(history: &History) -> impl Iterator<Item = Disturbance> {
             name if name.contains("restart") => history.phases.get(at + 1).map(|next| next.at),
             _ => return None,
         };
+        let last_step = ended.map_or(u32::MAX, |it| it.seq);
         Some(Disturbance {
-            event: Event::Phase(at as u32),
-            effect: Effect::Kill,
-            began: phase.at,
-            last_step: ended.map_or(u32::MAX, |it| it.seq),
             ended,
-            brokers: None,
-            partition: None,
             is_planned: true,
-            clock_error: None,
-            is_of_clients: false,
-            fails_disk: false,
-            corrupts: false,
-            emptied_at: None,
-            delays: false,
-            is_of_requests: false,
-            outage: None,
-            stopped_at: None,
+            ..Disturbance::kill(Event::Phase(at as u32), phase.at, last_step)
         })
     })
 }
@@ -303,28 +313,15 @@ fn fault_of_exit(history: &History, exit: &Observation, noticed_within: i64) -> 
         seq: it.seq.saturating_add(1),
         time: it.time,
     };
+    let began = last_alive.map_or(Moment { seq: 0, time: 0 }, after);
     Disturbance {
-        event: Event::Op(exit.id),
-        effect: Effect::Kill,
-        began: last_alive.map_or(Moment { seq: 0, time: 0 }, after),
-        last_step: exit.op.completed.seq,
-        ended: None,
         brokers: broker.map(|it| vec![it]),
-        partition: None,
-        is_planned: false,
-        clock_error: None,
-        is_of_clients: false,
-        fails_disk: false,
-        corrupts: false,
-        emptied_at: None,
-        delays: false,
-        is_of_requests: false,
         outage: broker.map(|broker| Outage {
             brokers: vec![broker],
             from: exit.op.completed,
             until: None,
         }),
-        stopped_at: None,
+        ..Disturbance::kill(Event::Op(exit.id), began, exit.op.completed.seq)
     }
 }
 

@@ -103,6 +103,5 @@ fn report(
             .json("delta", skipped.len() + 1)
             .skipped(values)
             .ops(&polls)
-            .finish()
     });
 }

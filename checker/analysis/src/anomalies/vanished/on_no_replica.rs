@@ -74,7 +74,6 @@ pub(super) fn find(context: &Context, losses: &mut ProvenLosses, findings: &mut 
                     .writer(message.writer())
                     .reader(message.first_reader())
                     .op(later.last().map(|audit| audit.op))
-                    .finish()
             });
             losses.missed(&claim, number, ruling);
         }
