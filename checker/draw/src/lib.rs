@@ -211,6 +211,15 @@ pub struct Scene {
 }
 
 impl Scene {
+    /// An empty picture.
+    pub fn new(size: (f64, f64), summary: String) -> Scene {
+        Scene {
+            size,
+            summary,
+            ..Scene::default()
+        }
+    }
+
     /// Adds a shape that does not move on zoom.
     pub fn fixed(&mut self, shape: Shape) {
         self.push(shape, OnZoom::Fixed);

@@ -282,6 +282,14 @@ pub enum RunKind {
     ReadUnknown,
 }
 
+impl RunKind {
+    /// Whether it is an append to a list, or a read of one.
+    #[inline]
+    pub fn is_of_lists(self) -> bool {
+        matches!(self, RunKind::Append | RunKind::Read | RunKind::ReadUnknown)
+    }
+}
+
 /// Consecutive records of one key and kind within one operation.
 #[derive(Clone, Copy, Debug)]
 pub struct Run {

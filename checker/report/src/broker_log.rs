@@ -115,7 +115,7 @@ pub(crate) fn for_each_line(
         }
         let cut = bytes.last() != Some(&b'\n') && read as u64 == LINE;
         if cut {
-            skip_line(&mut reader)?;
+            reader.skip_until(b'\n')?;
         }
         number += 1;
         let plain = without_colour(&String::from_utf8_lossy(&bytes));
@@ -145,21 +145,6 @@ pub fn names(line: &str, name: &str) -> bool {
 /// The parts of a line that may be such names.
 pub fn words(line: &str) -> impl Iterator<Item = &str> {
     line.split(|character: char| !character.is_alphanumeric() && !"._-".contains(character))
-}
-
-fn skip_line(reader: &mut impl BufRead) -> io::Result<()> {
-    loop {
-        let buffer = reader.fill_buf()?;
-        if buffer.is_empty() {
-            return Ok(());
-        }
-        if let Some(end) = buffer.iter().position(|byte| *byte == b'\n') {
-            reader.consume(end + 1);
-            return Ok(());
-        }
-        let all = buffer.len();
-        reader.consume(all);
-    }
 }
 
 /// Strips ANSI colour codes.

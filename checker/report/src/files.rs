@@ -13,10 +13,7 @@ pub(crate) fn open(path: &Path) -> Result<Option<fs::File>, RenderError> {
     match fs::File::open(path) {
         Ok(file) => Ok(Some(file)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(reason) => Err(RenderError::Unreadable {
-            path: path.to_owned(),
-            reason,
-        }),
+        Err(reason) => Err(RenderError::unreadable(path, reason)),
     }
 }
 
@@ -27,9 +24,6 @@ pub(crate) fn text(path: &Path) -> Result<Option<String>, RenderError> {
     };
     let mut bytes = Vec::new();
     let read = file.take(MOST_JSON).read_to_end(&mut bytes);
-    read.map_err(|reason| RenderError::Unreadable {
-        path: path.to_owned(),
-        reason,
-    })?;
+    read.map_err(|reason| RenderError::unreadable(path, reason))?;
     Ok(Some(user_file::lossy_text_of(&bytes)))
 }

@@ -147,10 +147,7 @@ fn judge(folder: &mut Folder, dir: &Path) -> Result<(), RenderError> {
 
 /// Reads and checks a history file that has no run's folder around it.
 pub(crate) fn of_history(path: &Path) -> Result<Folder, RenderError> {
-    let unreadable = |error| RenderError::Unreadable {
-        path: path.to_owned(),
-        reason: io::Error::other(error),
-    };
+    let unreadable = |error| RenderError::unreadable(path, io::Error::other(error));
     let history = checker_history::read::read_path(path).map_err(unreadable)?;
     Ok(Folder {
         name: name(path),

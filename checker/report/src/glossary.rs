@@ -1,8 +1,9 @@
 //! Definitions of anomalies, faults and verdicts for newcomers.
 
+use std::sync::LazyLock;
+
 use checker_analysis::Kind;
 use checker_analysis::anomalies::ALL;
-use checker_analysis::definition::Anomaly;
 
 /// The glossary entry of an anomaly type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,37 +29,19 @@ const CORRUPT: Term = Term {
     picture: "read ?",
 };
 
-/// Anomalies, the most severe first.
-pub const ANOMALIES: [Term; ALL.len() + 1] = terms(ALL);
-
-/// The entries of these anomalies, the most severe first, and then that of `corrupt`.
-pub const fn terms<const N: usize>(all: &[Anomaly]) -> [Term; N] {
-    let mut terms = [CORRUPT; N];
-    let mut at = 0;
-    while at < all.len() {
-        let one = &all[at];
-        terms[position(all, at)] = Term {
-            name: one.name,
-            title: one.title,
-            what: one.meaning,
-            cause: one.cause,
-            picture: one.sketch,
-        };
-        at += 1;
-    }
-    terms
-}
-
-/// The position of `all[at]` when sorted by rank. Const code cannot call `sort`.
-const fn position(all: &[Anomaly], at: usize) -> usize {
-    let (mut before, mut other) = (0, 0);
-    while other < all.len() {
-        let (its, own) = (all[other].rank, all[at].rank);
-        before += (its < own || its == own && other < at) as usize;
-        other += 1;
-    }
-    before
-}
+/// Anomalies, the most severe first, and then `corrupt`.
+pub static ANOMALIES: LazyLock<Vec<Term>> = LazyLock::new(|| {
+    let mut by_rank = Vec::from_iter(ALL);
+    by_rank.sort_by_key(|one| one.rank);
+    let terms = by_rank.into_iter().map(|one| Term {
+        name: one.name,
+        title: one.title,
+        what: one.meaning,
+        cause: one.cause,
+        picture: one.sketch,
+    });
+    terms.chain([CORRUPT]).collect()
+});
 
 /// The entry for an anomaly type. Variants (`G1c-realtime`) share the entry of their base type.
 pub fn anomaly(name: &str) -> Option<&'static Term> {
@@ -68,11 +51,9 @@ pub fn anomaly(name: &str) -> Option<&'static Term> {
 
 /// Position in the order of severity; unknown types come last.
 pub fn severity(name: &str) -> usize {
-    let known = anomaly(name);
-    known.map_or(ANOMALIES.len(), |term| {
-        let at = ANOMALIES.iter().position(|other| other.name == term.name);
-        at.unwrap_or(ANOMALIES.len())
-    })
+    let base = anomaly(name).map(|term| term.name);
+    let at = ANOMALIES.iter().position(|term| Some(term.name) == base);
+    at.unwrap_or(ANOMALIES.len())
 }
 
 /// Heading for an anomaly type.

@@ -97,6 +97,18 @@ pub enum RenderError {
     Page(#[from] askama::Error),
 }
 
+impl RenderError {
+    fn unreadable(path: &Path, reason: std::io::Error) -> Self {
+        let path = path.to_owned();
+        Self::Unreadable { path, reason }
+    }
+
+    fn unwritable(path: &Path, reason: std::io::Error) -> Self {
+        let path = path.to_owned();
+        Self::Unwritable { path, reason }
+    }
+}
+
 /// A refusal to overwrite an input has its own.
 fn advice(reason: &std::io::Error) -> &'static str {
     match reason.kind() {
@@ -259,10 +271,7 @@ fn write_picture(scene: Option<checker_draw::Scene>, path: &Path) -> Result<(), 
     let Some(scene) = scene else {
         return Ok(());
     };
-    png::write(&scene, Theme::Light, path).map_err(|reason| RenderError::Unwritable {
-        path: path.to_owned(),
-        reason,
-    })
+    png::write(&scene, Theme::Light, path).map_err(|reason| RenderError::unwritable(path, reason))
 }
 
 fn write_digest(dir: &Path, run: &digest::Digest) -> Result<(), RenderError> {
@@ -275,18 +284,11 @@ fn write_digest(dir: &Path, run: &digest::Digest) -> Result<(), RenderError> {
 }
 
 fn write(path: &Path, text: &str) -> Result<(), RenderError> {
-    std::fs::write(path, text).map_err(|reason| RenderError::Unwritable {
-        path: path.to_owned(),
-        reason,
-    })
+    std::fs::write(path, text).map_err(|reason| RenderError::unwritable(path, reason))
 }
 
-/// A picture to be written to a file.
-struct Image {
-    path: PathBuf,
-    scene: Scene,
-    theme: Theme,
-}
+/// A picture's file name, its scene and its theme.
+type Image = (&'static str, Scene, Theme);
 
 /// Writes all PNG files, on up to four threads.
 fn paint(
@@ -295,29 +297,15 @@ fn paint(
     pictures: &[Picture],
     cause: &Cause,
 ) -> Result<Vec<PathBuf>, RenderError> {
-    let images = images(dir, facts, pictures, cause);
-    let workers = std::thread::available_parallelism().map_or(1, |n| n.get().min(4));
-    let next = std::sync::atomic::AtomicUsize::new(0);
-    let work = || -> Result<(), RenderError> {
-        loop {
-            let at = next.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-            let Some(image) = images.get(at) else {
-                return Ok(());
-            };
-            let written = png::write(&image.scene, image.theme, &image.path);
-            written.map_err(|reason| RenderError::Unwritable {
-                path: image.path.clone(),
-                reason,
-            })?;
-        }
+    let images = images(facts, pictures, cause);
+    let paint_one = |(name, scene, theme): &Image| {
+        let path = dir.join(name);
+        png::write(scene, *theme, &path).map_err(|reason| RenderError::unwritable(&path, reason))
     };
-    std::thread::scope(|scope| {
-        let threads: Vec<_> = (0..workers).map(|_| scope.spawn(work)).collect();
-        threads
-            .into_iter()
-            .try_for_each(|thread| thread.join().expect("painting does not panic"))
-    })?;
-    Ok(images.into_iter().map(|image| image.path).collect())
+    let shares = parallel::dealt(&images, parallel::cores().min(4));
+    let painted = parallel::each(shares, |share| share.into_iter().try_for_each(paint_one));
+    painted.into_iter().collect::<Result<(), _>>()?;
+    Ok(images.iter().map(|(name, ..)| dir.join(name)).collect())
 }
 
 /// Each file's name, and the pictures stacked in it.
@@ -339,28 +327,20 @@ const FILES: [(&str, &[&str]); 9] = [
     ("faults.png", &["faults"]),
 ];
 
-fn images(dir: &Path, facts: &Facts<'_>, pictures: &[Picture], cause: &Cause) -> Vec<Image> {
+fn images(facts: &Facts<'_>, pictures: &[Picture], cause: &Cause) -> Vec<Image> {
     let head = view::head(facts);
     let overview = overview::overview(&head, pictures);
     // Largest first, to balance the threads.
     let mut images = vec![
-        Image {
-            path: dir.join("overview.png"),
-            scene: overview.clone(),
-            theme: Theme::Light,
-        },
-        Image {
-            path: dir.join("overview-dark.png"),
-            scene: overview,
-            theme: Theme::Dark,
-        },
+        ("overview.png", overview.clone(), Theme::Light),
+        ("overview-dark.png", overview, Theme::Dark),
     ];
     if let Some(experiments) = &cause.experiments {
-        images.push(Image {
-            path: dir.join("cause.png"),
-            scene: chart::cause::stacked(experiments),
-            theme: Theme::Light,
-        });
+        images.push((
+            "cause.png",
+            chart::cause::stacked(experiments),
+            Theme::Light,
+        ));
     }
     for (name, ids) in FILES {
         let mut scene = Scene::default();
@@ -369,11 +349,7 @@ fn images(dir: &Path, facts: &Facts<'_>, pictures: &[Picture], cause: &Cause) ->
                 scene.stack(&picture.scene);
             }
         }
-        images.push(Image {
-            path: dir.join(name),
-            scene,
-            theme: Theme::Light,
-        });
+        images.push((name, scene, Theme::Light));
     }
     images
 }

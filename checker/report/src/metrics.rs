@@ -16,10 +16,6 @@ type Samples = BTreeMap<(String, String), Vec<(i64, f64)>>;
 #[derive(Clone, Debug, Default)]
 pub struct Metrics {
     series: Samples,
-    /// Lines read.
-    pub lines: u64,
-    /// Lines that could not be parsed.
-    pub strange: u64,
 }
 
 /// The series that the report draws. Others are dropped on reading.
@@ -34,19 +30,13 @@ pub fn read(reader: impl BufRead) -> Metrics {
     let mut samples = 0;
     for line in reader.split(b'\n') {
         let Ok(line) = line else { break };
-        if line.is_empty() {
-            continue;
-        }
-        metrics.lines += 1;
+
         // `parse` is compiled in serde_json, which is optimised in every profile.
         let json: Option<Json> = str::from_utf8(&line)
             .ok()
             .and_then(|line| line.parse().ok());
         let read = json.and_then(|json| sample(&mut metrics.series, &json));
-        match read {
-            Some(count) => samples += count,
-            None => metrics.strange += 1,
-        }
+        samples += read.unwrap_or(0);
         if samples > MOST_SAMPLES {
             break;
         }
@@ -93,11 +83,6 @@ fn sample(series: &mut Samples, json: &Json) -> Option<usize> {
 }
 
 impl Metrics {
-    /// Whether there is anything to draw.
-    pub fn is_empty(&self) -> bool {
-        self.series.is_empty()
-    }
-
     /// Watermark lag of followers by bin: the worst sample of each bin, all partitions of one
     /// follower together, so that there is one line per pair of brokers.
     pub(crate) fn follower_lag(&self, bins: &Bins) -> Vec<(String, Vec<Option<f64>>)> {
@@ -135,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_shapes_are_read_and_strange_lines_counted() {
+    fn both_shapes_are_read_and_strange_lines_skipped() {
         let file = concat!(
             r#"{"time":5,"broker":1,"metrics":{"#,
             r#""broker_watermark_lag{partition=\"t-0\",follower=\"2\"}":7,"other":1}}"#,
@@ -145,7 +130,7 @@ mod tests {
             "\nnonsense\n",
         );
         let metrics = read(file.as_bytes());
-        assert_eq!((metrics.lines, metrics.strange), (3, 1));
+
         let lag = metrics.follower_lag(&Bins::of(10, 4));
         assert_eq!(lag.len(), 1);
         assert_eq!(lag[0].0, "follower 2 of leader 1");

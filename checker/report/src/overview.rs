@@ -12,11 +12,7 @@ const MOST_LINES: usize = 4;
 
 /// Composes the overview from finished pictures.
 pub fn overview(head: &Head, pictures: &[Picture]) -> Scene {
-    let mut scene = Scene {
-        size: (WIDTH, 0.0),
-        summary: head.sentence.clone(),
-        ..Scene::default()
-    };
+    let mut scene = Scene::new((WIDTH, 0.0), head.sentence.clone());
     let mut y = verdict(&mut scene, head);
     y = tiles(&mut scene, &head.tiles, y + 14.0);
     scene.size.1 = y + 16.0;

@@ -18,7 +18,7 @@ const QUOTED: usize = 300;
 /// Throttling for less than this in total does not explain a stall.
 const THROTTLING_THAT_EXPLAINS_MS: i64 = 5_000;
 
-/// Formats a count like the rest of the sentence.
+/// `1 message`, or `1,200 messages`. Unlike the report's thin space, a comma makes no second word.
 pub(super) fn plural(count: u64, one: &str, many: &str) -> String {
     format!("{} {}", grouped(count), if count == 1 { one } else { many })
 }

@@ -78,11 +78,7 @@ impl<'h> Lists<'h> {
                 let runs = history.runs(op);
                 for (at, run) in runs.iter().enumerate() {
                     // Sent and polled messages are not list elements.
-                    let of_lists = matches!(
-                        run.kind,
-                        RunKind::Append | RunKind::Read | RunKind::ReadUnknown
-                    );
-                    if of_lists && Some(shards.shard(run.key)) == shard {
+                    if run.kind.is_of_lists() && Some(shards.shard(run.key)) == shard {
                         keys[shards.place(run.key)].add_run(history, id, op, at);
                     }
                 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use checker_history::{Function, History, Outcome};
+use checker_history::{History, Outcome};
 use serde_json::Value as Json;
 
 use super::{Bins, ended};
@@ -35,16 +35,10 @@ const MOST: usize = 60;
 pub fn errors(history: &History, bins: &Bins) -> Vec<ErrorRow> {
     let mut rows: BTreeMap<(String, String), ErrorRow> = BTreeMap::new();
     for op in history.ops() {
-        let detail = history.detail(op);
-        let Some(error) = detail.and_then(|detail| detail.error.as_ref()) else {
+        let Some(error) = history.error(op) else {
             continue;
         };
-        let function = match op.function {
-            Function::Other => detail
-                .and_then(|detail| detail.function_name.clone())
-                .unwrap_or_else(|| "other".to_owned()),
-            known => known.name().to_owned(),
-        };
+        let function = history.function_name(op).to_owned();
         let (code, message) = code(error);
         let time = ended(op, bins.end);
         let key = (function.clone(), code.clone());
@@ -84,13 +78,11 @@ pub fn errors(history: &History, bins: &Bins) -> Vec<ErrorRow> {
 
 /// Code and message of an error, whatever its shape.
 fn code(error: &Json) -> (String, String) {
-    let short = |json: &Json| {
-        let text = match json {
-            Json::String(text) => text.clone(),
-            other => other.to_string(),
-        };
-        let cut: String = text.chars().take(200).collect();
-        cut
+    let short = |json: &Json| -> String {
+        let text = json
+            .as_str()
+            .map_or_else(|| json.to_string(), str::to_owned);
+        text.chars().take(200).collect()
     };
     match error {
         Json::Object(fields) => {

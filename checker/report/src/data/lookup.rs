@@ -60,15 +60,12 @@ impl<'a> Lookup<'a> {
     /// Formats the operation with this index.
     pub fn row(&self, index: i64) -> Option<OpRow> {
         let op = self.op(index)?;
-        let detail = self.history.detail(op);
-        let function = detail
-            .and_then(|detail| detail.function_name.clone())
-            .unwrap_or_else(|| op.function.name().to_owned());
-        let error = detail.and_then(|detail| detail.error.as_ref());
+
+        let error = self.history.error(op);
         Some(OpRow {
             index,
             process: self.history.client_name(op),
-            function,
+            function: self.history.function_name(op).to_owned(),
             outcome: match op.outcome {
                 Outcome::Ok => "ok",
                 Outcome::Fail => "fail",

@@ -119,11 +119,8 @@ pub fn picture(kind: Kind, operations: &Operations, detail: &Json, steps: &[Step
     let text_top = layout.bottom + 22.0;
     let wrapped: Vec<Vec<String>> = steps.iter().map(|step| wrap(&step.says)).collect();
     let lines: usize = wrapped.iter().map(Vec::len).sum();
-    let mut scene = Scene {
-        size: (WIDTH, text_top + lines as f64 * LINE + MARGIN),
-        summary: format!("{}: a cycle of {count} operations", kind.name()),
-        ..Scene::default()
-    };
+    let summary = format!("{}: a cycle of {count} operations", kind.name());
+    let mut scene = Scene::new((WIDTH, text_top + lines as f64 * LINE + MARGIN), summary);
     background(&mut scene);
     let title = format!("{}: a dependency cycle", kind.name());
     scene.words((MARGIN, 34.0), title, TextStyle::TITLE.sized(16.0));

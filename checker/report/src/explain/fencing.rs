@@ -40,16 +40,15 @@ pub fn picture(history: &History, kind: Kind, detail: &Json) -> Option<Scene> {
             cells: (0..).zip(texts.map(|text| Cell { text, ink })).collect(),
         }
     };
-    let column = |label: &str| Column {
-        label: label.to_owned(),
-        highlighted: false,
-    };
+
     let title = format!("{}: {}", kind.definition().title, clip(id, 80));
     let table = Table {
         summary: title.clone(),
         title,
         hint: "the transactions of this transactional id; time runs down".to_owned(),
-        columns: ["time", "producer", "epoch", "error"].map(column).into(),
+        columns: ["time", "producer", "epoch", "error"]
+            .map(Column::plain)
+            .into(),
         rows: ops[ops.len().saturating_sub(SHOWN)..]
             .iter()
             .map(row)

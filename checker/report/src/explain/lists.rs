@@ -73,7 +73,7 @@ impl<'h> Lists<'h> {
     fn operations(&self) -> Vec<&'h Op> {
         let touches = |op: &&Op| {
             let mut runs = self.history.runs(op).iter();
-            runs.any(|run| run.key == self.key && is_list(run))
+            runs.any(|run| run.key == self.key && run.kind.is_of_lists())
         };
         let (mut named, others): (Vec<&'h Op>, Vec<&'h Op>) = self
             .history
@@ -93,7 +93,7 @@ impl<'h> Lists<'h> {
 
     fn runs<'r>(&'r self, op: &Op) -> impl Iterator<Item = Run> + use<'r> {
         let runs = self.history.runs(op).iter().copied();
-        runs.filter(|run| run.key == self.key && is_list(run))
+        runs.filter(|run| run.key == self.key && run.kind.is_of_lists())
     }
 
     fn elements(&self, run: &Run) -> Vec<Json> {
@@ -160,12 +160,9 @@ impl<'h> Lists<'h> {
         let columns = rows.iter().flat_map(|row| row.cells.keys());
         let columns = columns.max().map_or(1, |last| last + 1);
         rows.truncate(ROWS * 2);
-        let labels = (0..columns).map(|at| Column {
-            label: match at == self.unread() {
-                true => "never read".to_owned(),
-                false => format!("#{}", self.from + at + 1),
-            },
-            highlighted: false,
+        let labels = (0..columns).map(|at| match at == self.unread() {
+            true => Column::plain("never read"),
+            false => Column::plain(format!("#{}", self.from + at + 1)),
         });
         Table {
             title: format!("{}: reads and appends of {name}", self.kind.name()),
@@ -298,11 +295,4 @@ impl<'h> Lists<'h> {
             cells,
         })
     }
-}
-
-fn is_list(run: &Run) -> bool {
-    matches!(
-        run.kind,
-        RunKind::Append | RunKind::Read | RunKind::ReadUnknown
-    )
 }

@@ -188,10 +188,7 @@ pub fn picture(history: &History, kind: Kind, detail: &Json) -> Option<Scene> {
         summary: title.clone(),
         title,
         hint: "phases, faults and the observation; time runs down".to_owned(),
-        columns: vec![Column {
-            label: "time".to_owned(),
-            highlighted: false,
-        }],
+        columns: vec![Column::plain("time")],
         rows,
         legend: vec![(Ink::Series(0), "before"), (Ink::Alarm, "observed")],
     };

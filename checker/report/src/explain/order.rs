@@ -66,7 +66,7 @@ pub fn picture(
     let scenes = tables.map(|focus| table(history, subject, detail, &focus, named).draw());
     let stacked = scenes.reduce(|mut above, below| {
         above.stack(&below);
-        above.size.0 = above.size.0.max(below.size.0);
+
         above
     });
     stacked.unwrap_or_else(|| name_only(subject.name()))
@@ -281,10 +281,7 @@ fn places_in(history: &History, key: KeyId, detail: &Json) -> Vec<i64> {
     let named = crate::explain::steps::numbers(detail.get("ops"));
     let ops = history.iter().filter(|(_, op)| named.contains(&op.index));
     let places = ops.flat_map(|(id, _)| marks(history, key, id).into_keys());
-    let known = places.filter_map(|place| match place {
-        Position::Offset(offset) => Some(offset),
-        Position::Unknown => None,
-    });
+    let known = places.filter_map(Position::offset);
     known.take(COLUMNS / 2).collect()
 }
 
@@ -339,10 +336,7 @@ fn rows(history: &History, focus: &Focus, named: &[i64]) -> Vec<Marked> {
 /// An operation's relevance: 0 if it observed or skipped one of the finding's offsets, 1 if it only
 /// came close.
 fn rank(cells: &BTreeMap<Position, Vec<Mark>>, focus_offsets: &BTreeSet<i64>) -> u8 {
-    let offsets = cells.keys().filter_map(|place| match place {
-        Position::Offset(offset) => Some(*offset),
-        Position::Unknown => None,
-    });
+    let offsets = cells.keys().filter_map(|place| place.offset());
     let (first, last) = (offsets.clone().min(), offsets.max());
     let past = first.zip(last).is_some_and(|(first, last)| {
         let mut within = focus_offsets.range(first..=last);
@@ -402,11 +396,7 @@ fn cell(history: &History, marks: &[Mark], expected: Option<&Value>) -> Cell {
 
 /// A picture of only the name, for findings that involve no message.
 fn name_only(name: &str) -> Scene {
-    let mut scene = Scene {
-        size: (640.0, 90.0),
-        summary: name.to_owned(),
-        ..Scene::default()
-    };
+    let mut scene = Scene::new((640.0, 90.0), name.to_owned());
     background(&mut scene);
     scene.words((24.0, 38.0), name, TextStyle::TITLE.sized(16.0));
     let why = "This finding involves no offset, so there is nothing to draw.";

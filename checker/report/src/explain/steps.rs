@@ -128,12 +128,7 @@ fn realtime(operations: &Operations, a: (i64, &str), b: (i64, &str)) -> String {
 
 fn is_list(operations: &Operations, op: i64) -> bool {
     let runs = operations.op(op).map(|op| operations.history.runs(op));
-    runs.into_iter().flatten().any(|run| {
-        matches!(
-            run.kind,
-            RunKind::Append | RunKind::Read | RunKind::ReadUnknown
-        )
-    })
+    runs.into_iter().flatten().any(|run| run.kind.is_of_lists())
 }
 
 /// The offset of a message, according to that operation.

@@ -25,6 +25,16 @@ pub struct Column {
     pub highlighted: bool,
 }
 
+impl Column {
+    /// A column that is not highlighted.
+    pub fn plain(label: impl Into<String>) -> Self {
+        Self {
+            label: label.into(),
+            highlighted: false,
+        }
+    }
+}
+
 /// One cell.
 #[derive(Clone, Debug)]
 pub struct Cell {
@@ -96,11 +106,7 @@ impl Table {
         let title = MARGIN * 2.0 + TITLE.width(&self.title).max(HINT.width(&self.hint));
         let width = table.max(title).max(WIDTH_MIN);
         let bottom = TOP + self.rows.len().max(1) as f64 * ROW;
-        let mut scene = Scene {
-            size: (width, 0.0),
-            summary: self.summary.clone(),
-            ..Scene::default()
-        };
+        let mut scene = Scene::new((width, 0.0), self.summary.clone());
         let mut content = Scene::default();
         content.words((MARGIN, 34.0), self.title.as_str(), TITLE);
         content.words((MARGIN, 54.0), self.hint.as_str(), HINT);

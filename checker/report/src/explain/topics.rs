@@ -60,10 +60,7 @@ pub fn picture(history: &History, kind: Kind, detail: &Json) -> Scene {
             cells: [(usize::from(is_response), Cell { text, ink })].into(),
         })
     });
-    let column = |label: &str| Column {
-        label: label.to_owned(),
-        highlighted: false,
-    };
+
     let title = format!(
         "{}: {}",
         kind.name(),
@@ -76,7 +73,7 @@ pub fn picture(history: &History, kind: Kind, detail: &Json) -> Scene {
             "{}; time runs down",
             clip(setting.unwrap_or("whether the topic exists"), 60)
         ),
-        columns: vec![column("changed"), column("reported")],
+        columns: vec![Column::plain("changed"), Column::plain("reported")],
         rows: rows.collect(),
         legend: vec![
             (Ink::Series(0), "acknowledged"),

@@ -111,14 +111,11 @@ impl<'a> Columns<'a> {
     }
 
     fn add(&mut self, history: &'a History, clients: &'a [String], op: &Op, end: i64) {
-        let detail = history.detail(op);
-        let named = detail.and_then(|detail| detail.function_name.as_deref());
-        let error = detail.and_then(|detail| detail.error.as_ref());
         let words = [
             clients[op.process.at()].as_str().into(),
-            named.unwrap_or(op.function.name()).into(),
+            history.function_name(op).into(),
             outcome(op.outcome).into(),
-            error.map(in_words).unwrap_or_default().into(),
+            history.error(op).map(in_words).unwrap_or_default().into(),
         ];
         let [who, what, outcome, error] = words.map(|word| self.word(word));
         let invoked = op.invoked.time.max(0) / 1_000;

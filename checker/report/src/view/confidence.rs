@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use checker_base::text::{axis_number, count};
+use checker_base::text::{axis_number, capitalised, count};
 use checker_history::Outcome;
 use serde_json::Value as Json;
 
@@ -111,12 +111,10 @@ fn runs(power: &Json) -> String {
             "Clean runs with this setup: {clean} of {all}. A confidence bound needs at least \
              {TRIALS_FOR_A_BOUND} runs."
         ),
-        _ => {
-            let mut letters = power["sentence"].as_str().unwrap_or_default().chars();
-            letters.next().map_or_else(String::new, |first| {
-                format!("{}{}.", first.to_uppercase(), letters.as_str())
-            })
-        }
+        _ => match power["sentence"].as_str().unwrap_or_default() {
+            "" => String::new(),
+            sentence => capitalised(sentence) + ".",
+        },
     }
 }
 

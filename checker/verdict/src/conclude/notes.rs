@@ -9,7 +9,7 @@ use checker_base::text::{as_clause, clip, plural, visible};
 use checker_history::declarations::{SEARCH_TOLERANCE, VISIBILITY_DELAY};
 use checker_history::note::Consequence;
 use checker_history::observation::NOTE;
-use checker_history::{History, Moment, Process, RunKind};
+use checker_history::{History, Moment, Process};
 
 use super::CheckedHistory;
 use crate::error_codes::is_unreal;
@@ -283,9 +283,9 @@ fn of_lists(history: &History, counts: &Counts) -> Option<String> {
     if counts.acknowledged > 0 || counts.polled > 0 {
         return None;
     }
-    let is_of_lists = |kind| matches!(kind, RunKind::Append | RunKind::Read | RunKind::ReadUnknown);
+
     let mut runs = history.ops().iter().flat_map(|op| history.runs(op));
-    runs.any(|run| is_of_lists(run.kind)).then(|| {
+    runs.any(|run| run.kind.is_of_lists()).then(|| {
         "The history has list operations, which were not checked: use `--model list-append`."
             .to_owned()
     })
