@@ -166,12 +166,7 @@ impl Clients {
         if consumes && (self.clients[at].assigned.is_empty() || world.chance(0.02)) {
             return self.reassign(at, world, recorder);
         }
-        let trouble = self.plan.trouble;
-        let outcome = match () {
-            () if world.chance(trouble) => Outcome::Info,
-            () if world.chance(trouble) => Outcome::Fail,
-            () => Outcome::Ok,
-        };
+        let outcome = world.outcome(self.plan.trouble);
         let mut mops = Vec::new();
         if transactional {
             for _ in 0..world.random.random_range(1..=4) {
@@ -373,11 +368,7 @@ impl Clients {
         if outcome != Outcome::Ok {
             hide_offsets(client, world, outcome);
         }
-        let kind = match outcome {
-            Outcome::Ok => "ok",
-            Outcome::Fail => "fail",
-            Outcome::Info => "info",
-        };
+        let kind = outcome.word();
         recorder.data(client.process, kind, client.function(), &client.mops)?;
         client.stage = Stage::Nothing;
         if outcome == Outcome::Fail {
@@ -407,7 +398,7 @@ impl Clients {
             let mut client = self.fresh(true);
             client.positions.fill(0);
             let process = client.process;
-            recorder.drain_invoked(process)?;
+            recorder.event(process, "invoke", "drain", "null", "")?;
             self.read_to_the_end(client, share, world, recorder)?;
             let range = |&number: &u32| (number, 0, world.partitions[number as usize].watermark);
             let ranges: Vec<_> = share.iter().map(range).collect();

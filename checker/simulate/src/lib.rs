@@ -35,7 +35,7 @@ use rand_chacha::ChaCha8Rng;
 
 use clients::Clients;
 use partition::Partition;
-use record::Recorder;
+use record::{Outcome, Recorder};
 
 pub use inject::{Injection, Injector};
 
@@ -106,6 +106,15 @@ impl World {
 
     fn pick(&mut self, below: usize) -> usize {
         self.random.random_range(0..below)
+    }
+
+    /// Draws how an operation ends.
+    fn outcome(&mut self, trouble: f64) -> Outcome {
+        match () {
+            () if self.chance(trouble) => Outcome::Info,
+            () if self.chance(trouble) => Outcome::Fail,
+            () => Outcome::Ok,
+        }
     }
 }
 

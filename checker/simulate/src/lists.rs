@@ -72,6 +72,7 @@ impl List {
 }
 
 /// The store and its clients.
+#[derive(Default)]
 struct Store {
     /// The keys in use, and retired keys that a transaction may still access.
     lists: VecDeque<List>,
@@ -82,12 +83,7 @@ struct Store {
 
 impl Store {
     fn with_keys(keys: u32) -> Store {
-        let mut store = Store {
-            lists: VecDeque::new(),
-            next_key: 0,
-            next_process: 0,
-            late: VecDeque::new(),
-        };
+        let mut store = Store::default();
         (0..keys).for_each(|_| store.fresh_key());
         store
     }
@@ -177,7 +173,7 @@ pub(super) fn generate(plan: &Plan, world: &mut World, out: &mut impl Write) -> 
             Stage::Nothing if started < plan.operations => {
                 clients[at].mops = transaction(plan, world, &mut store);
                 clients[at].overdue = store.overdue(&clients[at]);
-                clients[at].stage = Stage::Invoked(outcome(plan, world));
+                clients[at].stage = Stage::Invoked(world.outcome(plan.trouble));
                 write(&mut recorder, &clients[at], "invoke", false)?;
                 (started, busy) = (started + 1, busy + 1);
                 tick(world);
@@ -204,11 +200,7 @@ pub(super) fn generate(plan: &Plan, world: &mut World, out: &mut impl Write) -> 
                 clients[at].stage = Stage::Effected(outcome);
             }
             Stage::Effected(outcome) => {
-                let kind = match outcome {
-                    Outcome::Ok => "ok",
-                    Outcome::Fail => "fail",
-                    Outcome::Info => "info",
-                };
+                let kind = outcome.word();
                 write(&mut recorder, &clients[at], kind, outcome == Outcome::Ok)?;
                 if outcome == Outcome::Ok {
                     store.acknowledge(&clients[at].mops, clients[at].effect);
@@ -274,14 +266,6 @@ fn fresh(store: &mut Store) -> Client {
         mops: Vec::new(),
         effect: 0,
         overdue: None,
-    }
-}
-
-fn outcome(plan: &Plan, world: &mut World) -> Outcome {
-    match () {
-        () if world.chance(plan.trouble) => Outcome::Info,
-        () if world.chance(plan.trouble) => Outcome::Fail,
-        () => Outcome::Ok,
     }
 }
 

@@ -39,7 +39,7 @@ pub struct Deposed {
 }
 
 /// One partition.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Partition {
     pub number: u32,
     pub log: Vec<Record>,
@@ -62,15 +62,8 @@ impl Partition {
     pub fn new(number: u32) -> Partition {
         Partition {
             number,
-            log: Vec::new(),
-            end: 0,
-            watermark: 0,
-            epoch: 0,
             leader: i64::from(number % 3) + 1,
-            deposed: None,
-            open: BTreeSet::new(),
-            settled: 0,
-            next_value: 0,
+            ..Partition::default()
         }
     }
 
@@ -111,25 +104,20 @@ impl Partition {
     pub fn is_committed(&self, offset: i64, value: i64) -> bool {
         offset < self.watermark
             && self
-                .find(offset)
-                .is_some_and(|record| record.value == value)
+                .position(offset)
+                .is_some_and(|at| self.log[at].value == value)
     }
 
-    fn find(&self, offset: i64) -> Option<&Record> {
-        let at = self
+    fn position(&self, offset: i64) -> Option<usize> {
+        let found = self
             .log
-            .binary_search_by_key(&offset, |record| record.offset)
-            .ok()?;
-        Some(&self.log[at])
+            .binary_search_by_key(&offset, |record| record.offset);
+        found.ok()
     }
 
     /// Swaps the values at two offsets.
     pub(crate) fn swap_values(&mut self, a: i64, b: i64) {
-        let place = |offset: i64| {
-            self.log
-                .binary_search_by_key(&offset, |record| record.offset)
-        };
-        if let (Ok(a), Ok(b)) = (place(a), place(b)) {
+        if let (Some(a), Some(b)) = (self.position(a), self.position(b)) {
             let value = self.log[a].value;
             self.log[a].value = self.log[b].value;
             self.log[b].value = value;
@@ -138,10 +126,7 @@ impl Partition {
 
     /// Sets the outcome of a transaction's record.
     pub fn decide(&mut self, offset: i64, state: State) {
-        if let Ok(at) = self
-            .log
-            .binary_search_by_key(&offset, |record| record.offset)
-        {
+        if let Some(at) = self.position(offset) {
             self.log[at].state = state;
             self.open.remove(&offset);
         }

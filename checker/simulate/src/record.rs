@@ -63,6 +63,19 @@ impl<'w, W: Write> Recorder<'w, W> {
         self.out.write_all(self.line.as_bytes())
     }
 
+    /// Writes a whole event. `value` and `extra_fields` are JSON text.
+    pub fn event(
+        &mut self,
+        process: impl Display,
+        kind: &str,
+        f: &str,
+        value: &str,
+        extra_fields: &str,
+    ) -> io::Result<()> {
+        self.begin(process, kind, f).push_str(value);
+        self.end(extra_fields)
+    }
+
     /// Advances the clock by `time` ns.
     pub fn wait(&mut self, time: u64) {
         self.time += time;
@@ -164,13 +177,6 @@ impl<'w, W: Write> Recorder<'w, W> {
         })
     }
 
-    /// Writes the invocation of a full read.
-    pub(crate) fn drain_invoked(&mut self, process: u64) -> io::Result<()> {
-        self.begin(process, "invoke", "drain");
-        self.line.push_str("null");
-        self.end("")
-    }
-
     /// Writes the completion of a full read.
     pub fn drained(&mut self, process: u64, ranges: &[(u32, i64, i64)]) -> io::Result<()> {
         self.begin(process, "ok", "drain");
@@ -184,9 +190,7 @@ impl<'w, W: Write> Recorder<'w, W> {
 
     /// Writes the invocation of a ListOffsets request.
     pub(crate) fn sample_invoked(&mut self) -> io::Result<()> {
-        self.begin("\"sampler\"", "invoke", "list-offsets");
-        self.line.push_str("null");
-        self.end("")
+        self.event("\"sampler\"", "invoke", "list-offsets", "null", "")
     }
 
     /// Writes a broker's response for the partitions that it leads; with `deposed`, also for those
@@ -252,4 +256,15 @@ pub enum Outcome {
     Ok,
     Fail,
     Info,
+}
+
+impl Outcome {
+    /// The `type` of its completion.
+    pub fn word(self) -> &'static str {
+        match self {
+            Outcome::Ok => "ok",
+            Outcome::Fail => "fail",
+            Outcome::Info => "info",
+        }
+    }
 }

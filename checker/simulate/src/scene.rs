@@ -147,7 +147,8 @@ impl<W: Write> Scene<'_, '_, W> {
                     r#"{{"fault":"kill","id":"kill-{}","step":"{}"}}"#,
                     self.base, words[1]
                 );
-                self.event("\"nemesis\"", "info", "kill", &value, "")
+                self.recorder
+                    .event("\"nemesis\"", "info", "kill", &value, "")
             }
             actor => self.operation(actor, &words[1..], extra_fields),
         }
@@ -188,13 +189,15 @@ impl<W: Write> Scene<'_, '_, W> {
         };
         if !actor.ends_with('<') {
             let asked = self.value("invoke", words[0], &words[1..]);
-            self.event(&process, "invoke", words[0], &asked, &extra_fields)?;
+            self.recorder
+                .event(&process, "invoke", words[0], &asked, &extra_fields)?;
         }
         if kind == "invoke" {
             return Ok(());
         }
         let response = self.value(kind, words[0], &words[1..]);
-        self.event(&process, kind, words[0], &response, &extra_fields)
+        self.recorder
+            .event(&process, kind, words[0], &response, &extra_fields)
     }
 
     fn value(&mut self, kind: &str, f: &str, words: &[&str]) -> String {
@@ -285,7 +288,8 @@ impl<W: Write> Scene<'_, '_, W> {
         let response = format!(
             r#"{{{key}:{{"log-start":{start},"lso":{watermark},"high-watermark":{watermark},"leader":{leader},"epoch":{epoch},"asked":{asked}}}}}"#
         );
-        self.event("\"sampler\"", "ok", "list-offsets", &response, "")
+        self.recorder
+            .event("\"sampler\"", "ok", "list-offsets", &response, "")
     }
 
     fn audit(&mut self, words: &[&str]) -> io::Result<()> {
@@ -305,19 +309,8 @@ impl<W: Write> Scene<'_, '_, W> {
             self.key(words[0]),
             records.join(",")
         );
-        self.event("\"sampler\"", "ok", "audit", &value, "")
-    }
-
-    fn event(
-        &mut self,
-        process: &str,
-        kind: &str,
-        f: &str,
-        value: &str,
-        extra_fields: &str,
-    ) -> io::Result<()> {
-        self.recorder.begin(process, kind, f).push_str(value);
-        self.recorder.end(extra_fields)
+        self.recorder
+            .event("\"sampler\"", "ok", "audit", &value, "")
     }
 }
 
