@@ -79,10 +79,7 @@ pub fn verdict(verdict: &Verdict, explain: impl Fn(&str) -> Option<String>) -> S
             .cloned();
         let first = first.unwrap_or_else(|| format!("{}/1", by_severity(&verdict.anomalies)[0]));
         if let Some(command) = explain(&first) {
-            write_line(
-                &mut text,
-                &format!("\nStep by step, with a picture: {}", plain(&command)),
-            );
+            text += &format!("\nStep by step, with a picture: {}\n", plain(&command));
         }
     }
     if !verdict.allowed.is_empty() {
@@ -119,23 +116,23 @@ pub fn verdict(verdict: &Verdict, explain: impl Fn(&str) -> Option<String>) -> S
         text += &excused_errors(&verdict.excused_errors);
     }
     for story in verdict.stories.iter().take(STORIES_SHOWN) {
-        write_line(&mut text, &format!("\n{}", plain(&story.sentence)));
+        text += &format!("\n{}\n", plain(&story.sentence));
         evidence(&mut text, &story.evidence);
     }
     if !verdict.criteria.is_empty() {
         text += "\nWhat the run had to exercise:\n";
         for criterion in &verdict.criteria {
             let mark = if criterion.met { "yes" } else { "NO " };
-            write_line(&mut text, &format!("  {mark}  {}", plain(&criterion.says)));
+            text += &format!("  {mark}  {}\n", plain(&criterion.says));
         }
     }
     if !verdict.not_checked.is_empty() {
         text += "\nNot checked:\n";
         for line in verdict.not_checked_lines() {
-            write_line(&mut text, &format!("  {}", plain(&line)));
+            text += &format!("  {}\n", plain(&line));
         }
     }
-    write_line(&mut text, &format!("\n{}", counted(verdict)));
+    text += &format!("\n{}\n", counted(verdict));
     // Skip notes that the sentence already contains.
     let in_sentence = |note: &str| {
         let mut letters = note.trim_end_matches('.').chars();
@@ -161,7 +158,7 @@ fn excused_errors(groups: &[ExcusedErrors]) -> String {
         let broker = broker.unwrap_or_default();
         let (error, reason) = (&group.error, &group.reason.says);
         let line = format!("{error}{api}{broker}, {times}. {reason}");
-        write_line(&mut text, &format!("  {}", plain(&line)));
+        text += &format!("  {}\n", plain(&line));
     }
     if groups.len() > EXCUSED_SHOWN {
         let more = plural(
@@ -169,7 +166,7 @@ fn excused_errors(groups: &[ExcusedErrors]) -> String {
             "more group",
             "more groups",
         );
-        write_line(&mut text, &format!("  `--json` lists {more}."));
+        text += &format!("  `--json` lists {more}.\n");
     }
     text
 }
@@ -178,17 +175,14 @@ fn excused_errors(groups: &[ExcusedErrors]) -> String {
 pub fn missing(groups: &[Missing], shown: usize) -> String {
     let mut text = String::new();
     for group in groups.iter().take(shown) {
-        write_line(&mut text, &format!("  {}", plain(&group.sentence())));
+        text += &format!("  {}\n", plain(&group.sentence()));
         if let Some(why) = group.why() {
-            write_line(&mut text, &format!("    {}", plain(&why)));
+            text += &format!("    {}\n", plain(&why));
         }
     }
     if groups.len() > shown {
         let more = plural((groups.len() - shown) as u64, "more group", "more groups");
-        write_line(
-            &mut text,
-            &format!("  `explain missing --all` lists {more}."),
-        );
+        text += &format!("  `explain missing --all` lists {more}.\n");
     }
     text
 }
@@ -245,12 +239,9 @@ pub fn explanation(result: &Explanation) -> String {
         false => format!("`{}`", result.profile),
     };
     let mut text = format!("{name}, {number} of {total}; {verb} by {rules}:\n");
-    write_line(
-        &mut text,
-        &format!("{}\n\n{}\n", result.clause, plain(&result.sentence)),
-    );
+    text += &format!("{}\n\n{}\n\n", result.clause, plain(&result.sentence));
     for (at, step) in (1..).zip(&result.steps) {
-        write_line(&mut text, &format!("  {at}. {}", plain(&step.says)));
+        text += &format!("  {at}. {}\n", plain(&step.says));
     }
     let witness = result.witness.iter().take(WITNESS_SHOWN);
     let mut witness: Vec<String> = witness.map(i64::to_string).collect();
@@ -264,7 +255,7 @@ pub fn explanation(result: &Explanation) -> String {
         } else {
             "Operations that show it (the search for a smaller set was abandoned)"
         };
-        write_line(&mut text, &format!("\n{few}: {}.", witness.join(", ")));
+        text += &format!("\n{few}: {}.\n", witness.join(", "));
     }
     if !result.evidence.is_empty() {
         text += "\nEvidence about the message:\n";
@@ -284,18 +275,12 @@ pub fn trace(result: &Trace) -> String {
     let mut text = format!("{}\n\n", plain(&result.story.sentence));
     evidence(&mut text, &result.story.evidence);
     if let Some(reason) = &result.story.reason {
-        write_line(
-            &mut text,
-            &format!("\nIt is missing. {}", plain(&reason.says)),
-        );
+        text += &format!("\nIt is missing. {}\n", plain(&reason.says));
     }
     if result.findings.is_empty() {
         text += "\nNo finding involves this message.\n"
     } else {
-        write_line(
-            &mut text,
-            &format!("\nFindings: {}", result.findings.join(", ")),
-        )
+        text += &format!("\nFindings: {}\n", result.findings.join(", "))
     }
     operations(&mut text, result.operations.iter());
     text
@@ -311,7 +296,7 @@ pub fn consume_counts(counts: &ConsumeCounts) -> String {
     }
     let mut text = "Messages, by how often the same subscribed consumer polled them:\n".to_owned();
     for (times, messages) in &counts.distribution {
-        write_line(&mut text, &format!("  {times:>4} x  {messages:>12}"));
+        text += &format!("  {times:>4} x  {messages:>12}\n");
     }
     for again in counts.dup_counts.iter().take(AGAIN_SHOWN) {
         let (key, value, process) = (&again.key, &again.value, &again.process);
@@ -323,7 +308,7 @@ pub fn consume_counts(counts: &ConsumeCounts) -> String {
     }
     if counts.dup_counts.len() > AGAIN_SHOWN {
         let rest = counts.dup_counts.len() - AGAIN_SHOWN;
-        write_line(&mut text, &format!("and {rest} more: --json has them all"));
+        text += &format!("and {rest} more: --json has them all\n");
     }
     text
 }
@@ -373,10 +358,8 @@ pub(super) fn by_severity(found: &serde_json::Map<String, Json>) -> Vec<&str> {
 }
 
 fn line(text: &mut String, name: &str, total: u64, remark: &str) {
-    write_line(
-        text,
-        format!("  {name:<26} {total:>8}  {remark}").trim_end(),
-    );
+    let line = format!("  {name:<26} {total:>8}  {remark}");
+    write_line(text, line.trim_end());
 }
 
 fn write_line(text: &mut String, line: &str) {
@@ -387,15 +370,12 @@ fn write_line(text: &mut String, line: &str) {
 pub fn profiles(profiles: &[&Profile]) -> String {
     let mut text = String::new();
     for profile in profiles {
-        write_line(&mut text, &format!("{}: {}\n", profile.name, profile.says));
+        text += &format!("{}: {}\n\n", profile.name, profile.says);
         for kind in Kind::of_logs().filter(|kind| profile.judges(*kind)) {
             let clause = profile.clause(kind);
             let allowed = clause.allowed.says();
-            write_line(&mut text, &format!("  {:<24} {allowed}", kind.name()));
-            write_line(
-                &mut text,
-                &format!("  {:<24}   {} ({})", "", clause.why, clause.source),
-            );
+            text += &format!("  {:<24} {allowed}\n", kind.name());
+            text += &format!("  {:<24}   {} ({})\n", "", clause.why, clause.source);
         }
         text.push('\n');
     }
