@@ -322,7 +322,6 @@ fn dashes(points: &[Point], (line, gap): (f64, f64)) -> Vec<(Point, Point)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ink::FaultInk;
 
     #[test]
     fn hatches_stay_within_their_frame_and_are_never_empty() {

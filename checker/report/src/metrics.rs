@@ -1,6 +1,6 @@
 //! Reads `metrics.jsonl`, one sample of a broker's `/metrics` per line: `{"time": ns, "broker": id,
 //! "metrics": {"name{label=\"value\"}": number, ...}}`, or with the raw exposition format in
-//! `"text"`. Other lines are skipped and counted.
+//! `"text"`. Other lines are skipped.
 
 use std::collections::BTreeMap;
 use std::io::BufRead;
