@@ -29,8 +29,7 @@ pub fn run(
     peers: &[SocketAddrV4],
     data: Option<&Path>,
 ) -> io::Result<()> {
-    let mut wanted = SigSet::empty();
-    wanted.add(Signal::SIGTERM);
+    let wanted = SigSet::from(Signal::SIGTERM);
     // Block it before spawning threads, so that only the waiting thread receives it.
     wanted.thread_block()?;
     let bind = |port: &u16| TcpListener::bind((address, *port));

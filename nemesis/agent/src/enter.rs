@@ -19,6 +19,7 @@ use nix::sys::signalfd::SignalFd;
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::{ForkResult, Pid, execvp, fork, getegid, geteuid, getppid};
 
+use super::host;
 use super::link::Links;
 
 /// The optional namespaces to create.
@@ -30,52 +31,23 @@ pub struct Plan {
     pub processes: bool,
 }
 
-/// In the order in which they are tried.
-const PLANS: [Plan; 4] = [
-    Plan {
-        user: false,
-        processes: true,
-    },
-    Plan {
-        user: true,
-        processes: true,
-    },
-    Plan {
-        user: false,
-        processes: false,
-    },
-    Plan {
-        user: true,
-        processes: false,
-    },
-];
-
-/// The result of a fork.
-enum Side {
-    Child,
-    Parent(Pid),
-}
-
-fn split() -> io::Result<Side> {
+fn split() -> io::Result<ForkResult> {
     // SAFETY: the agent has one thread when it forks (`enter` is its whole work), so no lock can
     // be held by a thread that the child lacks.
-    match unsafe { fork() }? {
-        ForkResult::Child => Ok(Side::Child),
-        ForkResult::Parent { child } => Ok(Side::Parent(child)),
-    }
+    Ok(unsafe { fork() }?)
 }
 
 /// Returns the first plan that works, trying each in a throwaway process. It uses a PID namespace
 /// only if `processes` is set. The calling process must be single-threaded.
 pub fn choose(processes: bool) -> io::Result<Plan> {
     let mut refusal = io::Error::other("no plan was tried");
-    for plan in PLANS
-        .into_iter()
-        .filter(|plan| processes || !plan.processes)
-    {
-        match attempt(plan)? {
-            Ok(()) => return Ok(plan),
-            Err(error) => refusal = error,
+    for processes in [true, false].into_iter().filter(|it| processes || !it) {
+        for user in [false, true] {
+            let plan = Plan { user, processes };
+            match attempt(plan)? {
+                Ok(()) => return Ok(plan),
+                Err(error) => refusal = error,
+            }
         }
     }
     Err(refusal)
@@ -84,8 +56,8 @@ pub fn choose(processes: bool) -> io::Result<Plan> {
 /// Outer error: the trial itself failed; inner: the kernel refused the plan.
 fn attempt(plan: Plan) -> io::Result<io::Result<()>> {
     let code = match split()? {
-        Side::Child => std::process::exit(trial(plan)),
-        Side::Parent(child) => exit_code(waitpid(child, None)?),
+        ForkResult::Child => std::process::exit(trial(plan)),
+        ForkResult::Parent { child } => exit_code(waitpid(child, None)?),
     };
     Ok(match code {
         Some(0) => Ok(()),
@@ -105,8 +77,8 @@ fn trial(plan: Plan) -> i32 {
         Links::open()?.add_bridge("trial")
     };
     match split() {
-        Ok(Side::Child) => std::process::exit(inside().err().map_or(0, code)),
-        Ok(Side::Parent(child)) => match waitpid(child, None) {
+        Ok(ForkResult::Child) => std::process::exit(inside().err().map_or(0, code)),
+        Ok(ForkResult::Parent { child }) => match waitpid(child, None) {
             Ok(status) => exit_code(status).unwrap_or(libc::EIO),
             Err(errno) => errno as i32,
         },
@@ -150,13 +122,13 @@ pub fn run(command: &[String], processes: bool) -> io::Result<Infallible> {
     separate(plan)?;
     let parent = std::process::id();
     match split()? {
-        Side::Child => {
+        ForkResult::Child => {
             die_with(parent, plan)?;
             settle(plan)?;
             let code = init(command, &signals, plan)?;
             std::process::exit(code)
         }
-        Side::Parent(child) => {
+        ForkResult::Parent { child } => {
             let code = attend(child, &signals, false)?;
             std::process::exit(code)
         }
@@ -179,12 +151,12 @@ fn init(command: &[String], signals: &SigSet, plan: Plan) -> io::Result<i32> {
         prctl::set_child_subreaper(true)?;
     }
     let child = match split()? {
-        Side::Child => {
+        ForkResult::Child => {
             let error = start(command, signals);
             eprintln!("cannot run {:?}: {error}", command.first());
             std::process::exit(127)
         }
-        Side::Parent(child) => child,
+        ForkResult::Parent { child } => child,
     };
     let code = attend(child, signals, true)?;
     if !plan.processes {
@@ -211,18 +183,14 @@ fn start(command: &[String], signals: &SigSet) -> io::Error {
 }
 
 fn signals() -> SigSet {
-    let mut set = SigSet::empty();
-    for signal in [
+    SigSet::from_iter([
         Signal::SIGINT,
         Signal::SIGTERM,
         Signal::SIGHUP,
         Signal::SIGQUIT,
         Signal::SIGUSR1,
         Signal::SIGCHLD,
-    ] {
-        set.add(signal);
-    }
-    set
+    ])
 }
 
 /// Waits for the child, reaping others if `reap`, and forwards signals sent only to this process.
@@ -278,17 +246,12 @@ fn kill_all_children() {
 }
 
 fn children_of(parent: u32) -> Vec<Pid> {
-    let Ok(entries) = fs::read_dir("/proc") else {
-        return Vec::new();
-    };
-    let child = |entry: io::Result<fs::DirEntry>| {
-        let name = entry.ok()?.file_name();
-        let pid: i32 = name.to_str()?.parse().ok()?;
+    let child = |pid: i32| {
         let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
         // The name may hold spaces and brackets; the fields begin after the last bracket.
         let (_, fields) = stat.rsplit_once(") ")?;
         let ppid: u32 = fields.split(' ').nth(1)?.parse().ok()?;
         (ppid == parent).then_some(Pid::from_raw(pid))
     };
-    entries.filter_map(child).collect()
+    host::processes().filter_map(child).collect()
 }

@@ -4,7 +4,7 @@
 //! the other commands on an abstract Unix socket, which is visible only in that network namespace.
 //! It uses one thread, one `poll` and no locks; [`super::intercept`] has threads of its own.
 
-use std::io::{self, BufRead, BufReader, Write};
+use std::io::{self, BufRead, BufReader};
 use std::os::fd::AsFd;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixListener, UnixStream};
@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 
 use super::delayer::{Delayer, Direction};
 use super::pressure::Pressure;
-use super::{LineStatus, Manner};
+use super::{LineStatus, Manner, write_line};
 
 const NAME: &[u8] = b"nemesis-agent.hold";
 const REQUEST_BYTES_MAX: u64 = 4_096;
@@ -101,10 +101,7 @@ struct Held {
 pub fn run(on_ready: impl FnOnce()) -> io::Result<()> {
     let address = SocketAddr::from_abstract_name(NAME)?;
     let listener = UnixListener::bind_addr(&address)?;
-    let mut wanted = SigSet::empty();
-    for signal in [Signal::SIGTERM, Signal::SIGINT, Signal::SIGCHLD] {
-        wanted.add(signal);
-    }
+    let wanted = SigSet::from_iter([Signal::SIGTERM, Signal::SIGINT, Signal::SIGCHLD]);
     wanted.thread_block()?;
     let signals = SignalFd::with_flags(&wanted, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)?;
     let mut held = Held::default();
@@ -176,25 +173,21 @@ fn serve(stream: &UnixStream, held: &mut Held) -> io::Result<()> {
     let mut line = String::new();
     let limited = io::Read::take(stream, REQUEST_BYTES_MAX);
     BufReader::new(limited).read_line(&mut line)?;
-    let mut response = match serde_json::from_str(&line) {
-        Ok(request) => execute(request, held).unwrap_or_else(|error| Response {
-            error: Some(error.to_string()),
-            ..Response::default()
-        }),
-        Err(error) => Response {
-            error: Some(format!("not a request: {error}")),
-            ..Response::default()
-        },
+    let done = match serde_json::from_str(&line) {
+        Ok(request) => execute(request, held).map_err(|error| error.to_string()),
+        Err(error) => Err(format!("not a request: {error}")),
     };
+    let mut response = done.unwrap_or_else(|why| Response {
+        error: Some(why),
+        ..Response::default()
+    });
     response.held = held.delayer.held();
     response.lines = held.delayer.lines();
     for (threads, mib) in held.pressures.iter().map(Pressure::taken) {
         response.threads += threads;
         response.mib += mib;
     }
-    let mut answer = serde_json::to_vec(&response)?;
-    answer.push(b'\n');
-    (&*stream).write_all(&answer)
+    write_line(stream, &response)
 }
 
 fn execute(request: Request, held: &mut Held) -> io::Result<Response> {
@@ -248,9 +241,7 @@ pub fn ask(request: &Request) -> io::Result<Response> {
     let stream = UnixStream::connect_addr(&SocketAddr::from_abstract_name(NAME)?)?;
     stream.set_read_timeout(Some(PATIENCE))?;
     stream.set_write_timeout(Some(PATIENCE))?;
-    let mut line = serde_json::to_vec(request)?;
-    line.push(b'\n');
-    (&stream).write_all(&line)?;
+    write_line(&stream, request)?;
     let mut answer = String::new();
     BufReader::new(&stream).read_line(&mut answer)?;
     let response: Response = serde_json::from_str(&answer)?;

@@ -7,7 +7,7 @@
 //!
 //! The proxy itself is part of the harness, which registers it with [`provide`].
 
-use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
+use std::io::{self, BufRead as _, BufReader, Read as _};
 use std::net::{Ipv4Addr, SocketAddrV4, TcpListener};
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixListener, UnixStream};
@@ -23,7 +23,7 @@ use super::disk::PointReport;
 use super::disk::objects::HttpPoints;
 use super::fetches::{Fetches, FollowerFetches};
 use super::nft::{Hook, Rule, Rules, Test, Verdict};
-use super::{AgentReply, RuleStatus, connections};
+use super::{AgentReply, RuleStatus, connections, write_line};
 
 /// The [`RuleStatus::what`] of the counter of requests that a fault could have affected.
 pub const SEEN: &str = "requests seen";
@@ -182,11 +182,9 @@ fn execute(
     })
 }
 
-fn send(mut stream: &UnixStream, message: &impl Serialize) -> io::Result<()> {
+fn send(stream: &UnixStream, message: &impl Serialize) -> io::Result<()> {
     stream.set_write_timeout(Some(TIMEOUT))?;
-    let mut line = serde_json::to_vec(message)?;
-    line.push(b'\n');
-    stream.write_all(&line)
+    write_line(stream, message)
 }
 
 fn receive<T: DeserializeOwned>(stream: &UnixStream) -> io::Result<T> {
@@ -203,11 +201,10 @@ fn ask(request: &Request) -> io::Result<Option<Response>> {
         connected => connected?,
     };
     send(&stream, request)?;
-    match receive::<Response>(&stream)? {
-        Response {
-            error: Some(why), ..
-        } => Err(io::Error::other(why)),
-        response => Ok(Some(response)),
+    let response: Response = receive(&stream)?;
+    match response.error {
+        Some(why) => Err(io::Error::other(why)),
+        None => Ok(Some(response)),
     }
 }
 
@@ -241,37 +238,26 @@ fn rules(
     established: impl Iterator<Item = SocketAddrV4>,
 ) -> Vec<Rule> {
     let at = command.at;
+    let receiver = [
+        Test::Destination(*at.ip()),
+        Test::DestinationPort(at.port()),
+    ];
     let rule = |what, hook, verdict, sender: &[Test]| Rule {
         tag: command.tag.clone(),
         what,
         hook,
-        tests: [
-            sender,
-            &[
-                Test::Destination(*at.ip()),
-                Test::DestinationPort(at.port()),
-            ],
-        ]
-        .concat(),
+        tests: [sender, &receiver].concat(),
         verdict,
     };
     let new = command.peers.iter().map(|peer| {
         let what = format!("proxy from {peer} to {at}");
-        rule(
-            what,
-            Hook::Prerouting,
-            Verdict::Proxy(proxy),
-            &[Test::Source(*peer)],
-        )
+        let sender = [Test::Source(*peer)];
+        rule(what, Hook::Prerouting, Verdict::Proxy(proxy), &sender)
     });
     let old = established.map(|from| {
         let sender = [Test::Source(*from.ip()), Test::SourcePort(from.port())];
-        rule(
-            format!("{RESET} from {from} to {at}"),
-            Hook::Input,
-            Verdict::Reset,
-            &sender,
-        )
+        let what = format!("{RESET} from {from} to {at}");
+        rule(what, Hook::Input, Verdict::Reset, &sender)
     });
     new.chain(old).collect()
 }

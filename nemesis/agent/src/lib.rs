@@ -31,7 +31,7 @@ pub mod serve;
 pub mod sidecar;
 pub mod work;
 
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind, Write};
 use std::net::{Ipv4Addr, SocketAddrV4};
 
 use clap::{Args, Subcommand};
@@ -336,8 +336,18 @@ pub struct ProbeResult {
 }
 
 impl ProbeResult {
+    /// The result of a probe that has not connected yet.
+    pub fn new(to: SocketAddrV4) -> Self {
+        Self {
+            to,
+            connect_us: None,
+            answer_us: None,
+            error: None,
+        }
+    }
+
     /// The name of a socket error in [`Self::error`].
-    pub fn error_name(error: &std::io::Error) -> String {
+    pub fn error_name(error: &io::Error) -> String {
         match error.kind() {
             ErrorKind::TimedOut | ErrorKind::WouldBlock => TIMEOUT.to_owned(),
             ErrorKind::ConnectionRefused => "refused".to_owned(),
@@ -356,7 +366,31 @@ impl ProbeResult {
 /// The [`ProbeResult::error`] of a probe that timed out.
 pub(crate) const TIMEOUT: &str = "timeout";
 
+/// Writes a message as a line of JSON, in one piece, so that the lines of threads do not mix.
+fn write_line(mut to: impl Write, message: &impl Serialize) -> io::Result<()> {
+    let mut line = serde_json::to_vec(message)?;
+    line.push(b'\n');
+    to.write_all(&line)
+}
+
 impl AgentReply {
+    /// A successful reply with the results of probes.
+    pub fn probed(probes: Vec<ProbeResult>) -> Self {
+        Self {
+            ok: true,
+            probes,
+            ..Self::default()
+        }
+    }
+
+    /// The reply to a command that has failed.
+    pub fn failed(why: impl ToString) -> Self {
+        Self {
+            error: Some(why.to_string()),
+            ..Self::default()
+        }
+    }
+
     /// A successful reply with a report.
     pub fn reporting(report: impl Serialize) -> Self {
         Self {

@@ -96,17 +96,7 @@ impl Socket {
 
     /// Sends one message that requests an acknowledgement, and waits for it.
     pub fn ask(&mut self, message: Message) -> io::Result<()> {
-        let sequence = message.sequence;
-        self.send(&message.finish())?;
-        loop {
-            for answer in Answers::new(&self.receive(MsgFlags::empty())?) {
-                if answer.sequence == sequence
-                    && let Some(code) = answer.error()
-                {
-                    return if code == 0 { Ok(()) } else { Err(os(code)) };
-                }
-            }
-        }
+        self.dump(message, &mut |_| {})
     }
 
     /// Sends a dump request, and passes each response's body, without its header, to `each`.

@@ -17,10 +17,7 @@ pub fn run(probe: &Probe) -> Vec<ProbeResult> {
     let timeout = Duration::from_millis(u64::from(probe.timeout_ms.max(1)));
     let say = probe.say.as_deref();
     thread::scope(|scope| {
-        let start = |to: &SocketAddrV4| {
-            let to = *to;
-            scope.spawn(move || one(to, timeout, say))
-        };
+        let start = |&to: &SocketAddrV4| scope.spawn(move || one(to, timeout, say));
         let running: Vec<_> = probe.to.iter().map(start).collect();
         running
             .into_iter()
@@ -30,26 +27,25 @@ pub fn run(probe: &Probe) -> Vec<ProbeResult> {
 }
 
 fn one(to: SocketAddrV4, timeout: Duration, say: Option<&str>) -> ProbeResult {
-    let mut result = ProbeResult {
-        to,
-        connect_us: None,
-        answer_us: None,
-        error: None,
-    };
+    let exchange = |stream| say.map(|say| answer(stream, timeout, say)).transpose();
+    measure(to, timeout, exchange)
+}
+
+/// Connects, and runs `exchange`, which returns the time until the answer if it expects one.
+fn measure(
+    to: SocketAddrV4,
+    timeout: Duration,
+    exchange: impl FnOnce(TcpStream) -> std::io::Result<Option<Duration>>,
+) -> ProbeResult {
+    let mut result = ProbeResult::new(to);
     let begin = Instant::now();
-    let stream = match TcpStream::connect_timeout(&SocketAddr::V4(to), timeout) {
-        Ok(stream) => stream,
-        Err(error) => {
-            result.error = Some(ProbeResult::error_name(&error));
-            return result;
-        }
-    };
-    result.connect_us = Some(begin.elapsed().as_micros() as u64);
-    if let Some(say) = say {
-        match answer(stream, timeout, say) {
-            Ok(took) => result.answer_us = Some(took.as_micros() as u64),
-            Err(error) => result.error = Some(ProbeResult::error_name(&error)),
-        }
+    let answered = TcpStream::connect_timeout(&SocketAddr::V4(to), timeout).and_then(|stream| {
+        result.connect_us = Some(begin.elapsed().as_micros() as u64);
+        exchange(stream)
+    });
+    match answered {
+        Ok(took) => result.answer_us = took.map(|took| took.as_micros() as u64),
+        Err(error) => result.error = Some(ProbeResult::error_name(&error)),
     }
     result
 }
@@ -75,26 +71,8 @@ const PAUSE: Duration = Duration::from_millis(1);
 /// `answer_us` is the time until the remote kernel has acknowledged every byte.
 pub fn flood(order: &Flood) -> ProbeResult {
     let timeout = Duration::from_millis(u64::from(order.timeout_ms.max(1)));
-    let mut result = ProbeResult {
-        to: order.to,
-        connect_us: None,
-        answer_us: None,
-        error: None,
-    };
-    let begin = Instant::now();
-    let stream = match TcpStream::connect_timeout(&SocketAddr::V4(order.to), timeout) {
-        Ok(stream) => stream,
-        Err(error) => {
-            result.error = Some(ProbeResult::error_name(&error));
-            return result;
-        }
-    };
-    result.connect_us = Some(begin.elapsed().as_micros() as u64);
-    match until_sent(stream, order.bytes.min(ANNOUNCED), timeout) {
-        Ok(took) => result.answer_us = Some(took.as_micros() as u64),
-        Err(error) => result.error = Some(ProbeResult::error_name(&error)),
-    }
-    result
+    let send = |stream| until_sent(stream, order.bytes.min(ANNOUNCED), timeout).map(Some);
+    measure(order.to, timeout, send)
 }
 
 fn until_sent(mut stream: TcpStream, bytes: u32, timeout: Duration) -> std::io::Result<Duration> {

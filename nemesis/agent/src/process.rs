@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use clap::Parser;
 use nix::sched::{CloneFlags, unshare};
 
-use super::cli::{EnterArgs, HoldArgs, Invocation, LinkArgs};
+use super::cli::{HoldArgs, Invocation};
 use super::link::Links;
 use super::pod::{self, PodArgs};
 use super::serve::ServeArgs;
@@ -43,7 +43,7 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
         return code;
     }
     let reply = match Invocation::try_parse_from(arguments) {
-        Ok(invocation) => run(invocation).unwrap_or_else(|error| reply(Err(error))),
+        Ok(invocation) => run(invocation).unwrap_or_else(AgentReply::failed),
         Err(error) => return usage(&error),
     };
     // A caller that has timed out no longer reads it.
@@ -64,27 +64,19 @@ fn run(invocation: Invocation) -> io::Result<AgentReply> {
                 unshare(CloneFlags::CLONE_NEWNET)?;
             }
             Links::open()?.up("lo")?;
-            hold::run(|| println!("{}", serde_json::json!(reply(Ok(())))))
+            hold::run(|| println!("{}", serde_json::json!(AgentReply::reporting(()))))
         }
-        Invocation::Link(LinkArgs {
-            name,
-            address,
-            prefix,
-        }) => {
+        Invocation::Link(args) => {
             let mut links = Links::open()?;
-            links.add_address(&name, address, prefix)?;
-            links.up(&name)
+            links.add_address(&args.name, args.address, args.prefix)?;
+            links.up(&args.name)
         }
-        Invocation::Enter(EnterArgs {
-            check,
-            no_process_namespace,
-            command,
-        }) => {
-            let processes = !no_process_namespace;
-            if check {
+        Invocation::Enter(args) => {
+            let processes = !args.no_process_namespace;
+            if args.check {
                 enter::choose(processes).map(|_| ())
             } else {
-                enter::run(&command, processes).map(|never| match never {})
+                enter::run(&args.command, processes).map(|never| match never {})
             }
         }
         Invocation::Disk(args) => disk::run(&args),
@@ -94,13 +86,5 @@ fn run(invocation: Invocation) -> io::Result<AgentReply> {
         }
         Invocation::Relay(args) => relay::run(args.first_port, &args.to),
     };
-    Ok(reply(done))
-}
-
-fn reply(done: io::Result<()>) -> AgentReply {
-    AgentReply {
-        ok: done.is_ok(),
-        error: done.err().map(|error| error.to_string()),
-        ..AgentReply::default()
-    }
+    done.map(AgentReply::reporting)
 }

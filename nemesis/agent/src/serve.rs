@@ -5,7 +5,7 @@
 //! exit, it removes all its rules, ends its pressure, and resumes the broker.
 
 use std::ffi::OsString;
-use std::io::{self, Write as _};
+use std::io;
 use std::net::Ipv4Addr;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -17,7 +17,7 @@ use nix::sys::signal::{SigSet, Signal};
 use serde::{Deserialize, Serialize};
 
 use super::cli::Invocation;
-use super::{AgentCommand, AgentReply, hold, host, work};
+use super::{AgentCommand, AgentReply, hold, host, work, write_line};
 
 /// The subcommand.
 pub const COMMAND: &str = "serve";
@@ -168,10 +168,7 @@ fn respond((id, arguments): Request, spare: &[u16], is_leased: &Mutex<bool>) {
             }
             work::execute(&request)
         }
-        Err(why) => AgentReply {
-            error: Some(why),
-            ..AgentReply::default()
-        },
+        Err(why) => AgentReply::failed(why),
     };
     // If the output is closed, so is the input.
     let _ = send(&(id, response));
@@ -201,7 +198,5 @@ fn heal_all() -> AgentReply {
 }
 
 pub(crate) fn send(message: &impl Serialize) -> io::Result<()> {
-    let mut line = serde_json::to_vec(message)?;
-    line.push(b'\n');
-    io::stdout().lock().write_all(&line)
+    write_line(io::stdout(), message)
 }

@@ -22,19 +22,11 @@ pub fn execute(command: &AgentCommand) -> AgentReply {
         AgentCommand::Delay(command) => delay(command),
         AgentCommand::Heal { tag } => heal(tag.as_deref()),
         AgentCommand::Status => status(None),
-        AgentCommand::Probe(command) => Ok(AgentReply {
-            ok: true,
-            probes: probe::run(command),
-            ..AgentReply::default()
-        }),
+        AgentCommand::Probe(command) => Ok(AgentReply::probed(probe::run(command))),
         AgentCommand::Impair(command) => impair(command),
         AgentCommand::Reset(command) => reset(command),
         AgentCommand::Strand(command) => half_open(command),
-        AgentCommand::Flood(command) => Ok(AgentReply {
-            ok: true,
-            probes: vec![probe::flood(command)],
-            ..AgentReply::default()
-        }),
+        AgentCommand::Flood(command) => Ok(AgentReply::probed(vec![probe::flood(command)])),
         AgentCommand::Press(command) => apply_pressure(command),
         AgentCommand::Strain => measure_cpu_wait(),
         AgentCommand::Intercept(command) => {
@@ -44,24 +36,18 @@ pub fn execute(command: &AgentCommand) -> AgentReply {
         AgentCommand::Fetches(fetches) => intercept::fetches(fetches),
         AgentCommand::ProcessCounters(listeners) => Ok(ProcessCounters::reply_to(*listeners)),
     };
-    done.unwrap_or_else(failure)
+    done.unwrap_or_else(AgentReply::failed)
 }
 
-pub(crate) fn failure(error: io::Error) -> AgentReply {
-    AgentReply {
-        error: Some(error.to_string()),
-        ..AgentReply::default()
-    }
+/// Installs the rules of a fault, and reports them.
+fn install(tag: &str, rules: &[Rule]) -> io::Result<AgentReply> {
+    Rules::open()?.install(tag, rules)?;
+    status(Some(tag))
 }
 
 fn cut(command: &Cut) -> io::Result<AgentReply> {
-    let rules: Vec<Rule> = command
-        .from
-        .iter()
-        .flat_map(|ip| rules_of(command, *ip))
-        .collect();
-    Rules::open()?.install(&command.tag, &rules)?;
-    status(Some(&command.tag))
+    let rules = Vec::from_iter(command.from.iter().flat_map(|ip| rules_of(command, *ip)));
+    install(&command.tag, &rules)
 }
 
 fn rules_of(command: &Cut, from: Ipv4Addr) -> Vec<Rule> {
@@ -115,86 +101,53 @@ fn silence(command: &Silence) -> io::Result<AgentReply> {
             verdict: Verdict::Drop,
         }));
     }
-    Rules::open()?.install(&command.tag, &rules)?;
-    status(Some(&command.tag))
+    install(&command.tag, &rules)
 }
 
 fn delay(command: &Delay) -> io::Result<AgentReply> {
-    let lines = hold::ask(&Request::Open {
+    let lines = ask_holder(&Request::Open {
         tag: command.tag.clone(),
         inbound_ms: command.inbound_ms,
         outbound_ms: command.outbound_ms,
-    })
-    .map_err(no_holder)?;
+    })?;
     let peers: Vec<Option<Ipv4Addr>> = if command.peers.is_empty() {
         vec![None]
     } else {
         command.peers.iter().copied().map(Some).collect()
     };
-    let mut rules = Vec::new();
-    for port in &command.ports {
-        for peer in &peers {
-            if let Some(queue) = lines.inbound {
-                let tests = vec![peer.map(Test::Source), Some(Test::DestinationPort(*port))];
-                let ms = command.inbound_ms;
-                rules.push(delay_rule(
-                    command,
-                    Hook::Input,
-                    tests,
-                    queue,
-                    *port,
-                    *peer,
-                    ms,
-                ));
-            }
-            if let Some(queue) = lines.outbound {
-                let tests = vec![peer.map(Test::Destination), Some(Test::SourcePort(*port))];
-                let ms = command.outbound_ms;
-                rules.push(delay_rule(
-                    command,
-                    Hook::Output,
-                    tests,
-                    queue,
-                    *port,
-                    *peer,
-                    ms,
-                ));
-            }
-        }
-    }
-    Rules::open()?.install(&command.tag, &rules)?;
-    status(Some(&command.tag))
-}
-
-fn delay_rule(
-    command: &Delay,
-    hook: Hook,
-    tests: Vec<Option<Test>>,
-    queue: u16,
-    port: u16,
-    peer: Option<Ipv4Addr>,
-    ms: u32,
-) -> Rule {
-    let peer = peer.map_or("anybody".to_owned(), |peer| peer.to_string());
-    let way = match hook {
-        Hook::Input | Hook::Prerouting => format!("from {peer} to port {port}"),
-        Hook::Output => format!("from port {port} to {peer}"),
-    };
-    Rule {
+    let rule = |what, hook, tests: [Option<Test>; 2], queue| Rule {
         tag: command.tag.clone(),
-        what: format!("delay {way} by {ms} ms"),
+        what,
         hook,
         tests: tests.into_iter().flatten().collect(),
         verdict: Verdict::Queue(queue),
+    };
+    let mut rules = Vec::new();
+    for port in &command.ports {
+        for peer in &peers {
+            let name = peer.map_or("anybody".to_owned(), |peer| peer.to_string());
+            if let Some(queue) = lines.inbound {
+                let tests = [peer.map(Test::Source), Some(Test::DestinationPort(*port))];
+                let ms = command.inbound_ms;
+                let what = format!("delay from {name} to port {port} by {ms} ms");
+                rules.push(rule(what, Hook::Input, tests, queue));
+            }
+            if let Some(queue) = lines.outbound {
+                let tests = [peer.map(Test::Destination), Some(Test::SourcePort(*port))];
+                let ms = command.outbound_ms;
+                let what = format!("delay from port {port} to {name} by {ms} ms");
+                rules.push(rule(what, Hook::Output, tests, queue));
+            }
+        }
     }
+    install(&command.tag, &rules)
 }
 
 fn impair(command: &Impair) -> io::Result<AgentReply> {
-    let lines = hold::ask(&Request::Impair {
+    let lines = ask_holder(&Request::Impair {
         tag: command.tag.clone(),
         manner: command.manner,
-    })
-    .map_err(no_holder)?;
+    })?;
     let mut rules = Vec::new();
     for peer in &command.peers {
         let ways = [
@@ -214,8 +167,7 @@ fn impair(command: &Impair) -> io::Result<AgentReply> {
             });
         }
     }
-    Rules::open()?.install(&command.tag, &rules)?;
-    status(Some(&command.tag))
+    install(&command.tag, &rules)
 }
 
 fn reset(command: &PortsOf) -> io::Result<AgentReply> {
@@ -229,8 +181,7 @@ fn reset(command: &PortsOf) -> io::Result<AgentReply> {
             verdict: Verdict::Reset,
         }));
     }
-    Rules::open()?.install(&command.tag, &rules)?;
-    status(Some(&command.tag))
+    install(&command.tag, &rules)
 }
 
 fn half_open(command: &PortsOf) -> io::Result<AgentReply> {
@@ -254,12 +205,11 @@ fn half_open(command: &PortsOf) -> io::Result<AgentReply> {
 }
 
 fn apply_pressure(command: &Press) -> io::Result<AgentReply> {
-    hold::ask(&Request::Press {
+    ask_holder(&Request::Press {
         tag: command.tag.clone(),
         threads_per_cpu: command.threads_per_cpu,
         mib: command.mib,
-    })
-    .map_err(no_holder)?;
+    })?;
     status(Some(&command.tag))
 }
 
@@ -310,12 +260,12 @@ fn status(tag: Option<&str>) -> io::Result<AgentReply> {
     })
 }
 
-fn no_holder(error: io::Error) -> io::Error {
-    match error.kind() {
+fn ask_holder(request: &Request) -> io::Result<hold::Response> {
+    hold::ask(request).map_err(|error| match error.kind() {
         io::ErrorKind::ConnectionRefused => io::Error::other(
             "no `nemesis-agent hold` runs in this network namespace, and this command needs that \
              process",
         ),
         _ => error,
-    }
+    })
 }

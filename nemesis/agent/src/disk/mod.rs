@@ -21,7 +21,7 @@ mod threads;
 mod tree;
 mod volume;
 
-use std::io::{self, BufRead, Write};
+use std::io::{self, BufRead};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
@@ -40,6 +40,7 @@ pub use self::protocol::{DiskOrder, DiskReport, DiskUsage, Harshness, NO_RECORDS
 pub(crate) use self::syncs::filter::WithDiskArgs;
 pub use self::syncs::filter::{PRELOAD, intercept as intercept_syncs};
 use self::volume::{Volume, WRITE_BACK_EVERY};
+use crate::write_line;
 
 /// The mount's source name, by which stale mounts are found.
 pub const SOURCE: &str = "nemesis-disk";
@@ -127,11 +128,11 @@ pub fn run(spec: &DiskSpec) -> io::Result<()> {
         let line = line?;
         if let Ok(request) = serde_json::from_str::<PointRequest>(&line) {
             let report = locked(&volume.breakpoints).execute(request);
-            print_line(&report)?;
+            write_line(io::stdout(), &report)?;
             continue;
         }
         if let Ok(request) = serde_json::from_str::<UsageRequest>(&line) {
-            print_line(&volume.usage(request))?;
+            write_line(io::stdout(), &volume.usage(request))?;
             continue;
         }
         let done = match serde_json::from_str(&line) {
@@ -181,15 +182,7 @@ fn answer(done: &io::Result<()>, volume: &Volume) -> io::Result<()> {
         (Err(error), _) => reply.error = Some(error.to_string()),
         (_, Err(error)) => reply.error = Some(error.to_string()),
     }
-    print_line(&reply)
-}
-
-fn print_line(response: &impl Serialize) -> io::Result<()> {
-    let mut line = serde_json::to_vec(response)?;
-    line.push(b'\n');
-    let mut output = io::stdout().lock();
-    output.write_all(&line)?;
-    output.flush()
+    write_line(io::stdout(), &reply)
 }
 
 /// Unmounts lazily, even if the mount is still in use.

@@ -165,6 +165,12 @@ impl Tree {
         self.nodes.keys().copied().collect()
     }
 
+    /// The content of every file, with its number.
+    pub fn contents(&self) -> impl Iterator<Item = (u64, Arc<Mutex<Content>>)> {
+        let content = move |number: &u64| Some((*number, self.content(*number).ok()?));
+        self.nodes.keys().filter_map(content)
+    }
+
     pub fn names(&self, dir: u64) -> Result<&Names, Errno> {
         match &self.node(dir)?.kind {
             Kind::Dir { now, .. } => Ok(now),

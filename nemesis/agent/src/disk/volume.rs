@@ -185,14 +185,10 @@ impl Volume {
     /// Handles `sync` and `syncfs`. For faults it counts as one fsync.
     pub fn sync_all(&self) -> Result<(), Errno> {
         let mut marks = Vec::new();
-        let tree = locked(&self.tree);
-        for number in tree.numbers() {
-            if let Ok(content) = tree.content(number) {
-                let mark = locked(&content).mark();
-                marks.push((content, mark));
-            }
+        for (_, content) in locked(&self.tree).contents() {
+            let mark = locked(&content).mark();
+            marks.push((content, mark));
         }
-        drop(tree);
         self.flush(|| {
             for (content, mark) in marks {
                 locked(&content).synced(mark);
@@ -266,10 +262,8 @@ impl Volume {
     /// stay at risk forever.
     pub(crate) fn write_back(&self, now: Instant) {
         let mut tree = locked(&self.tree);
-        for number in tree.numbers() {
-            if let Ok(content) = tree.content(number) {
-                locked(&content).write_back(now, EXPIRE);
-            }
+        for (_, content) in tree.contents() {
+            locked(&content).write_back(now, EXPIRE);
         }
         tree.write_back(now, EXPIRE);
         self.sweep(&mut tree);
@@ -331,10 +325,7 @@ impl Volume {
             examples.insert(Harshness::UndoneName, dir);
         }
         // Include every inode: a file with only a durable entry becomes visible again.
-        for number in tree.numbers() {
-            let Ok(content) = tree.content(number) else {
-                continue;
-            };
+        for (number, content) in tree.contents() {
             let mut content = locked(&content);
             if last_sync.is_some_and(|time| content.has_truncation_before(time)) {
                 examples.insert(Harshness::UndoneTruncation, number);

@@ -66,7 +66,7 @@ pub(super) fn run() -> io::Result<()> {
     let mut hold = None;
     while let Some(line) = serve::next_line(&received) {
         if let Ok((id, arguments)) = serde_json::from_str::<Request>(&line) {
-            let reply = respond(arguments, &mut hold).unwrap_or_else(work::failure);
+            let reply = respond(arguments, &mut hold).unwrap_or_else(AgentReply::failed);
             serve::send(&(id, reply))?;
         }
     }
