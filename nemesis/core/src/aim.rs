@@ -101,38 +101,20 @@ fn aimed(drawn: WireFault, request: Request, rng: &mut impl Rng) -> WireFault {
         | Request::WriteTxnMarkers => percent.max(rng.random_range(15..=40)),
         _ => rng.random_range(50..=80),
     };
-    match drawn {
-        WireFault::DropResponse { linger_ms, .. } => WireFault::DropResponse {
-            request,
-            percent,
-            linger_ms,
-        },
-        WireFault::DelayResponse { delay_ms, .. } => WireFault::DelayResponse {
-            request,
-            percent,
-            delay_ms,
-        },
-        WireFault::DuplicateRequest { behind, .. } => WireFault::DuplicateRequest {
-            request,
-            percent,
-            behind,
-        },
-        // Long enough for the sender to reconnect and retry first.
-        WireFault::DelayRequest { .. } => WireFault::DelayRequest {
-            request,
-            percent,
-            delay_ms: rng.random_range(400..=1_500),
-        },
-        WireFault::ErrorCode { partition, .. } => {
-            let errors = errors(request, partition);
-            let (error, partition) = errors[rng.random_range(0..errors.len())];
-            WireFault::ErrorCode {
-                request,
-                percent,
-                partition,
-                error,
-            }
-        }
-        other => other,
+    let mut aimed = drawn;
+    if let Some((own_request, own_percent)) = aimed.share_mut() {
+        (*own_request, *own_percent) = (request, percent);
     }
+    match &mut aimed {
+        // Long enough for the sender to reconnect and retry first.
+        WireFault::DelayRequest { delay_ms, .. } => *delay_ms = rng.random_range(400..=1_500),
+        WireFault::ErrorCode {
+            partition, error, ..
+        } => {
+            let errors = errors(request, *partition);
+            (*error, *partition) = errors[rng.random_range(0..errors.len())];
+        }
+        _ => {}
+    }
+    aimed
 }

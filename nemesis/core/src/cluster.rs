@@ -4,6 +4,7 @@
 //! A runtime executes commands and reports measurements. The executor decides whether a fault took
 //! effect.
 
+use std::fmt::Display;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::time::Duration;
 
@@ -50,6 +51,14 @@ pub enum ClusterError {
     /// No such node in this cluster.
     #[error("there is no {0:#} in this cluster")]
     NoSuchNode(NodeId),
+}
+
+impl ClusterError {
+    /// A [`ClusterError::Refused`].
+    pub fn refused(what: impl Into<String>, node: NodeId, why: impl Display) -> Self {
+        let (what, why) = (what.into(), why.to_string());
+        Self::Refused { what, node, why }
+    }
 }
 
 /// Cuts links in an external cluster, which has its own rules or policies instead of agents.
@@ -187,20 +196,14 @@ pub trait Cluster: Send + Sync {
 
     /// Sends a command to a node's fault-injecting disk.
     async fn disk(&self, node: NodeId, command: DiskOrder) -> Result<(), ClusterError> {
-        Err(ClusterError::Refused {
-            what: format!("{command:?}"),
-            node,
-            why: "this cluster does not support disk faults".to_owned(),
-        })
+        let why = "this cluster does not support disk faults";
+        Err(ClusterError::refused(format!("{command:?}"), node, why))
     }
 
     /// Gives a stopped broker an empty data directory, and returns the bytes that the old one held.
     async fn replace_disk(&self, node: NodeId) -> Result<u64, ClusterError> {
-        Err(ClusterError::Refused {
-            what: "replacing the disk".to_owned(),
-            node,
-            why: "the harness does not own this cluster's data".to_owned(),
-        })
+        let why = "the harness does not own this cluster's data";
+        Err(ClusterError::refused("replacing the disk", node, why))
     }
 
     /// Returns the counters of a node's disk, or `None` if it keeps none.
@@ -226,11 +229,9 @@ pub trait Cluster: Send + Sync {
         request: &PointRequest,
     ) -> Result<PointReport, ClusterError> {
         let _ = request;
-        Err(ClusterError::Refused {
-            what: "watching the points of the disk".to_owned(),
-            node,
-            why: "this cluster's disks do not show them".to_owned(),
-        })
+        let what = "watching the points of the disk";
+        let why = "this cluster's disks do not show them";
+        Err(ClusterError::refused(what, node, why))
     }
 
     /// Sends a request about the points of a node's HTTP requests to the proxies of the services.
@@ -248,12 +249,9 @@ pub trait Cluster: Send + Sync {
                 continue;
             }
             let reply = self.agent(service.node, &points).await?;
-            let report = reply.report().map_err(|why| ClusterError::Refused {
-                what: "watching the points of HTTP requests".to_owned(),
-                node: service.node,
-                why,
-            })?;
-            sum.add(report);
+            let what = "watching the points of HTTP requests";
+            let refused = |why| ClusterError::refused(what, service.node, why);
+            sum.add(reply.report().map_err(refused)?);
         }
         Ok(sum)
     }
@@ -277,30 +275,21 @@ pub trait Cluster: Send + Sync {
         command: &WireCommand,
     ) -> Result<Vec<WireStatus>, ClusterError> {
         let _ = command;
-        Err(ClusterError::Refused {
-            what: "a request fault".to_owned(),
-            node,
-            why: "its clients use no proxy".to_owned(),
-        })
+        let why = "its clients use no proxy";
+        Err(ClusterError::refused("a request fault", node, why))
     }
 
     /// Skews the wall clock of a node's broker, also across restarts. [`Skew::NONE`] resets it.
     async fn set_clock(&self, node: NodeId, skew: Skew) -> Result<(), ClusterError> {
         let _ = skew;
-        Err(ClusterError::Refused {
-            what: "setting the clock".to_owned(),
-            node,
-            why: "the clocks of this cluster cannot be changed".to_owned(),
-        })
+        let why = "the clocks of this cluster cannot be changed";
+        Err(ClusterError::refused("setting the clock", node, why))
     }
 
     /// Reads the wall clock of a node's broker.
     async fn read_clock(&self, node: NodeId) -> Result<ClockReading, ClusterError> {
-        Err(ClusterError::Refused {
-            what: "reading the clock".to_owned(),
-            node,
-            why: "the clocks of this cluster cannot be read".to_owned(),
-        })
+        let why = "the clocks of this cluster cannot be read";
+        Err(ClusterError::refused("reading the clock", node, why))
     }
 
     /// Makes a change with the operator's commands. It has its own timeout.

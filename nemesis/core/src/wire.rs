@@ -118,7 +118,16 @@ fn is_produce(request: &Request) -> bool {
 
 impl WireFault {
     /// The type of request that it affects, and the percentage; `None` if it affects all types.
-    pub fn share(self) -> Option<(Request, u32)> {
+    pub fn share(mut self) -> Option<(Request, u32)> {
+        if self == Self::StaleMetadata {
+            return Some((Request::Metadata, 100));
+        }
+        let (request, percent) = self.share_mut()?;
+        Some((*request, *percent))
+    }
+
+    /// The fields behind [`Self::share`], if the fault has them.
+    pub(crate) fn share_mut(&mut self) -> Option<(&mut Request, &mut u32)> {
         match self {
             Self::DropResponse {
                 request, percent, ..
@@ -135,8 +144,7 @@ impl WireFault {
             | Self::DelayRequest {
                 request, percent, ..
             } => Some((request, percent)),
-            Self::StaleMetadata => Some((Request::Metadata, 100)),
-            Self::OneClient { .. } => None,
+            Self::StaleMetadata | Self::OneClient { .. } => None,
         }
     }
 }

@@ -5,7 +5,7 @@ pub(crate) mod process;
 pub(crate) mod resolve;
 mod topology;
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -308,13 +308,9 @@ impl Context {
         if response.ok {
             return Ok(response);
         }
-        Err(Failure::Cluster(ClusterError::Refused {
-            what: format!("the agent's `{}`", request.name()),
-            node,
-            why: response
-                .error
-                .unwrap_or_else(|| "it gave no reason".to_owned()),
-        }))
+        let what = format!("the agent's `{}`", request.name());
+        let why = response.error.as_deref().unwrap_or("it gave no reason");
+        Err(ClusterError::refused(what, node, why).into())
     }
 
     /// Connects from one node to listeners of others, and optionally sends a request.
@@ -431,10 +427,10 @@ pub(crate) async fn no_rule_left(
     context: &Context,
     node: NodeId,
     tag: &str,
-) -> Result<(), Failure> {
+) -> Result<AgentReply, Failure> {
     let response = context.agent(node, AgentCommand::Status).await?;
     match response.rules.iter().find(|rule| rule.tag == tag) {
-        None => Ok(()),
+        None => Ok(response),
         Some(rule) => Err(Failure::Measured(format!(
             "{node:#} still has the rule `{}`",
             rule.what
@@ -457,14 +453,11 @@ async fn within<T>(
     what: &str,
     command: impl Future<Output = Result<T, ClusterError>>,
 ) -> Result<T, Failure> {
-    match timeout(limit, command).await {
-        Ok(done) => Ok(done?),
-        Err(_) => Err(Failure::Cluster(ClusterError::TimedOut {
-            what: what.to_owned(),
-            node,
-            limit,
-        })),
-    }
+    let Ok(done) = timeout(limit, command).await else {
+        let what = what.to_owned();
+        return Err(ClusterError::TimedOut { what, node, limit }.into());
+    };
+    Ok(done?)
 }
 
 /// Whether packets passed both ways: the connection was accepted or refused.
@@ -475,4 +468,9 @@ pub(crate) fn path_is_open(probe: &ProbeResult) -> bool {
 /// Whether the probe timed out without any response.
 pub(crate) fn path_is_cut(probe: &ProbeResult) -> bool {
     probe.connect_us.is_none() && probe.error.as_deref() == Some("timeout")
+}
+
+/// Locks the state of an effect, which must be healed even after a panic.
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -25,6 +25,11 @@ pub(crate) async fn state(context: &Context, node: NodeId) -> Result<NodeState, 
         .await
 }
 
+pub(crate) async fn kill(context: &Context, node: NodeId) -> Result<(), Failure> {
+    let kill = context.cluster.kill(node);
+    context.command(node, "kill", kill).await
+}
+
 pub(crate) async fn verify_stopped(context: &Context, node: NodeId) -> Result<(), Failure> {
     match state(context, node).await? {
         NodeState::Stopped { .. } => Ok(()),

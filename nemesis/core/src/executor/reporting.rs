@@ -81,36 +81,28 @@ impl FaultTask {
     }
 
     pub(super) fn no_effect(&self, failure: Failure) -> NemesisError {
-        match failure {
-            Failure::Cluster(reason) => self.cluster_error(reason),
-            Failure::Measured(why) | Failure::NoTarget(why) | Failure::Unavailable(_, why) => {
-                NemesisError::NoEffect {
-                    id: self.fault.id,
-                    fault: self.kind().to_owned(),
-                    why: self.context.with_names(&why),
-                }
-            }
+        let (id, fault) = (self.fault.id, self.kind().to_owned());
+        match self.explanation(failure) {
+            Ok(why) => NemesisError::NoEffect { id, fault, why },
+            Err(reason) => NemesisError::Cluster { id, fault, reason },
         }
     }
 
     pub(super) fn not_healed(&self, failure: Failure) -> NemesisError {
-        match failure {
-            Failure::Cluster(reason) => self.cluster_error(reason),
-            Failure::Measured(why) | Failure::NoTarget(why) | Failure::Unavailable(_, why) => {
-                NemesisError::NotHealed {
-                    id: self.fault.id,
-                    fault: self.kind().to_owned(),
-                    why: self.context.with_names(&why),
-                }
-            }
+        let (id, fault) = (self.fault.id, self.kind().to_owned());
+        match self.explanation(failure) {
+            Ok(why) => NemesisError::NotHealed { id, fault, why },
+            Err(reason) => NemesisError::Cluster { id, fault, reason },
         }
     }
 
-    pub(super) fn cluster_error(&self, reason: ClusterError) -> NemesisError {
-        NemesisError::Cluster {
-            id: self.fault.id,
-            fault: self.kind().to_owned(),
-            reason,
+    /// What was measured, with the names of services; or the error of the command that failed.
+    fn explanation(&self, failure: Failure) -> Result<String, ClusterError> {
+        match failure {
+            Failure::Cluster(reason) => Err(reason),
+            Failure::Measured(why) | Failure::NoTarget(why) | Failure::Unavailable(_, why) => {
+                Ok(self.context.with_names(&why))
+            }
         }
     }
 }

@@ -182,9 +182,16 @@ impl CrashEffect {
         *self.victim.get().expect("its moment has come")
     }
 
-    fn failure(&self) -> PointRequest {
+    async fn fail_operation(&self, context: &Context) -> Result<(), Failure> {
         let tag = self.points.tag.clone();
-        PointRequest::Fail { tag }
+        let fail = PointRequest::Fail { tag };
+        self.points.send(context, self.victim(), &fail).await?;
+        Ok(())
+    }
+
+    async fn release(&self, context: &Context, node: NodeId) -> Result<PointReport, Failure> {
+        let release = self.points.release();
+        self.points.send(context, node, &release).await
     }
 
     /// Makes a node the victim, and lets the other disks go on.
@@ -196,9 +203,7 @@ impl CrashEffect {
     ) -> Result<Moment, Failure> {
         self.victim.get_or_init(|| node);
         for &other in self.points.nodes.iter().filter(|other| **other != node) {
-            self.points
-                .send(context, other, &self.points.release())
-                .await?;
+            self.release(context, other).await?;
         }
         let mut about = Map::new();
         about.insert("point".to_owned(), json!(report.points.keys().next()));
@@ -231,9 +236,7 @@ impl CrashEffect {
     ) -> Result<(), Failure> {
         let unblock = async {
             sleep(KILL_SEEN_WITHIN).await;
-            self.points
-                .send(context, self.victim(), &self.failure())
-                .await?;
+            self.fail_operation(context).await?;
             std::future::pending().await
         };
         tokio::select! {
@@ -256,10 +259,7 @@ impl Effect for CrashEffect {
         let deadline = Instant::now() + self.within;
         // The disks are asked last: a simulated one cannot take back the error of its operation.
         loop {
-            let reports = self
-                .points
-                .send_to_all(context, &self.points.status())
-                .await?;
+            let reports = self.points.reports(context).await?;
             let stopped = reports
                 .into_iter()
                 .find(|(_, report)| report.path.is_some());
@@ -278,10 +278,8 @@ impl Effect for CrashEffect {
 
     async fn withdraw(&self, context: &Context) {
         // A disk that cannot be told goes on by itself.
-        let _ = self
-            .points
-            .send_to_all(context, &self.points.release())
-            .await;
+        let release = self.points.release();
+        let _ = self.points.send_to_all(context, &release).await;
     }
 
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
@@ -298,10 +296,7 @@ impl Effect for CrashEffect {
             }
             Crash::IoError => {}
         }
-        self.points
-            .send(context, node, &self.failure())
-            .await
-            .map(drop)
+        self.fail_operation(context).await
     }
 
     async fn verify_active(&self, context: &Context) -> Measured {
@@ -314,9 +309,7 @@ impl Effect for CrashEffect {
 
     async fn heal(&self, context: &Context) -> Result<(), Failure> {
         let node = self.victim();
-        self.points
-            .send(context, node, &self.points.release())
-            .await?;
+        self.release(context, node).await?;
         let needs_restart =
             self.crash == Crash::IoError && !self.is_restarted.swap(true, Ordering::Relaxed);
         if needs_restart && !matches!(state(context, node).await?, NodeState::Stopped { .. }) {

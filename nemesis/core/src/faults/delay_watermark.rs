@@ -16,7 +16,7 @@ use crate::agent::{self, AgentCommand};
 use crate::capability::Capability;
 use crate::draw::{Draw, Role};
 use crate::effect::resolve::Resolution;
-use crate::effect::{Context, Effect, Failure, Measured};
+use crate::effect::{Context, Effect, Failure, Measured, no_rule_left};
 use crate::node::{Listener, NodeId};
 
 pub(super) const DELAY_WATERMARK: Definition = Definition {
@@ -150,11 +150,7 @@ impl Effect for PortDelay {
     }
 
     async fn verify_healed(&self, context: &Context) -> Measured {
-        let response = context.agent(self.node, AgentCommand::Status).await?;
-        if let Some(rule) = response.rules.iter().find(|rule| rule.tag == self.tag) {
-            let why = format!("{:#} still has the rule `{}`", self.node, rule.what);
-            return Err(Failure::Measured(why));
-        }
+        let response = no_rule_left(context, self.node, &self.tag).await?;
         // A delay that is still in effect slows every attempt, and a busy machine only some.
         let mut took = Duration::MAX;
         for _ in 0..5 {

@@ -6,8 +6,8 @@
 //! new leader, and healed when the requests end. The replicas stay in their last order.
 
 use std::collections::BTreeMap;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -23,7 +23,7 @@ use super::{Action, ElectLeaders};
 use crate::admin::{Admin, AdminError, TopicState};
 use crate::capability::Capability;
 use crate::effect::resolve::Resolution;
-use crate::effect::{Context, Effect, Failure, Inapplicable, Measured};
+use crate::effect::{Context, Effect, Failure, Inapplicable, Measured, lock};
 use crate::fault_effect::FaultEffect;
 use crate::node::NodeId;
 use crate::replica::PartitionState;
@@ -163,15 +163,11 @@ fn reordered(partition: &PartitionState, rng: &mut ChaCha8Rng) -> Option<Vec<Nod
 }
 
 impl ElectionEffect {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The partitions that take part. Their new leaders are counted.
     async fn look(&self, context: &Context) -> Vec<TopicState> {
         let settings = &self.settings;
         let mut topics = admin(context).electable_topics(settings.coordinators).await;
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         if let Some((own, others)) = topics.split_first_mut() {
             state.own_partitions = own.partitions.keys().copied().collect();
             own.partitions.retain(|&number, _| {
@@ -198,7 +194,7 @@ impl ElectionEffect {
     async fn round(&self, context: &Context, is_for_all: bool) -> Result<(), Failure> {
         let topics = self.look(context).await;
         let orders_of = |topic: &TopicState| {
-            let rng = &mut self.state().rng;
+            let rng = &mut lock(&self.state).rng;
             let mut orders = Orders::new();
             for (&number, partition) in &topic.partitions {
                 if is_for_all || self.settings.partition.is_some() || rng.random() {
@@ -224,7 +220,7 @@ impl ElectionEffect {
     }
 
     async fn rest(&self, context: &Context) {
-        let partitions = self.state().own_partitions.clone();
+        let partitions = lock(&self.state).own_partitions.clone();
         let acknowledged = || {
             let each = partitions
                 .iter()
@@ -245,7 +241,7 @@ impl ElectionEffect {
 #[async_trait]
 impl Effect for ElectionEffect {
     fn why_missed(&self) -> Option<String> {
-        (self.state().changes == 0).then(|| "no leader changed".to_owned())
+        (lock(&self.state).changes == 0).then(|| "no leader changed".to_owned())
     }
 
     fn is_unsupported(&self) -> bool {
@@ -261,7 +257,7 @@ impl Effect for ElectionEffect {
         while Instant::now() < deadline {
             sleep(POLL_INTERVAL).await;
             self.look(context).await;
-            let changes = self.state().changes;
+            let changes = lock(&self.state).changes;
             if changes > 0 {
                 return Ok(json!({"leader-changes": changes}));
             }
@@ -291,6 +287,6 @@ impl Effect for ElectionEffect {
 
     async fn verify_healed(&self, context: &Context) -> Measured {
         self.look(context).await;
-        Ok(json!({"leader-changes": self.state().changes}))
+        Ok(json!({"leader-changes": lock(&self.state).changes}))
     }
 }

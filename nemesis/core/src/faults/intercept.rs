@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::net::{Ipv4Addr, SocketAddrV4};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -22,7 +22,7 @@ use tokio::time::sleep;
 use crate::agent::AgentCommand;
 use crate::agent::intercept::{HIT, Intercept, NOT_HTTP, RESET, SEEN};
 use crate::cluster::ClusterError;
-use crate::effect::{Context, Effect, Failure, Measured};
+use crate::effect::{Context, Effect, Failure, Measured, lock};
 use crate::fault_effect::FaultEffect;
 use crate::node::{Listener, NodeId};
 use crate::service::Service;
@@ -84,12 +84,8 @@ impl InterceptEffect {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn intercepted(&self) -> Vec<NodeId> {
-        let (mut nodes, state) = (self.nodes.clone(), self.state());
+        let (mut nodes, state) = (self.nodes.clone(), lock(&self.state));
         nodes.retain(|node| !state.refused.contains_key(node));
         nodes
     }
@@ -123,7 +119,7 @@ impl InterceptEffect {
                 done => return done.map(drop),
             }
         }
-        self.state().refused.insert(node, why);
+        lock(&self.state).refused.insert(node, why);
         Ok(())
     }
 
@@ -135,13 +131,13 @@ impl InterceptEffect {
             };
             let mut rules = response.rules.iter().filter(|rule| rule.tag == self.tag);
             let has_reset = rules.any(|rule| rule.what.starts_with(RESET) && rule.packets > 0);
-            self.state().has_reset |= has_reset;
+            lock(&self.state).has_reset |= has_reset;
             let counter = |what: &str| {
                 let mut own = response.rules.iter().filter(|rule| rule.tag == self.tag);
                 own.find(|rule| rule.what == what).map(|rule| rule.packets)
             };
             if let Some(counts) = counter(SEEN).zip(counter(HIT)) {
-                self.state().counts.insert(node, counts);
+                lock(&self.state).counts.insert(node, counts);
             }
         };
         join_all(self.intercepted().into_iter().map(update)).await;
@@ -150,7 +146,7 @@ impl InterceptEffect {
 
     fn last_counts(&self) -> WireStatus {
         let mut sum = WireStatus::default();
-        for (seen, hit) in self.state().counts.values() {
+        for (seen, hit) in lock(&self.state).counts.values() {
             sum.seen += seen;
             sum.hit += hit;
         }
@@ -161,7 +157,7 @@ impl InterceptEffect {
 #[async_trait]
 impl Effect for InterceptEffect {
     fn has_spared(&self, node: NodeId) -> bool {
-        let state = self.state();
+        let state = lock(&self.state);
         // Such as etcd, whose port speaks HTTP, but whose clients do not.
         let is_idle = state.counts.get(&node).is_some_and(|(seen, _)| *seen == 0);
         let has_hit = state.counts.get(&node).is_some_and(|(_, hit)| *hit > 0);
@@ -171,13 +167,13 @@ impl Effect for InterceptEffect {
     }
 
     fn is_unsupported(&self) -> bool {
-        let refused = &self.state().refused;
+        let refused = &lock(&self.state).refused;
         let have_all_refused = !refused.is_empty() && refused.len() == self.nodes.len();
         have_all_refused && refused.values().all(|error| error.contains(NOT_HTTP))
     }
 
     fn side_effect(&self) -> Option<FaultEffect> {
-        self.state().has_reset.then_some(FaultEffect::Network)
+        lock(&self.state).has_reset.then_some(FaultEffect::Network)
     }
 
     fn why_missed(&self) -> Option<String> {
@@ -195,7 +191,7 @@ impl Effect for InterceptEffect {
             .await
             .into_iter()
             .collect::<Result<(), _>>()?;
-        let state = self.state();
+        let state = lock(&self.state);
         if state.refused.is_empty() || state.refused.len() < self.nodes.len() {
             return Ok(());
         }

@@ -14,7 +14,7 @@ use crate::capability::Capability;
 use crate::cluster::ProcessCommand;
 use crate::draw::Role;
 use crate::effect::process::{
-    start, start_all, verify_all_responsive, verify_gone, verify_responsive,
+    kill, start, start_all, verify_all_responsive, verify_gone, verify_responsive,
 };
 use crate::effect::resolve::Resolution;
 use crate::effect::{Context, Effect, Failure, Measured};
@@ -67,9 +67,7 @@ struct KillEffect {
 #[async_trait]
 impl Effect for KillEffect {
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
-        context
-            .command(self.node, "kill", context.cluster.kill(self.node))
-            .await
+        kill(context, self.node).await
     }
 
     async fn verify_active(&self, context: &Context) -> Measured {
@@ -124,25 +122,15 @@ struct KillAllEffect {
     nodes: Vec<NodeId>,
 }
 
-impl KillAllEffect {
-    fn each(&self) -> impl Iterator<Item = KillEffect> {
-        self.nodes.iter().map(|&node| KillEffect { node })
-    }
-}
-
 #[async_trait]
 impl Effect for KillAllEffect {
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
-        let killed = self
-            .each()
-            .map(|kill| async move { kill.apply(context).await });
+        let killed = self.nodes.iter().map(|node| kill(context, *node));
         try_join_all(killed).await.map(|_| ())
     }
 
     async fn verify_active(&self, context: &Context) -> Measured {
-        let seen = self
-            .each()
-            .map(|kill| async move { kill.verify_active(context).await });
+        let seen = self.nodes.iter().map(|node| verify_gone(context, *node));
         Ok(json!({"killed": self.nodes, "each": try_join_all(seen).await?}))
     }
 

@@ -101,11 +101,7 @@ impl Effect for ParkEffect {
     }
 
     async fn verify_active(&self, context: &Context) -> Measured {
-        let parked = sum_of(
-            self.points
-                .send_to_all(context, &self.points.status())
-                .await?,
-        );
+        let parked = sum_of(self.points.reports(context).await?);
         match parked.points.is_empty() {
             true => Err(Failure::NoTarget("none of its points occurred".to_owned())),
             false => Ok(to_json(&parked)),
@@ -119,19 +115,14 @@ impl Effect for ParkEffect {
     }
 
     async fn heal(&self, context: &Context) -> Result<(), Failure> {
-        let reports = self
-            .points
-            .send_to_all(context, &self.points.release())
-            .await?;
+        let release = self.points.release();
+        let reports = self.points.send_to_all(context, &release).await?;
         self.in_all.get_or_init(|| sum_of(reports));
         Ok(())
     }
 
     async fn verify_healed(&self, context: &Context) -> Measured {
-        let reports = self
-            .points
-            .send_to_all(context, &self.points.status())
-            .await?;
+        let reports = self.points.reports(context).await?;
         if let Some((node, _)) = reports.iter().find(|(_, report)| !report.points.is_empty()) {
             return Err(Failure::Measured(format!("{node:#} still parks threads")));
         }

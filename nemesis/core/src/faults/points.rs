@@ -146,9 +146,11 @@ impl Points {
             .collect()
     }
 
-    pub fn status(&self) -> PointRequest {
+    /// The present state of the fault on each node.
+    pub async fn reports(&self, context: &Context) -> Result<Vec<(NodeId, PointReport)>, Failure> {
         let tag = self.tag.clone();
-        PointRequest::Status { tag }
+        let status = PointRequest::Status { tag };
+        self.send_to_all(context, &status).await
     }
 
     pub fn release(&self) -> PointRequest {

@@ -4,7 +4,7 @@
 //! Each fault is healed when every broker that it took down responds again. Once the run is ending,
 //! no further broker is taken down.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -18,11 +18,11 @@ use crate::capability::Capability;
 use crate::cluster::{NodeState, ProcessCommand};
 use crate::draw::Role;
 use crate::effect::process::{
-    has_exited, may_be_starting, start, start_all, state, verify_all_responsive, verify_gone,
+    has_exited, kill, may_be_starting, start, start_all, state, verify_all_responsive, verify_gone,
     verify_responsive, verify_stopped, with_start_limit,
 };
 use crate::effect::resolve::Resolution;
-use crate::effect::{Context, Effect, Failure, Measured};
+use crate::effect::{Context, Effect, Failure, Measured, lock};
 use crate::fault_effect::FaultEffect;
 use crate::node::{NodeId, in_schedule};
 use crate::shape::Target;
@@ -125,7 +125,7 @@ impl Behavior for Stop {
 pub(super) struct StopEffect {
     node: NodeId,
     /// Its exit code, once it ended.
-    code: Mutex<Option<Option<i32>>>,
+    code: Mutex<Option<i32>>,
 }
 
 impl StopEffect {
@@ -139,15 +139,12 @@ impl StopEffect {
 impl Effect for StopEffect {
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
         let code = stop(context, self.node).await?;
-        *self.code.lock().unwrap_or_else(PoisonError::into_inner) = Some(code);
+        *lock(&self.code) = code;
         Ok(())
     }
 
     fn exit_code(&self) -> Option<i32> {
-        self.code
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .flatten()
+        *lock(&self.code)
     }
 
     async fn verify_active(&self, context: &Context) -> Measured {
@@ -186,8 +183,11 @@ impl Behavior for RollingRestart {
         let nth = |node: &NodeId| resolution.context.nth(*node);
         let order: Vec<NodeId> = self.order.iter().map(nth).collect();
         resolution.targets.clone_from(&order);
-        let down = Duration::from_millis(self.down_ms.into());
-        Some(Box::new(RollingEffect::new(order, down)))
+        Some(Box::new(RollingEffect {
+            order,
+            down: Duration::from_millis(self.down_ms.into()),
+            rounds: Mutex::default(),
+        }))
     }
 }
 
@@ -195,17 +195,6 @@ struct RollingEffect {
     order: Vec<NodeId>,
     down: Duration,
     rounds: Mutex<Vec<Value>>,
-}
-
-impl RollingEffect {
-    fn new(order: Vec<NodeId>, down: Duration) -> Self {
-        let rounds = Mutex::default();
-        Self {
-            order,
-            down,
-            rounds,
-        }
-    }
 }
 
 #[async_trait]
@@ -219,8 +208,7 @@ impl Effect for RollingEffect {
             until_responsive(context, *node).await?;
             let took = began.elapsed().as_millis() as u64;
             let round = json!({"node": node, "exit-code": code, "ms": took});
-            let mut rounds = self.rounds.lock().unwrap_or_else(PoisonError::into_inner);
-            rounds.push(round);
+            lock(&self.rounds).push(round);
             if context.halt.now() {
                 break;
             }
@@ -229,7 +217,7 @@ impl Effect for RollingEffect {
     }
 
     async fn verify_active(&self, context: &Context) -> Measured {
-        let rounds = self.rounds.lock().unwrap_or_else(PoisonError::into_inner);
+        let rounds = lock(&self.rounds);
         if rounds.len() >= self.order.len() || context.halt.now() {
             Ok(json!({"restarted": *rounds}))
         } else {
@@ -258,9 +246,13 @@ impl Behavior for Chase {
 
     async fn resolve(&self, resolution: &mut Resolution<'_>) -> Option<Box<dyn Effect>> {
         resolution.record("times", self.times);
-        let (first, target) = (resolution.node(), self.target.clone());
-        let all = resolution.context.cluster.nodes();
-        Some(Box::new(ChaseEffect::new(first, target, self.times, all)))
+        Some(Box::new(ChaseEffect {
+            first: resolution.node(),
+            target: self.target.clone(),
+            times: self.times,
+            all: resolution.context.cluster.nodes(),
+            hit: Mutex::default(),
+        }))
     }
 }
 
@@ -275,22 +267,6 @@ struct ChaseEffect {
 }
 
 impl ChaseEffect {
-    fn new(first: NodeId, target: Target, times: u32, all: Vec<NodeId>) -> Self {
-        let hit = Mutex::default();
-        Self {
-            first,
-            target,
-            times,
-            all,
-            hit,
-        }
-    }
-
-    fn hit(&self) -> Vec<NodeId> {
-        let hit = self.hit.lock().unwrap_or_else(PoisonError::into_inner);
-        hit.clone()
-    }
-
     /// Waits for the leader after `old`. That is `old` itself if it was the only in-sync replica,
     /// because then no leader is elected until it is back.
     async fn next_leader(&self, context: &Context, old: NodeId) -> Result<NodeId, Failure> {
@@ -333,13 +309,8 @@ impl Effect for ChaseEffect {
     async fn apply(&self, context: &Context) -> Result<(), Failure> {
         let mut node = self.first;
         for round in 1..=self.times {
-            context
-                .command(node, "kill", context.cluster.kill(node))
-                .await?;
-            self.hit
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .push(node);
+            kill(context, node).await?;
+            lock(&self.hit).push(node);
             if round < self.times {
                 let next = self.next_leader(context, node).await?;
                 // Restart it before its successor is killed, so that two brokers are never down for
@@ -355,7 +326,7 @@ impl Effect for ChaseEffect {
     }
 
     async fn verify_active(&self, context: &Context) -> Measured {
-        let hit = self.hit();
+        let hit = lock(&self.hit).clone();
         let last = hit.last().copied().unwrap_or(self.first);
         let state = state(context, last).await?;
         let is_complete =
@@ -371,7 +342,7 @@ impl Effect for ChaseEffect {
     }
 
     async fn until_ended(&self, context: &Context) {
-        let last = self.hit().last().copied().unwrap_or(self.first);
+        let last = lock(&self.hit).last().copied().unwrap_or(self.first);
         context.cluster.until_outage_ends(last).await;
     }
 

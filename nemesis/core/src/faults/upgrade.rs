@@ -10,7 +10,7 @@
 //! so a broker does not get the second release once the run is ending.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Mutex, OnceLock};
 
 use async_trait::async_trait;
 use serde_json::{Value, json};
@@ -24,7 +24,7 @@ use crate::capability::Capability;
 use crate::cluster::ProcessCommand;
 use crate::effect::process::{POLL_INTERVAL, SETTLE, until_in_sync, verify_responsive};
 use crate::effect::resolve::Resolution;
-use crate::effect::{Context, Effect, Failure, HEALING_BACKOFF, Measured};
+use crate::effect::{Context, Effect, Failure, HEALING_BACKOFF, Measured, lock};
 use crate::executor::ExecutedFault;
 use crate::fault_effect::FaultEffect;
 use crate::node::NodeId;
@@ -137,10 +137,6 @@ struct UpgradeEffect {
 }
 
 impl UpgradeEffect {
-    fn stage(&self) -> MutexGuard<'_, Stage> {
-        self.stage.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     async fn read_release(&self, context: &Context) -> Result<Option<String>, String> {
         let release = context.cluster.running_release(self.node).await;
         release.map_err(|error| error.to_string())
@@ -167,7 +163,7 @@ impl UpgradeEffect {
 
     /// Waits until the upgrade may be finished. The error is the reason why it may not.
     async fn until_finishable(&self, context: &Context) -> Result<(), String> {
-        let has_succeeded = *self.stage() == Stage::Started;
+        let has_succeeded = *lock(&self.stage) == Stage::Started;
         let deadline = Instant::now() + 2 * context.cluster.healing_limit();
         let mut whole_since = None;
         loop {
@@ -269,18 +265,18 @@ impl Effect for UpgradeEffect {
             context.skip_if_halted()?;
             ClusterChange::Upgrade(self.node)
         };
-        *self.stage() = Stage::Unverified;
+        *lock(&self.stage) = Stage::Unverified;
         Ok(context.cluster.change(change).await?)
     }
 
     async fn verify_active(&self, context: &Context) -> Measured {
         let measured = self.stop.verify_active(context).await?;
-        *self.stage() = Stage::Replaced;
+        *lock(&self.stage) = Stage::Replaced;
         Ok(measured)
     }
 
     async fn heal(&self, context: &Context) -> Result<(), Failure> {
-        let is_replaced = *self.stage() == Stage::Replaced;
+        let is_replaced = *lock(&self.stage) == Stage::Replaced;
         if is_replaced && !self.back && context.halt.now() {
             let downgrade = ClusterChange::Downgrade(self.node);
             // After an error the broker is started all the same: a later rollback tries again.
@@ -288,9 +284,9 @@ impl Effect for UpgradeEffect {
                 Ok(()) => Stage::Unchanged,
                 Err(_) => Stage::Unverified,
             };
-            *self.stage() = stage;
+            *lock(&self.stage) = stage;
         } else if is_replaced {
-            *self.stage() = Stage::Started;
+            *lock(&self.stage) = Stage::Started;
         }
         self.stop.heal(context).await
     }
@@ -300,7 +296,7 @@ impl Effect for UpgradeEffect {
     }
 
     async fn conclude(&self, context: &Context, verified: &mut Value) -> Result<(), Failure> {
-        let stage = *self.stage();
+        let stage = *lock(&self.stage);
         match stage {
             Stage::Unchanged => verified[RELEASE_UNCHANGED] = json!(true),
             Stage::Started => self.compare_releases(context, verified).await,

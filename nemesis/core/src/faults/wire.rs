@@ -4,7 +4,7 @@
 //! affected none: within a few seconds for Produce and Fetch, and otherwise by its end. It is
 //! healed when the proxy no longer has the fault and the client port accepts connections.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -21,7 +21,7 @@ use crate::capability::Capability;
 use crate::clients::Client;
 use crate::draw::Draw;
 use crate::effect::resolve::Resolution;
-use crate::effect::{Context, Effect, Failure, Measured, with_timeout};
+use crate::effect::{Context, Effect, Failure, Measured, lock, with_timeout};
 use crate::fault_effect::FaultEffect;
 use crate::node::{Listener, NodeId};
 use crate::shape::Target;
@@ -178,49 +178,26 @@ impl WireFault {
 
     /// Describes it, without its kind.
     pub fn describe(self) -> String {
+        let share = self
+            .share()
+            .map(|(request, percent)| format!("{percent} % of {request}"));
+        let share = share.unwrap_or_default();
         match self {
-            Self::DropResponse {
-                request,
-                percent,
-                linger_ms,
-            } => {
-                let name = request.name();
-                format!("{percent} % of {name} responses lost, reset {linger_ms} ms later")
+            Self::DropResponse { linger_ms, .. } => {
+                format!("{share} responses lost, reset {linger_ms} ms later")
             }
-            Self::DelayResponse {
-                request,
-                percent,
-                delay_ms,
-            } => {
-                let name = request.name();
-                format!("{percent} % of {name} responses {delay_ms} ms late")
+            Self::DelayResponse { delay_ms, .. } => format!("{share} responses {delay_ms} ms late"),
+            Self::DuplicateRequest { behind, .. } => {
+                format!("{share} requests twice, up to {behind} others between")
             }
-            Self::DuplicateRequest {
-                request,
-                percent,
-                behind,
-            } => {
-                format!("{percent} % of {request} requests twice, up to {behind} others between")
-            }
-            Self::DelayRequest {
-                request,
-                percent,
-                delay_ms,
-            } => {
-                format!("{percent} % of {request} requests cut off, and {delay_ms} ms late")
+            Self::DelayRequest { delay_ms, .. } => {
+                format!("{share} requests cut off, and {delay_ms} ms late")
             }
             Self::ErrorCode {
-                request,
-                percent,
-                partition,
-                error,
+                partition, error, ..
             } => {
-                let (name, error) = (request.name(), error.name());
-                let whose = match partition {
-                    Some(partition) => format!(" of partition {partition}"),
-                    None => String::new(),
-                };
-                format!("{percent} % of {name} requests{whose} fail with {error}")
+                let whose = partition.map_or(String::new(), |it| format!(" of partition {it}"));
+                format!("{share} requests{whose} fail with {}", error.name())
             }
             Self::StaleMetadata => "stale Metadata responses".to_owned(),
             Self::OneClient { client } => format!("only {client} is cut off"),
@@ -304,8 +281,12 @@ impl Behavior for Wire {
         if self.target.is_none() {
             resolution.targets = resolution.context.cluster.nodes();
         }
-        let nodes = resolution.targets.clone();
-        Some(Box::new(WireEffect::new(resolution.tag, nodes, self.wire)))
+        Some(Box::new(WireEffect {
+            tag: resolution.tag.to_owned(),
+            nodes: resolution.targets.clone(),
+            fault: self.wire,
+            details: Mutex::default(),
+        }))
     }
 }
 
@@ -344,15 +325,6 @@ struct WireEffect {
 }
 
 impl WireEffect {
-    fn new(tag: &str, nodes: Vec<NodeId>, fault: WireFault) -> Self {
-        Self {
-            tag: tag.to_owned(),
-            nodes,
-            fault,
-            details: Mutex::default(),
-        }
-    }
-
     /// Its type of request, unless clients send that all the time.
     fn occasional_request(&self) -> Option<Request> {
         let (request, _) = self.fault.share()?;
@@ -388,7 +360,7 @@ impl WireEffect {
 #[async_trait]
 impl Effect for WireEffect {
     fn why_missed(&self) -> Option<String> {
-        let details = self.details.lock().unwrap_or_else(PoisonError::into_inner);
+        let details = lock(&self.details);
         let has_hit = details["hit"].as_u64() > Some(0);
         (!has_hit).then(|| "no request was affected".to_owned())
     }
@@ -430,28 +402,20 @@ impl Effect for WireEffect {
         if let Ok(counts) = self.counts(context).await
             && counts.seen > 0
         {
-            *self.details.lock().unwrap_or_else(PoisonError::into_inner) = to_json(&counts);
+            *lock(&self.details) = to_json(&counts);
         }
         let tag = self.tag.clone();
         let command = WireCommand::End { tag };
-        let each = self
-            .nodes
-            .iter()
-            .map(|node| self.command(context, *node, &command));
+        let end = |node: &NodeId| self.command(context, *node, &command);
         // A failure on one node must not prevent healing the others.
-        join_all(each)
-            .await
-            .into_iter()
-            .try_for_each(|done| done.map(|_| ()))
+        let ended = join_all(self.nodes.iter().map(end)).await;
+        ended.into_iter().try_for_each(|done| done.map(drop))
     }
 
     async fn verify_healed(&self, context: &Context) -> Measured {
         for node in &self.nodes {
-            if !self
-                .command(context, *node, &WireCommand::Status)
-                .await?
-                .is_empty()
-            {
+            let left = self.command(context, *node, &WireCommand::Status).await?;
+            if !left.is_empty() {
                 return Err(Failure::Measured(format!("{node:#} still has the fault")));
             }
             if context.reach(*node).await?.is_none() {
@@ -459,7 +423,7 @@ impl Effect for WireEffect {
                 return Err(Failure::Measured(why));
             }
         }
-        let details = self.details.lock().unwrap_or_else(PoisonError::into_inner);
+        let details = lock(&self.details);
         Ok(json!({"holds": false, "all-in-all": *details}))
     }
 }

@@ -136,13 +136,13 @@ impl Cut {
             .collect())
     }
 
-    async fn clients_reach(&self, context: &Context) -> Result<Vec<(NodeId, bool)>, Failure> {
-        let mut observed = Vec::new();
+    async fn reached_by_clients(&self, context: &Context) -> Result<Option<NodeId>, Failure> {
+        let mut first = None;
         for node in (self.clients_of.iter()).filter(|node| !context.is_service(**node)) {
             let reached = context.reach(*node).await?;
-            observed.push((*node, reached.is_some()));
+            first = first.or(reached.map(|_| *node));
         }
-        Ok(observed)
+        Ok(first)
     }
 
     /// Verifies that nothing gets through and that each rule has dropped packets, and returns their
@@ -227,12 +227,7 @@ impl Effect for Cut {
             let pairs = self.spared_pairs(context, listener);
             spared.extend(self.probe_pairs(context, pairs, path_is_open).await?);
         }
-        if let Some((node, _)) = self
-            .clients_reach(context)
-            .await?
-            .iter()
-            .find(|(_, observed)| *observed)
-        {
+        if let Some(node) = self.reached_by_clients(context).await? {
             let why = format!("clients still reach {node:#}");
             return Err(Failure::Measured(why));
         }
@@ -240,17 +235,10 @@ impl Effect for Cut {
     }
 
     async fn heal(&self, context: &Context) -> Result<(), Failure> {
-        let tag = Some(self.tag.clone());
-        let command = AgentCommand::Heal { tag };
-        let nodes = self.nodes();
+        let heal = |node| context.remove_rules(node, &self.tag);
         // A failure on one node must not prevent healing the others.
-        let healed = join_all(
-            nodes
-                .iter()
-                .map(|node| context.agent(*node, command.clone())),
-        )
-        .await;
-        healed.into_iter().try_for_each(|done| done.map(|_| ()))
+        let healed = join_all(self.nodes().into_iter().map(heal)).await;
+        healed.into_iter().collect()
     }
 
     async fn verify_healed(&self, context: &Context) -> Measured {
