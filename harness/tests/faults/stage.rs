@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use harness_base::limits::Limits;
 use harness_cluster::artifacts::{self, Artifacts, Executable, Role, Wanted};
 use harness_cluster::runtime::{self, ClusterSpec, Program, Runtime, RuntimeKind, namespaces};
 use harness_kafka::kafka::{Brokers, CreateTopic};
@@ -263,7 +264,7 @@ impl Stage {
             private: None,
             wire,
         };
-        let cluster = runtime::up(kind, &spec, artifacts).await;
+        let cluster = runtime::up_in_run(kind, &spec, None, artifacts, &Limits::default()).await;
         Self {
             cluster: cluster.expect("the cluster comes up"),
             journal,

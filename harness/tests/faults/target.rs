@@ -1,5 +1,6 @@
 //! The faults of a cluster that only a target file describes, on real brokers under traffic.
 
+use harness_base::limits::Limits;
 use harness_cluster::runtime::{self, ClusterSpec, Program, RuntimeKind, docker};
 use harness_cluster::target_file::{TargetCluster, TargetFile};
 use nemesis_core::Journal;
@@ -41,7 +42,8 @@ pub async fn every_fault_on_a_target(kind: RuntimeKind) {
     };
     let begun = Instant::now();
     let target = TargetCluster::new(TargetFile::read(&path).unwrap());
-    let cluster = runtime::up_target(kind, &spec, Some(target), &stage::agent()).await;
+    let limits = Limits::default();
+    let cluster = runtime::up_in_run(kind, &spec, Some(target), &stage::agent(), &limits).await;
     let stage = Stage::around(cluster.unwrap(), journal, dir.path());
     let traffic = Traffic::through(&stage, stage.cluster.bootstrap()).await;
 

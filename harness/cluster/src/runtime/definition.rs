@@ -38,7 +38,7 @@ pub(super) struct Definition {
     pub enter: fn(&Selected, &Artifacts) -> Result<(), RuntimeError>,
     /// If this process is the result of `enter`, the reason why the runtime was selected.
     pub entered: fn() -> Option<String>,
-    /// See [`super::up`].
+    /// See [`super::up_in_run`].
     pub up: for<'a> fn(Layout, &'a Artifacts) -> Pending<'a, Arc<dyn Runtime>>,
     /// Removes leftovers that are found without a journal. It is given the journals of dead runs,
     /// and whether to remove kept clusters too.

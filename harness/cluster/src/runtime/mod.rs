@@ -6,8 +6,8 @@
 //! namespace and the broker joins it, so the address, ports and firewall rules survive a kill of
 //! the broker. With plain processes, the harness owns them.
 //!
-//! A run calls [`heal`], [`select`], [`crate::artifacts::find`], [`enter`], [`up`] and finally
-//! [`Runtime::down`].
+//! A run calls [`heal`], [`select`], [`crate::artifacts::find`], [`enter`], [`up_in_run`] and
+//! finally [`Runtime::down`].
 
 mod changes;
 mod commands;
@@ -173,8 +173,7 @@ impl RuntimeError {
 }
 
 fn refused(what: impl Into<String>, node: NodeId, why: impl Display) -> ClusterError {
-    let (what, why) = (what.into(), why.to_string());
-    ClusterError::Refused { what, node, why }
+    ClusterError::refused(what, node, why)
 }
 
 /// The specification of a cluster.
@@ -216,48 +215,29 @@ pub trait Runtime: Cluster {
     fn run_id(&self) -> &str;
 
     /// The limits of the run that the cluster was started for.
-    fn limits(&self) -> Limits {
-        Limits::default()
-    }
+    fn limits(&self) -> Limits;
 
     /// Describes each agent, disk or proxy of the harness that is dead or frozen, and so may have
     /// caused a stall or an exit. Call it before [`Runtime::detach`] and [`Runtime::down`].
-    async fn own_failures(&self) -> Vec<String> {
-        Vec::new()
-    }
+    async fn own_failures(&self) -> Vec<String>;
 
     /// The exits of its brokers, if it watches them.
-    fn exits(&self) -> Option<&Exits> {
-        None
-    }
+    fn exits(&self) -> Option<&Exits>;
 
     /// The clients' `bootstrap.servers`, which stays valid across kills and restarts.
-    fn bootstrap(&self) -> String {
-        let nodes = self.nodes().into_iter();
-        let addresses = nodes.filter_map(|node| self.client_address(node).ok());
-        addresses
-            .map(|at| at.to_string())
-            .collect::<Vec<_>>()
-            .join(",")
-    }
+    fn bootstrap(&self) -> String;
 
     /// The cluster's own proxies, to which clients connect instead of the brokers.
-    fn proxies_in_front(&self) -> Vec<SocketAddr> {
-        Vec::new()
-    }
+    fn proxies_in_front(&self) -> Vec<SocketAddr>;
 
     /// Runs the target file's `ready` for a node once, and returns whether it succeeded.
-    async fn is_ready(&self, _node: NodeId) -> Result<bool, ClusterError> {
-        Ok(true)
-    }
+    async fn is_ready(&self, node: NodeId) -> Result<bool, ClusterError>;
 
     /// A node's advertised address.
     fn client_address(&self, node: NodeId) -> Result<SocketAddr, ClusterError>;
 
     /// The address for the harness's own requests, which bypasses the Kafka proxy.
-    fn direct_address(&self, node: NodeId) -> Result<SocketAddr, ClusterError> {
-        self.client_address(node)
-    }
+    fn direct_address(&self, node: NodeId) -> Result<SocketAddr, ClusterError>;
 
     /// The address of a node's `/healthz` and `/metrics`.
     fn admin_address(&self, node: NodeId) -> Result<SocketAddr, ClusterError>;
@@ -277,20 +257,14 @@ pub trait Runtime: Cluster {
 
     /// A stopped broker's data directory, if reading it in place is better than copying it. It is
     /// read-only, and exists until [`Runtime::down`].
-    async fn data_in_place(&self, _node: NodeId) -> Option<PathBuf> {
-        None
-    }
+    async fn data_in_place(&self, node: NodeId) -> Option<PathBuf>;
 
     /// Copies what a broker has stored to the new directory `to`, up to a limit. The
     /// broker may be running.
-    async fn save_data(&self, _node: NodeId, _to: &Path) -> std::io::Result<()> {
-        Ok(())
-    }
+    async fn save_data(&self, node: NodeId, to: &Path) -> std::io::Result<()>;
 
     /// Whether brokers can be killed and started again.
-    fn restarts(&self) -> bool {
-        true
-    }
+    fn restarts(&self) -> bool;
 
     /// Whether data directories can be copied ([`Runtime::copy_data`]).
     fn copies_data(&self) -> bool {
@@ -308,9 +282,7 @@ pub trait Runtime: Cluster {
 
     /// Restarts the cluster without the disks, clocks and proxies that end with this process, if
     /// it has any. Call it before [`Runtime::keep`].
-    async fn detach(&self) -> Result<(), RuntimeError> {
-        Ok(())
-    }
+    async fn detach(&self) -> Result<(), RuntimeError>;
 
     /// Lets the cluster outlive this process, until `harness heal` removes it.
     fn keep(&self) -> Result<(), RuntimeError>;
@@ -415,25 +387,9 @@ pub fn enter(selected: &Selected, artifacts: &Artifacts) -> Result<(), RuntimeEr
 
 /// Starts a cluster. On return every broker's process exists, but it may not be serving yet. On
 /// error nothing is left behind.
-pub async fn up(
-    kind: RuntimeKind,
-    spec: &ClusterSpec,
-    artifacts: &Artifacts,
-) -> Result<Arc<dyn Runtime>, RuntimeError> {
-    up_target(kind, spec, None, artifacts).await
-}
-
-/// [`up`] with the target file that [`Program::Kafka`] runs. Its services are started first.
-pub async fn up_target(
-    kind: RuntimeKind,
-    spec: &ClusterSpec,
-    target: Option<TargetCluster>,
-    artifacts: &Artifacts,
-) -> Result<Arc<dyn Runtime>, RuntimeError> {
-    up_in_run(kind, spec, target, artifacts, &Limits::default()).await
-}
-
-/// [`up_target`] within the limits of a run, whose start limit a target file may lengthen.
+///
+/// [`Program::Kafka`] runs the `target` file, whose services are started first, and which may
+/// lengthen the start limit.
 pub async fn up_in_run(
     kind: RuntimeKind,
     spec: &ClusterSpec,

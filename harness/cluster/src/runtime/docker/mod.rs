@@ -52,9 +52,7 @@ use self::network::Access;
 use super::hosted::HostedCluster;
 use super::layout::Layout;
 use super::proxies::ClientProxies;
-use super::{
-    ClusterSpec, Definition, Healed, Runtime, RuntimeError, data, disks, namespaces, startup,
-};
+use super::{Definition, Healed, Runtime, RuntimeError, data, disks, namespaces, startup};
 use crate::artifacts::{Artifacts, Executable};
 
 pub use compose::{ComposeDriver, CopyOptions};
@@ -126,14 +124,6 @@ pub struct InEngine {
     agent: Executable,
     /// Present in runs with clock faults.
     clocks: Option<Clocks>,
-}
-
-/// Brings a cluster up; see [`super::up`].
-pub async fn up(
-    spec: &ClusterSpec,
-    artifacts: &Artifacts,
-) -> Result<Arc<dyn Runtime>, RuntimeError> {
-    start(Layout::new(spec, None)?, artifacts).await
 }
 
 async fn start(layout: Layout, artifacts: &Artifacts) -> Result<Arc<dyn Runtime>, RuntimeError> {

@@ -41,7 +41,7 @@ use self::proxy::LinkProxy;
 use super::layout::Layout;
 use super::plan::{self, Node, Program};
 use super::processes::{Network, ProcessCluster};
-use super::{ClusterSpec, Definition, Healed, Runtime, RuntimeError, RuntimeKind, refused};
+use super::{Definition, Healed, Runtime, RuntimeError, RuntimeKind, refused};
 use crate::artifacts::Artifacts;
 
 pub(super) const RUNTIME: Definition = Definition {
@@ -111,14 +111,6 @@ pub fn end_processes(journal: &Path, healed: &mut Healed) -> Result<(), RuntimeE
     let ended = ledger::end_all(&ledger).map_err(RuntimeError::at(ending))?;
     healed.removed.extend(ended);
     Ok(())
-}
-
-/// Brings a cluster up; see [`super::up`].
-pub async fn up(
-    spec: &ClusterSpec,
-    artifacts: &Artifacts,
-) -> Result<Arc<dyn Runtime>, RuntimeError> {
-    start(Layout::new(spec, None)?, artifacts).await
 }
 
 async fn start(layout: Layout, artifacts: &Artifacts) -> Result<Arc<dyn Runtime>, RuntimeError> {

@@ -31,7 +31,7 @@ use tokio::time::{Instant, timeout};
 use super::layout::Layout;
 use super::plan::Node;
 use super::processes::{Network, ProcessCluster};
-use super::{ClusterSpec, Definition, Runtime, RuntimeError, RuntimeKind, refused};
+use super::{Definition, Runtime, RuntimeError, RuntimeKind, refused};
 use crate::artifacts::{Artifacts, Executable};
 use harness_base::invocation::{PROGRAM_NAME_VARIABLE, program_name};
 use harness_base::process::{Process, Spawner};
@@ -129,14 +129,6 @@ struct Pod {
     /// Keeps the namespace alive while the broker is down.
     sidecar: Process,
     _watched: Watched,
-}
-
-/// Brings a cluster up; see [`super::up`].
-pub async fn up(
-    spec: &ClusterSpec,
-    artifacts: &Artifacts,
-) -> Result<Arc<dyn Runtime>, RuntimeError> {
-    start(Layout::new(spec, None)?, artifacts).await
 }
 
 async fn start(layout: Layout, artifacts: &Artifacts) -> Result<Arc<dyn Runtime>, RuntimeError> {
