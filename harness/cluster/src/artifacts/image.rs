@@ -75,18 +75,24 @@ fn layer(files: &BTreeMap<String, Vec<u8>>) -> io::Result<Vec<u8>> {
     layer.0.into_inner()
 }
 
-struct Archive(tar::Builder<Vec<u8>>);
+pub(crate) struct Archive(pub tar::Builder<Vec<u8>>);
 
 impl Archive {
-    fn new() -> Self {
+    pub fn new() -> Self {
         Self(tar::Builder::new(Vec::new()))
     }
 
-    fn add_file(&mut self, path: &str, content: &[u8]) -> io::Result<()> {
+    pub fn add_file(&mut self, path: &str, content: &[u8]) -> io::Result<()> {
         self.add(path, EntryType::Regular, 0o755, content)
     }
 
-    fn add(&mut self, path: &str, kind: EntryType, mode: u32, content: &[u8]) -> io::Result<()> {
+    pub fn add(
+        &mut self,
+        path: &str,
+        kind: EntryType,
+        mode: u32,
+        content: &[u8],
+    ) -> io::Result<()> {
         let mut header = tar::Header::new_gnu();
         header.set_entry_type(kind);
         header.set_size(content.len() as u64);

@@ -8,16 +8,15 @@
 use std::collections::{BTreeMap, HashMap};
 use std::fs;
 use std::io;
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, Weak};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use bollard::Docker;
-use bollard::models::{ContainerCreateBody, Mount, MountType};
-use bollard::query_parameters::ContainerArchiveInfoOptionsBuilder;
+use bollard::models::{ContainerCreateBody, Mount};
 use harness_base::limits::Limits;
 use harness_kafka::security::Connector;
+use nemesis_core::journal::unix_ms;
 use nemesis_core::{ClockReading, ClusterError, NodeId, Skew};
 use tokio::time::{Instant, sleep};
 
@@ -63,11 +62,6 @@ fn debian_library_dir() -> String {
     format!("/usr/lib/{machine}-linux-gnu/faketime")
 }
 
-/// The environment that makes a process use the fake clock in an image that is based on Debian.
-pub fn environment() -> Vec<String> {
-    environment_with(&format!("{}/{LIBRARY}", debian_library_dir()))
-}
-
 fn environment_with(library: &str) -> Vec<String> {
     vec![
         format!("LD_PRELOAD={library}"),
@@ -106,18 +100,8 @@ impl Clocks {
 
     /// The mount that a node's container needs.
     pub fn mount(&self, node: NodeId) -> Mount {
-        Mount {
-            target: Some(MOUNT_POINT.to_owned()),
-            source: Some(
-                self.dir_for_engine
-                    .join(node.to_string())
-                    .display()
-                    .to_string(),
-            ),
-            typ: Some(MountType::BIND),
-            read_only: Some(true),
-            ..Mount::default()
-        }
+        let dir = self.dir_for_engine.join(node.to_string());
+        engine::read_only_mount(&dir, MOUNT_POINT)
     }
 
     /// The environment that makes a process in `image` use the fake clock. `labels` are the run's.
@@ -166,47 +150,16 @@ async fn drift(dir: PathBuf, skew: Skew, set: (NodeId, Instant), last: Weak<Last
 
 /// Replaces the file atomically, because the library treats a missing file as no skew.
 fn write(dir: &Path, ahead_ms: i64) -> io::Result<()> {
-    let (sign, ahead) = (
-        if ahead_ms < 0 { '-' } else { '+' },
-        ahead_ms.unsigned_abs(),
-    );
+    let sign = if ahead_ms < 0 { '-' } else { '+' };
+    let ahead = ahead_ms.unsigned_abs();
     let fresh = dir.join("new");
-    fs::write(
-        &fresh,
-        format!("{sign}{}.{:03}\n", ahead / 1_000, ahead % 1_000),
-    )?;
+    let text = format!("{sign}{}.{:03}\n", ahead / 1_000, ahead % 1_000);
+    fs::write(&fresh, text)?;
     fs::rename(fresh, dir.join(FILE))
 }
 
 /// Reads the clock of the Kafka broker at `address`. `brokers` lists all broker ids.
-pub async fn read(
-    address: SocketAddr,
-    brokers: Vec<i32>,
-    node: NodeId,
-) -> Result<ClockReading, ClusterError> {
-    read_in_run(address, None, &Limits::default(), brokers, node).await
-}
-
-/// [`read`] with optional TLS and SASL, and the limits of a run.
-pub(crate) async fn read_in_run(
-    address: SocketAddr,
-    connector: Option<&Connector>,
-    limits: &Limits,
-    brokers: Vec<i32>,
-    node: NodeId,
-) -> Result<ClockReading, ClusterError> {
-    let reading = query(
-        &address.to_string(),
-        connector,
-        limits,
-        &brokers,
-        node.0 as i32,
-    )
-    .await;
-    reading.map_err(|error| refused(node, error.to_string()))
-}
-
-async fn query(
+pub(super) async fn read(
     address: &str,
     connector: Option<&Connector>,
     limits: &Limits,
@@ -222,7 +175,7 @@ async fn query(
         // The topic that the query needs does not exist the first time.
         create_clocks(&mut conn, brokers, within).await?;
     }
-    let (began, before) = (Instant::now(), unix_ms());
+    let (began, before) = (Instant::now(), unix_ms().cast_signed());
     let reported = time_of_day(&mut conn, brokers, broker, within).await?;
     let half = began.elapsed() / 2;
     let half_ms = i64::try_from(half.as_millis()).unwrap_or(i64::MAX);
@@ -230,13 +183,6 @@ async fn query(
         ahead_ms: reported - before - half_ms,
         // Both timestamps are truncated to milliseconds.
         within_ms: half_ms.unsigned_abs() + 1,
-    })
-}
-
-fn unix_ms() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    since.map_or(0, |since| {
-        i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
     })
 }
 
@@ -265,20 +211,6 @@ where
     ))
 }
 
-async fn has_file(docker: &Docker, container: &str, path: String) -> Result<bool, String> {
-    let options = ContainerArchiveInfoOptionsBuilder::new()
-        .path(&path)
-        .build();
-    match docker
-        .get_container_archive_info(container, Some(options))
-        .await
-    {
-        Ok(_) => Ok(true),
-        Err(error) if engine::is_missing(&error) => Ok(false),
-        Err(error) => Err(engine::message(&error)),
-    }
-}
-
 /// The engine shows only the files of containers, so this creates one that is never started.
 async fn library_in_image(
     docker: &Docker,
@@ -300,7 +232,7 @@ async fn library_in_image(
         false => engine::message(&error),
     })?;
     let container = created.id;
-    let found = find_library(image, |path| has_file(docker, &container, path)).await;
+    let found = find_library(image, |path| engine::has_file(docker, &container, path)).await;
     let removed = heal::remove_container(docker, &container).await;
     removed.map_err(|error| engine::message(&error))?;
     found
@@ -308,7 +240,7 @@ async fn library_in_image(
 
 /// Checks that a container of `image` has libfaketime.
 pub async fn possible(docker: &Docker, container: &str, image: &str) -> Result<(), String> {
-    let found = find_library(image, |path| has_file(docker, container, path)).await;
+    let found = find_library(image, |path| engine::has_file(docker, container, path)).await;
     found.map(drop)
 }
 

@@ -9,10 +9,10 @@ use bollard::models::{
     ContainerCreateBody, HostConfig, HostConfigLogConfig, Mount, MountType, VolumeCreateRequest,
 };
 use bollard::query_parameters::{
-    ContainerArchiveInfoOptionsBuilder, CreateContainerOptionsBuilder,
-    DownloadFromContainerOptionsBuilder, RemoveVolumeOptions,
+    CreateContainerOptionsBuilder, DownloadFromContainerOptionsBuilder, RemoveVolumeOptions,
 };
-use futures_util::StreamExt as _;
+use bytes::Bytes;
+use futures_util::{Stream, StreamExt as _};
 use harness_base::starvation::{self, Subject};
 use nemesis_core::agent::disk::PRELOAD;
 use nemesis_core::{ClusterError, NodeId};
@@ -35,6 +35,17 @@ impl Containers {
     pub(super) fn data_dirs(&self, id: NodeId) -> Vec<String> {
         let process = self.layout.process(id);
         process.map_or_else(|| vec![DATA.to_owned()], |process| process.data.clone())
+    }
+
+    /// A directory of a container, as the pieces of a tar archive.
+    pub(super) fn download(
+        &self,
+        container: &str,
+        dir: &str,
+    ) -> impl Stream<Item = Result<Bytes, Error>> {
+        let options = DownloadFromContainerOptionsBuilder::default().path(dir);
+        self.docker()
+            .download_from_container(container, Some(options.build()))
     }
 
     pub(super) fn volume(&self, id: NodeId, index: usize) -> String {
@@ -98,7 +109,7 @@ impl Containers {
             mounts.push(clocks.mount(id));
             let image = launch.image.as_deref().unwrap_or_default();
             let faked = clocks
-                .environment_in(&self.platform.docker, image, &self.platform.labels)
+                .environment_in(self.docker(), image, &self.platform.labels)
                 .await;
             env.extend(faked.map_err(|why| clocks::refused(id, why))?);
         }
@@ -111,7 +122,7 @@ impl Containers {
             let image = launch.image.as_deref().unwrap_or_default();
             let disk = &self.disks.0[&id];
             let interceptor =
-                Interceptor::new(&self.platform.docker, image, disk, &self.platform.agent).await;
+                Interceptor::new(self.docker(), image, disk, &self.platform.agent).await;
             let interceptor =
                 interceptor.map_err(|why| refused("creating a container", id, why))?;
             entrypoint = Some(interceptor.entrypoint(Overrides {
@@ -121,13 +132,9 @@ impl Containers {
             }));
             env.retain(|line| !line.starts_with(&format!("{PRELOAD}=")));
             env.push(format!("{PRELOAD}="));
-            mounts.extend(interceptor.mounts.map(|(source, target)| Mount {
-                source: Some(source.display().to_string()),
-                target: Some(target.to_owned()),
-                typ: Some(MountType::BIND),
-                read_only: Some(true),
-                ..Mount::default()
-            }));
+            for (source, target) in &interceptor.mounts {
+                mounts.push(engine::read_only_mount(source, target));
+            }
         }
         let mut security = vec!["no-new-privileges".to_owned()];
         if mounts.iter().any(|it| it.typ == Some(MountType::BIND)) {
@@ -158,14 +165,10 @@ impl Containers {
             ..ContainerCreateBody::default()
         };
         let options = CreateContainerOptionsBuilder::default().name(name).build();
-        let created = self
-            .platform
-            .docker
-            .create_container(Some(options), body)
-            .await;
+        let created = self.docker().create_container(Some(options), body).await;
         let created = created.map_err(|error| creation_failed(id, launch, &error))?;
         let keys = self.layout.spec.private.as_deref();
-        let copied = private::copy_in(&self.platform.docker, name, keys, &launch.files).await;
+        let copied = private::copy_in(self.docker(), name, keys, &launch.files).await;
         copied.map_err(|why| refused("copying files into the container", id, why))?;
         Ok(created.id)
     }
@@ -185,7 +188,7 @@ impl Containers {
                     labels: Some(self.platform.labels.clone()),
                     ..VolumeCreateRequest::default()
                 };
-                let made = self.platform.docker.create_volume(volume).await;
+                let made = self.docker().create_volume(volume).await;
                 made.map_err(engine::on(id, "creating a volume"))?;
                 (MountType::VOLUME, self.volume(id, index))
             };
@@ -202,10 +205,7 @@ impl Containers {
     /// An engine in its own mount namespace may see the directory under the FUSE mount.
     async fn check_disk_is_seen(&self, node: NodeId, dir: &str) -> Result<(), ClusterError> {
         let (name, path) = (self.broker(node), format!("{dir}/{}", disks::COVERED));
-        let options = ContainerArchiveInfoOptionsBuilder::new().path(&path);
-        let covered =
-            (self.platform.docker).get_container_archive_info(&name, Some(options.build()));
-        if covered.await.is_err() {
+        if engine::has_file(self.docker(), &name, path).await != Ok(true) {
             return Ok(());
         }
         Err(refused(
@@ -222,9 +222,9 @@ impl Containers {
         id: NodeId,
         name: &str,
     ) -> Result<logs::Output, ClusterError> {
-        let followed = logs::follow(&self.platform.docker, name, &self.layout.log_file(id)).await;
+        let followed = logs::follow(self.docker(), name, &self.layout.log_file(id)).await;
         let output = followed.map_err(|why| refused("following the container's log", id, why))?;
-        let started = self.platform.docker.start_container(name, None).await;
+        let started = self.docker().start_container(name, None).await;
         ignore_already_in_state(started).map_err(engine::on(id, "starting the container"))?;
         Ok(output)
     }
@@ -278,7 +278,7 @@ impl Containers {
         deadline: Instant,
     ) -> Result<Option<i64>, ClusterError> {
         while Instant::now() < deadline {
-            let state = engine::state(&self.platform.docker, name).await;
+            let state = engine::state(self.docker(), name).await;
             let state = state.map_err(engine::on(id, "waiting for a command"))?;
             if state.running != Some(true) {
                 return Ok(state.exit_code);
@@ -289,7 +289,7 @@ impl Containers {
     }
 
     pub(super) async fn remove(&self, id: NodeId, name: &str) -> Result<(), ClusterError> {
-        let removed = heal::remove_container(&self.platform.docker, name).await;
+        let removed = heal::remove_container(self.docker(), name).await;
         removed.map_err(engine::on(id, "removing a container"))
     }
 
@@ -297,9 +297,7 @@ impl Containers {
     pub(super) async fn replace_volumes(&self, id: NodeId) -> Result<u64, ClusterError> {
         let (name, dirs, mut bytes) = (self.broker(id), self.data_dirs(id), 0);
         for dir in &dirs {
-            let options = DownloadFromContainerOptionsBuilder::default().path(dir);
-            let mut pieces =
-                (self.platform.docker).download_from_container(&name, Some(options.build()));
+            let mut pieces = self.download(&name, dir);
             while let Some(piece) = pieces.next().await {
                 bytes += piece.map_err(engine::on(id, "measuring a volume"))?.len() as u64;
             }
@@ -310,8 +308,7 @@ impl Containers {
         for index in 0..dirs.len() {
             let volume = self.volume(id, index);
             let removed = self
-                .platform
-                .docker
+                .docker()
                 .remove_volume(&volume, None::<RemoveVolumeOptions>);
             removed.await.map_err(engine::on(id, "removing a volume"))?;
         }
@@ -332,8 +329,7 @@ impl Containers {
         let on_host = self.layout.host_dirs(id);
         let on_host = on_host.map_err(|error| refused(what, id, error))?;
         for (from, to) in on_host.iter().zip(self.data_dirs(id)) {
-            let copied =
-                private::copy_data(&self.platform.docker, &name, (from, &to), &scratch).await;
+            let copied = private::copy_data(self.docker(), &name, (from, &to), &scratch).await;
             copied.map_err(|why| refused(what, id, why))?;
         }
         Ok(())
@@ -342,11 +338,8 @@ impl Containers {
 
 fn creation_failed(id: NodeId, launch: &Launch, error: &Error) -> ClusterError {
     let image = launch.image.as_deref().unwrap_or_default();
-    refused(
-        format!("creating a container of the image {image}"),
-        id,
-        with_hint(image, error),
-    )
+    let what = format!("creating a container of the image {image}");
+    refused(what, id, with_hint(image, error))
 }
 
 /// Returns the image's id. Fails if the engine lacks the image, or there is no engine.

@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use bollard::Docker;
 use bollard::errors::Error;
-use bollard::models::{ContainerState, ContainerSummary};
+use bollard::models::{ContainerState, ContainerSummary, Mount, MountType};
+use bollard::query_parameters::ContainerArchiveInfoOptionsBuilder;
 use nemesis_core::{ClusterError, NodeId};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -91,9 +92,7 @@ pub fn is_already_in_state(error: &Error) -> bool {
 }
 
 /// Treats "already in that state" as success.
-pub fn ignore_already_in_state(
-    done: Result<(), bollard::errors::Error>,
-) -> Result<(), bollard::errors::Error> {
+pub fn ignore_already_in_state(done: Result<(), Error>) -> Result<(), Error> {
     match done {
         Err(error) if is_already_in_state(&error) => Ok(()),
         other => other,
@@ -119,6 +118,27 @@ pub async fn retry_unparsable<T, F: Future<Output = Result<T, Error>>>(
 pub async fn state(docker: &Docker, container: &str) -> Result<ContainerState, Error> {
     let inspected = retry_unparsable(|| docker.inspect_container(container, None)).await?;
     Ok(inspected.state.unwrap_or_default())
+}
+
+/// Whether a container has this file. It need not be running.
+pub async fn has_file(docker: &Docker, container: &str, path: String) -> Result<bool, String> {
+    let options = ContainerArchiveInfoOptionsBuilder::new().path(&path);
+    let found = docker.get_container_archive_info(container, Some(options.build()));
+    match found.await {
+        Ok(_) => Ok(true),
+        Err(error) if is_missing(&error) => Ok(false),
+        Err(error) => Err(message(&error)),
+    }
+}
+
+pub fn read_only_mount(source: &Path, target: &str) -> Mount {
+    Mount {
+        source: Some(source.display().to_string()),
+        target: Some(target.to_owned()),
+        typ: Some(MountType::BIND),
+        read_only: Some(true),
+        ..Mount::default()
+    }
 }
 
 fn has_status(error: &Error, wanted: &[u16]) -> bool {

@@ -13,8 +13,10 @@ use bollard::query_parameters::{
 };
 use bytes::Bytes;
 use futures_util::StreamExt;
+use tar::EntryType;
 
 use super::engine;
+use crate::artifacts::image::Archive;
 use crate::artifacts::{Artifacts, Executable, libraries};
 use crate::runtime::RuntimeError;
 use crate::runtime::in_image::ImageDefaults;
@@ -181,24 +183,15 @@ async fn built(docker: &Docker, recipe: &Recipe) -> Result<String, RuntimeError>
 
 /// Owner, times and order are fixed, so that the engine's layer cache hits.
 fn archive(recipe: &Recipe) -> std::io::Result<Vec<u8>> {
-    let mut archive = tar::Builder::new(Vec::new());
-    let mut add = |name: &str, kind, mode, content: &[u8]| {
-        let mut header = tar::Header::new_gnu();
-        header.set_entry_type(kind);
-        header.set_size(content.len() as u64);
-        header.set_mode(mode);
-        header.set_mtime(0);
-        header.set_cksum();
-        archive.append_data(&mut header, name, content)
-    };
+    let mut archive = Archive::new();
     let dockerfile = recipe.dockerfile.as_bytes();
-    add("Dockerfile", tar::EntryType::Regular, 0o644, dockerfile)?;
-    add("data", tar::EntryType::Directory, 0o755, &[])?;
-    add(LIBRARIES, tar::EntryType::Directory, 0o755, &[])?;
+    archive.add("Dockerfile", EntryType::Regular, 0o644, dockerfile)?;
+    archive.add("data", EntryType::Directory, 0o755, &[])?;
+    archive.add(LIBRARIES, EntryType::Directory, 0o755, &[])?;
     for (name, content) in &recipe.files {
-        add(name, tar::EntryType::Regular, 0o755, content)?;
+        archive.add_file(name, content)?;
     }
-    archive.into_inner()
+    archive.0.into_inner()
 }
 
 /// Best effort: images that are in use or already removed are ignored.

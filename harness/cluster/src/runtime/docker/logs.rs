@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use bollard::Docker;
-use bollard::container::{AttachContainerResults, LogOutput};
+use bollard::container::LogOutput;
 use bollard::query_parameters::AttachContainerOptionsBuilder;
 use futures_util::StreamExt;
 use harness_base::capture;
@@ -42,7 +42,10 @@ async fn copy<W: Write + Send + 'static>(
 ) -> Result<Output, String> {
     // For the secrets in its environment, which may come from its image.
     inspect(docker, container).await?;
-    let mut attached = attach(docker, container).await?;
+    let options = AttachContainerOptionsBuilder::default().stream(true);
+    let options = options.stdout(true).stderr(true).build();
+    let attached = docker.attach_container(container, Some(options)).await;
+    let mut attached = attached.map_err(|error| super::engine::message(&error))?;
     Ok(Output(tokio::spawn(async move {
         while let Some(Ok(piece)) = attached.output.next().await {
             let stream = match piece {
@@ -53,16 +56,6 @@ async fn copy<W: Write + Send + 'static>(
             let _ = stream.write_all(piece.as_ref());
         }
     })))
-}
-
-async fn attach(docker: &Docker, container: &str) -> Result<AttachContainerResults, String> {
-    let options = AttachContainerOptionsBuilder::default()
-        .stdout(true)
-        .stderr(true)
-        .stream(true)
-        .build();
-    let attached = docker.attach_container(container, Some(options)).await;
-    attached.map_err(|error| super::engine::message(&error))
 }
 
 /// Waits until a container has exited and its output is in the file, and returns its exit code.

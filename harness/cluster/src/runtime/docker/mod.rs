@@ -128,12 +128,10 @@ pub struct InEngine {
 
 async fn start(layout: Layout, artifacts: &Artifacts) -> Result<Arc<dyn Runtime>, RuntimeError> {
     let spec = layout.spec.clone();
-    let Engine {
-        docker, is_podman, ..
-    } = Engine::find()
-        .await
-        .map_err(RuntimeError::at("connecting to Docker"))?;
-    let indirect = match is_podman {
+    let found = Engine::find().await;
+    let found = found.map_err(RuntimeError::at("connecting to Docker"))?;
+    let docker = found.docker;
+    let indirect = match found.is_podman {
         true => Access::Relayed,
         false => Access::Published,
     };
@@ -174,6 +172,10 @@ async fn start(layout: Layout, artifacts: &Artifacts) -> Result<Arc<dyn Runtime>
 }
 
 impl Containers {
+    fn docker(&self) -> &Docker {
+        &self.platform.docker
+    }
+
     async fn begin(&mut self, indirect: Access) -> Result<(), RuntimeError> {
         data::make_logs(&self.layout.spec.dir)?;
         // Brokers advertise published ports, which are known only once the sidecars run.
@@ -181,7 +183,7 @@ impl Containers {
         if self.platform.access == Access::Direct && !network::is_reached(self.nodes[0].ip).await {
             // A firewall drops direct traffic, so go through the engine's proxy.
             self.platform.access = indirect;
-            heal::remove_containers(&self.platform.docker, &self.layout.spec.run_id).await?;
+            heal::remove_containers(self.docker(), &self.layout.spec.run_id).await?;
             self.nodes = self.sidecars().await?;
         }
         let layout = &self.layout;

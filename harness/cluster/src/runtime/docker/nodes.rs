@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bollard::models::{ContainerStateStatusEnum, VolumeCreateRequest};
-use bollard::query_parameters::DownloadFromContainerOptionsBuilder;
 use futures_util::StreamExt;
 use futures_util::future::try_join_all;
 use nemesis_core::agent::counters::ProcessCounters;
@@ -40,7 +39,7 @@ impl Host for Containers {
         self.init(node).await?;
         let log = LogStart::of(self.layout.log_file(node));
         let output = self.start_logged(node, &self.broker(node)).await?;
-        let end = logs::until_exit(self.platform.docker.clone(), self.broker(node), output);
+        let end = logs::until_exit(self.docker().clone(), self.broker(node), output);
         self.layout.exits.watch(node, log, end);
         Ok(())
     }
@@ -50,13 +49,12 @@ impl Host for Containers {
             NodeSignal::Kill => self.kill_container(node).await,
             NodeSignal::Terminate(grace) => {
                 let seconds = i32::try_from(grace.as_secs().max(1)).unwrap_or(i32::MAX);
-                let stopped =
-                    signals::stop(&self.platform.docker, &self.broker(node), seconds).await;
+                let stopped = signals::stop(self.docker(), &self.broker(node), seconds).await;
                 self.layout.note_end(node);
                 stopped.map_err(engine::on(node, "stopping the broker"))
             }
             NodeSignal::Pause => {
-                let paused = signals::pause(&self.platform.docker, &self.broker(node)).await;
+                let paused = signals::pause(self.docker(), &self.broker(node)).await;
                 if paused.map_err(engine::on(node, "pausing the broker"))? == PausedBy::Signal {
                     lock(&self.platform.signalled).insert(node);
                 }
@@ -66,7 +64,7 @@ impl Host for Containers {
                 if self.state(node).await? != NodeState::Paused {
                     return Ok(());
                 }
-                let resumed = signals::resume(&self.platform.docker, &self.broker(node)).await;
+                let resumed = signals::resume(self.docker(), &self.broker(node)).await;
                 resumed.map_err(engine::on(node, "resuming the broker"))?;
                 lock(&self.platform.signalled).remove(&node);
                 Ok(())
@@ -75,7 +73,7 @@ impl Host for Containers {
     }
 
     async fn process_state(&self, node: NodeId) -> Result<NodeState, ClusterError> {
-        let state = engine::state(&self.platform.docker, &self.broker(node)).await;
+        let state = engine::state(self.docker(), &self.broker(node)).await;
         let state = state.map_err(engine::on(node, "reading the broker's state"))?;
         Ok(match state.status {
             Some(ContainerStateStatusEnum::RUNNING)
@@ -97,13 +95,7 @@ impl Host for Containers {
         request: &AgentCommand,
     ) -> Result<AgentReply, ClusterError> {
         let program = self.platform.agent.words(PROGRAM);
-        let reply = agent::execute(
-            &self.platform.docker,
-            &self.sidecar(node),
-            &program,
-            request,
-        )
-        .await;
+        let reply = agent::execute(self.docker(), &self.sidecar(node), &program, request).await;
         reply.map_err(|why| refused(format!("the agent's `{}`", request.name()), node, why))
     }
 
@@ -169,7 +161,7 @@ impl Facilities for Containers {
         port: u16,
     ) -> Result<Option<ProcessCounters>, ClusterError> {
         let launcher = Launcher {
-            docker: self.platform.docker.clone(),
+            docker: self.docker().clone(),
             image: AgentImage::new(self.platform.images.agent.clone(), &self.platform.agent),
             labels: self.platform.labels.clone(),
         };
@@ -181,7 +173,7 @@ impl Facilities for Containers {
 
     async fn release(&self, node: NodeId) -> Result<Option<String>, ClusterError> {
         let name = self.broker(node);
-        let inspect = || self.platform.docker.inspect_container(&name, None);
+        let inspect = || self.docker().inspect_container(&name, None);
         let found = engine::retry_unparsable(inspect).await;
         let image = found
             .map_err(engine::on(node, "reading the release"))?
@@ -199,10 +191,12 @@ impl Facilities for Containers {
     }
 
     async fn query_clock(&self, node: NodeId) -> Result<ClockReading, ClusterError> {
-        let ids = self.nodes().into_iter().map(|node| node.0 as i32);
+        let ids = Vec::from_iter(self.nodes().into_iter().map(|node| node.0 as i32));
         let connector = self.layout.spec.connector.as_deref();
-        let address = self.direct_address(node)?;
-        clocks::read_in_run(address, connector, &self.layout.limits, ids.collect(), node).await
+        let address = self.direct_address(node)?.to_string();
+        let limits = &self.layout.limits;
+        let reading = clocks::read(&address, connector, limits, &ids, node.0 as i32).await;
+        reading.map_err(|error| clocks::refused(node, error.to_string()))
     }
 
     fn addresses_of_clients(&self) -> Vec<Ipv4Addr> {
@@ -225,14 +219,8 @@ impl Facilities for Containers {
         std::fs::create_dir(to).map_err(io)?;
         let packed_path = to.with_extension("tar");
         let mut packed = std::fs::File::create_new(&packed_path).map_err(io)?;
-        let options = DownloadFromContainerOptionsBuilder::default()
-            .path(DATA)
-            .build();
         let name = self.broker(node);
-        let mut pieces = self
-            .platform
-            .docker
-            .download_from_container(&name, Some(options));
+        let mut pieces = self.download(&name, DATA);
         while let Some(piece) = pieces.next().await {
             let piece = piece.map_err(engine::on(node, what))?;
             packed.write_all(&piece).map_err(io)?;
@@ -253,9 +241,7 @@ impl Facilities for Containers {
         let mut room = data::SAVED_BYTES as usize;
         for (number, dir) in (1..).zip(dirs) {
             let mut archive = std::fs::File::create_new(to.join(format!("{number}.tar")))?;
-            let options = DownloadFromContainerOptionsBuilder::default().path(&dir);
-            let docker = &self.platform.docker;
-            let mut pieces = docker.download_from_container(&name, Some(options.build()));
+            let mut pieces = self.download(&name, &dir);
             while let Some(piece) = pieces.next().await.filter(|_| room > 0) {
                 let mut piece = piece.map_err(std::io::Error::other)?;
                 piece.truncate(room);
@@ -272,12 +258,8 @@ impl Facilities for Containers {
         if let Some(disk) = self.disks.0.get(&id).filter(|_| self.has_disk(id)) {
             return Some(disk.at().to_owned());
         }
-        let volume = self
-            .platform
-            .docker
-            .inspect_volume(&self.volume(id, 0))
-            .await
-            .ok()?;
+        let name = self.volume(id, 0);
+        let volume = self.docker().inspect_volume(&name).await.ok()?;
         let path = PathBuf::from(volume.mountpoint);
         std::fs::read_dir(&path).is_ok().then_some(path)
     }
@@ -291,7 +273,7 @@ impl Facilities for Containers {
             labels: Some(labels),
             ..VolumeCreateRequest::default()
         };
-        let created = self.platform.docker.create_volume(mark).await;
+        let created = self.docker().create_volume(mark).await;
         created.map_err(engine::failed("marking the cluster as kept".to_owned()))?;
         Ok(())
     }
@@ -312,7 +294,7 @@ impl Facilities for Containers {
         for node in Vec::from_iter(self.layout.ids()) {
             self.layout.exits.expect_end(node).await;
         }
-        heal::remove_run(&self.platform.docker, &self.layout.spec.run_id).await?;
+        heal::remove_run(self.docker(), &self.layout.spec.run_id).await?;
         Ok(())
     }
 }
@@ -320,12 +302,8 @@ impl Facilities for Containers {
 impl Containers {
     async fn kill_container(&self, node: NodeId) -> Result<(), ClusterError> {
         // A frozen process receives the signal only when it is thawed.
-        let _ = self
-            .platform
-            .docker
-            .unpause_container(&self.broker(node))
-            .await;
-        let killed = signals::send(&self.platform.docker, &self.broker(node), "KILL").await;
+        let _ = self.docker().unpause_container(&self.broker(node)).await;
+        let killed = signals::send(self.docker(), &self.broker(node), "KILL").await;
         killed.map_err(engine::on(node, "kill -9 of the broker"))?;
         let deadline = Instant::now() + KILL_TIMEOUT;
         while !matches!(self.state(node).await?, NodeState::Stopped { .. }) {

@@ -44,7 +44,7 @@ impl Containers {
         }
         let mut failures = Vec::new();
         for name in names {
-            let what = match engine::state(&self.platform.docker, &name).await {
+            let what = match engine::state(self.docker(), &name).await {
                 Ok(state) if state.paused == Some(true) => "is frozen".to_owned(),
                 Ok(state) if state.running == Some(true) => continue,
                 Ok(_) => "has exited".to_owned(),
@@ -128,7 +128,7 @@ impl Containers {
             }),
             ..ContainerCreateBody::default()
         };
-        let docker = &self.platform.docker;
+        let docker = self.docker();
         let options = CreateContainerOptionsBuilder::default().name(&name).build();
         let created = docker.create_container(Some(options), body).await;
         created.map_err(refused)?;
