@@ -36,6 +36,10 @@ impl Driverless {
         let proxied = Some(Proxied { brokers, proxies });
         Self { proxied }
     }
+
+    fn proxied_for(&self, node: NodeId) -> Result<&Proxied, ClusterError> {
+        self.proxied.as_ref().ok_or(ClusterError::NoSuchNode(node))
+    }
 }
 
 fn needs_driver<T>(what: &str, node: NodeId) -> Result<T, ClusterError> {
@@ -45,11 +49,7 @@ fn needs_driver<T>(what: &str, node: NodeId) -> Result<T, ClusterError> {
 #[async_trait]
 impl Cluster for Driverless {
     fn nodes(&self) -> Vec<NodeId> {
-        let ids = self
-            .proxied
-            .as_ref()
-            .into_iter()
-            .flat_map(|it| it.brokers.ids());
+        let ids = self.proxied.iter().flat_map(|it| it.brokers.ids());
         ids.filter_map(|id| id.try_into().ok().map(NodeId))
             .collect()
     }
@@ -81,10 +81,7 @@ impl Cluster for Driverless {
         limit: Duration,
     ) -> Result<Option<Duration>, ClusterError> {
         let is_node = |(id, _): &(i32, &str)| u32::try_from(*id) == Ok(node.0);
-        let found = self
-            .proxied
-            .as_ref()
-            .and_then(|it| it.brokers.addresses().find(is_node));
+        let found = self.proxied_for(node)?.brokers.addresses().find(is_node);
         let (_, address) = found.ok_or(ClusterError::NoSuchNode(node))?;
         let began = Instant::now();
         let limit = limit.max(CONNECT_TIMEOUT);
@@ -97,11 +94,7 @@ impl Cluster for Driverless {
         node: NodeId,
         order: &WireCommand,
     ) -> Result<Vec<WireStatus>, ClusterError> {
-        let cluster = self
-            .proxied
-            .as_ref()
-            .ok_or(ClusterError::NoSuchNode(node))?;
-        cluster.proxies.obey(node, order).await
+        self.proxied_for(node)?.proxies.obey(node, order).await
     }
 
     async fn kill(&self, node: NodeId) -> Result<(), ClusterError> {

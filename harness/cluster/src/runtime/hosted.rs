@@ -203,7 +203,9 @@ where
         if self.has_process(node).await? {
             return Ok(());
         }
-        self.disks.power_on(self, node).await?;
+        if let Some(disk) = self.disks.0.get(&node) {
+            disk.power_on(self).await?;
+        }
         self.layout.restart_delay(node).await;
         self.start_process(node).await
     }
@@ -227,7 +229,10 @@ where
     async fn disk(&self, node: NodeId, order: DiskOrder) -> Result<(), ClusterError> {
         self.expect(self.node(node)?.id, DiskFault::Order(order))
             .await;
-        self.disks.apply(self, node, order).await
+        match self.disks.0.get(&node) {
+            Some(disk) => disk.obey(self, order).await,
+            None => Err(refused(format!("{order:?}"), node, plan::NO_DISKS)),
+        }
     }
 
     async fn replace_disk(&self, node: NodeId) -> Result<u64, ClusterError> {
@@ -251,11 +256,17 @@ where
         node: NodeId,
         request: UsageRequest,
     ) -> Result<Option<DiskUsage>, ClusterError> {
-        self.disks.usage(node, request).await
+        match self.disks.0.get(&node) {
+            Some(disk) => disk.usage(request).await.map(Some),
+            None => Ok(None),
+        }
     }
 
     async fn disk_report(&self, node: NodeId) -> Result<Option<DiskReport>, ClusterError> {
-        self.disks.report(self.node(node)?.id).await
+        match self.disks.0.get(&self.node(node)?.id) {
+            Some(disk) => disk.report().await.map(Some),
+            None => Ok(None),
+        }
     }
 
     async fn set_clock(&self, node: NodeId, skew: Skew) -> Result<(), ClusterError> {

@@ -153,7 +153,7 @@ impl Layout {
     pub fn in_run(mut self, limits: &Limits) -> Self {
         if let Some(file) = self.file() {
             // Once to open the ports, and once to form a cluster.
-            limits.allow_for_start(file.start_timeout() * 2);
+            limits.allow_for_start(file.start_timeout * 2);
         }
         if let Some(external) = &self.external {
             limits.allow_for_start(external.scheduling_time);
@@ -178,7 +178,7 @@ impl Layout {
                 // A new pod also waits for its readiness probe, and for its peers' DNS caches.
                 limit.max(external.scheduling_time / 2)
             }
-            (None, Some(file)) => file.start_timeout(),
+            (None, Some(file)) => file.start_timeout,
             (None, None) => self.spec.program.comes_up_within(),
         };
         usual.min(self.limits.start().time())
@@ -199,13 +199,8 @@ impl Layout {
     /// The addresses of the services that clients connect to instead of the brokers.
     pub fn proxies_in_front(&self, nodes: &[Node]) -> Vec<SocketAddr> {
         let address = |node: &Node| {
-            Some(
-                (
-                    node.ip,
-                    self.process(node.id).filter(|it| it.is_proxy)?.port?,
-                )
-                    .into(),
-            )
+            let proxy = self.process(node.id).filter(|it| it.is_proxy)?;
+            Some(SocketAddr::from((node.ip, proxy.port?)))
         };
         nodes.iter().filter_map(address).collect()
     }

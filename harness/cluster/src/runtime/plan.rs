@@ -5,8 +5,8 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use nemesis_core::agent::disk::{DiskUsage, PointReport, PointRequest, UsageRequest};
-use nemesis_core::{Cluster, ClusterError, DiskOrder, DiskReport, Listener, NodeId, Ports};
+use nemesis_core::agent::disk::{PointReport, PointRequest};
+use nemesis_core::{ClusterError, Listener, NodeId, Ports};
 
 use super::disks::Disk;
 pub use super::node::Node;
@@ -19,6 +19,8 @@ pub const API_VERSIONS: &str = "\0\0\0\x0a\0\x12\0\0\0\0\0\x01\0\0";
 
 /// A process exits within this time of SIGKILL, unless its disk hangs.
 pub const KILL_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub const NO_DISKS: &str = "this run was started without support for disk faults";
 
 /// The program that runs as the broker.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -160,19 +162,6 @@ impl Disks {
         Ok(())
     }
 
-    pub async fn apply(
-        &self,
-        cluster: &dyn Cluster,
-        node: NodeId,
-        order: DiskOrder,
-    ) -> Result<(), ClusterError> {
-        let why = "this run was started without support for disk faults";
-        match self.0.get(&node) {
-            Some(disk) => disk.obey(cluster, order).await,
-            None => Err(refused(format!("{order:?}"), node, why)),
-        }
-    }
-
     pub async fn points(
         &self,
         node: NodeId,
@@ -182,36 +171,7 @@ impl Disks {
             Some(disk) => disk.points(request).await,
             // A broker without a data directory, beside a service that has one.
             None if !self.0.is_empty() => Ok(PointReport::default()),
-            None => Err(refused(
-                "watching the points of the disk",
-                node,
-                "this run was started without support for disk faults",
-            )),
-        }
-    }
-
-    pub async fn report(&self, node: NodeId) -> Result<Option<DiskReport>, ClusterError> {
-        match self.0.get(&node) {
-            Some(disk) => Ok(Some(disk.report().await?)),
-            None => Ok(None),
-        }
-    }
-
-    pub async fn usage(
-        &self,
-        node: NodeId,
-        request: UsageRequest,
-    ) -> Result<Option<DiskUsage>, ClusterError> {
-        match self.0.get(&node) {
-            Some(disk) => Ok(Some(disk.usage(request).await?)),
-            None => Ok(None),
-        }
-    }
-
-    pub async fn power_on(&self, cluster: &dyn Cluster, node: NodeId) -> Result<(), ClusterError> {
-        match self.0.get(&node) {
-            Some(disk) => disk.power_on(cluster).await,
-            None => Ok(()),
+            None => Err(refused("watching the points of the disk", node, NO_DISKS)),
         }
     }
 

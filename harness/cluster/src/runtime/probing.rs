@@ -8,20 +8,11 @@ use nemesis_core::agent::ProbeResult;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::{Instant, timeout};
 
-pub fn empty_result(to: SocketAddrV4) -> ProbeResult {
-    ProbeResult {
-        to,
-        connect_us: None,
-        answer_us: None,
-        error: None,
-    }
-}
-
 /// The result for a port on which nothing listens.
 pub fn refused(to: SocketAddrV4) -> ProbeResult {
     ProbeResult {
         error: Some("refused".to_owned()),
-        ..empty_result(to)
+        ..ProbeResult::new(to)
     }
 }
 
@@ -32,7 +23,7 @@ pub async fn measure<S: AsyncRead + AsyncWrite + Unpin>(
     request: Option<&str>,
     limit: Duration,
 ) -> ProbeResult {
-    let mut result = empty_result(to);
+    let mut result = ProbeResult::new(to);
     let probe = async {
         let began = Instant::now();
         let mut stream = connect.await?;

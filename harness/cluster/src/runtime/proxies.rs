@@ -74,12 +74,8 @@ impl ClientProxies {
         }
         let mut addresses = layout.proxies_in_front(nodes);
         if addresses.is_empty() {
-            addresses.extend(
-                nodes
-                    .iter()
-                    .filter(|it| layout.brokers().contains(&it.id))
-                    .map(|it| it.client),
-            );
+            let brokers = nodes.iter().filter(|it| layout.brokers().contains(&it.id));
+            addresses.extend(brokers.map(|it| it.client));
         }
         Vec::from_iter(addresses.iter().map(SocketAddr::to_string)).join(",")
     }

@@ -41,13 +41,8 @@ pub(super) async fn start_all(cluster: &dyn Runtime, layout: &Layout) -> Result<
         let process = layout.process(nodes[0]);
         let wait = &layout.limits.start().wait(&is_interrupted);
         if let Some(port) = process.and_then(|it| it.port) {
-            try_join_all(
-                nodes
-                    .iter()
-                    .copied()
-                    .map(|it| until_listening(cluster, it, port, wait)),
-            )
-            .await?;
+            let listening = |node| until_listening(cluster, node, port, wait);
+            try_join_all(nodes.iter().copied().map(listening)).await?;
         }
         if process.is_some_and(|it| it.has_ready()) {
             try_join_all(nodes.into_iter().map(|it| until_ready(cluster, it, wait))).await?;
@@ -69,10 +64,8 @@ async fn until_ready(
     while !cluster.is_ready(id).await? {
         check_running(cluster, id).await?;
         if let Err(unmet) = wait.check(&what) {
-            return Err(RuntimeError::failed(
-                unmet.to_string(),
-                data::report_log(&cluster.log_file(id)?),
-            ));
+            let log = data::report_log(&cluster.log_file(id)?);
+            return Err(RuntimeError::failed(unmet.to_string(), log));
         }
         sleep(POLL + began.elapsed() / 10).await;
     }
@@ -174,10 +167,8 @@ async fn check_running(cluster: &dyn Runtime, id: NodeId) -> Result<(), RuntimeE
         None => String::new(),
     };
     let what = format!("{} exited{how} while starting", name(cluster, id));
-    Err(RuntimeError::failed(
-        what,
-        data::report_log(&cluster.log_file(id)?),
-    ))
+    let log = data::report_log(&cluster.log_file(id)?);
+    Err(RuntimeError::failed(what, log))
 }
 
 fn name(cluster: &dyn Runtime, id: NodeId) -> String {

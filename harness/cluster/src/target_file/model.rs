@@ -37,6 +37,7 @@ pub struct TargetFile {
     pub(super) durability: Option<DurabilityName>,
     pub(super) keeps_data: bool,
     pub(super) differences: Differences,
+    /// The time allowed for a process to respond after its start.
     pub(crate) start_timeout: Duration,
     pub(crate) restart_delay: Duration,
     pub(super) timers: Vec<(String, RangeInclusive<u64>)>,
@@ -185,11 +186,6 @@ impl TargetFile {
     /// Whether the file names an image for the broker.
     pub fn has_image(&self) -> bool {
         self.broker.image.is_some()
-    }
-
-    /// The time allowed for a process to respond after its start.
-    pub(crate) fn start_timeout(&self) -> Duration {
-        self.start_timeout
     }
 
     /// The broker's ports. A role without a port of its own has that of another.

@@ -101,7 +101,6 @@ mod tests {
     use nemesis_core::agent::{Probe, Silence};
 
     use super::*;
-    use crate::runtime::probing::empty_result;
 
     fn ip(network: u8, host: u8) -> Ipv4Addr {
         Ipv4Addr::new(10, 0, network, host)
@@ -139,7 +138,7 @@ mod tests {
         let AgentCommand::Probe(sent) = book().translate(ip(1, 2), &probe) else {
             panic!("it stays a probe");
         };
-        let mut results = Vec::from_iter(sent.to.into_iter().map(empty_result));
+        let mut results = Vec::from_iter(sent.to.into_iter().map(ProbeResult::new));
         results[0].error = Some("refused".to_owned());
         results[1].error = Some("timeout".to_owned());
         let results = book().results(ip(1, 2), &to, results);

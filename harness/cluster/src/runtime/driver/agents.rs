@@ -54,11 +54,8 @@ impl Driven {
         if let (AgentCommand::Probe(probe), Ok(broker)) = (request, self.broker(node))
             && probe.to == [self.endpoint(node, Listener::Client)?]
         {
-            return Ok(AgentReply {
-                ok: true,
-                probes: vec![self.probe_itself(broker, probe).await?],
-                ..AgentReply::default()
-            });
+            let result = self.probe_itself(broker, probe).await?;
+            return Ok(AgentReply::probed(vec![result]));
         }
         self.send(node, request).await
     }

@@ -15,7 +15,7 @@ use serde_json::{Value as Json, json};
 use super::exec::{Agents, Exec};
 use super::file::{DriverFile, NodeEntry, is_address};
 use super::firewall::CommandFirewall;
-use super::shell::{Shell, variables};
+use super::shell::{Shell, commands_log, variables};
 use super::{Driver, DriverRun, Holder, NodeNetwork, STARTED_KIND, Survival};
 
 #[derive(Debug)]
@@ -120,7 +120,7 @@ impl Driver for FileDriver {
             let (name, action) = (self.name(), action.name());
             return Err(format!("{name} has no command `{action}`"));
         };
-        let log = dir.join(format!("{}.commands.log", node.id));
+        let log = commands_log(dir, node.id);
         self.shell.act(command, &variables(node), &log).await
     }
 
@@ -131,11 +131,11 @@ impl Driver for FileDriver {
         dir: &Path,
     ) -> Result<(), String> {
         // Only `finish-upgrade` is optional, and a fault that lacks another one is refused.
-        let Some(command) = self.file.change(change) else {
+        let Some(command) = self.file.command_named(change.name()) else {
             return Ok(());
         };
         let name = node.map_or("cluster".to_owned(), |it| it.id.to_string());
-        let log = dir.join(format!("{name}.commands.log"));
+        let log = commands_log(dir, name);
         let variables = node.map(variables).unwrap_or_default();
         self.shell.act(command, &variables, &log).await
     }
@@ -294,10 +294,8 @@ fn nodes_of(text: &str) -> Result<Vec<NodeEntry>, String> {
             is_address(&address).then_some(NodeEntry { id, address })
         });
         let node = node.ok_or(format!("`addresses` printed `{line}`, not `ID HOST:PORT`"))?;
-        if nodes
-            .iter()
-            .any(|n| n.id == node.id || n.address == node.address)
-        {
+        let is_same = |other: &NodeEntry| other.id == node.id || other.address == node.address;
+        if nodes.iter().any(is_same) {
             return Err(format!("`addresses` printed a broker twice: `{line}`"));
         }
         nodes.push(node);

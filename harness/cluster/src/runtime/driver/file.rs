@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use harness_base::source::{self, Parsed, Text};
 use nemesis_core::cluster::ProcessCommand;
-use nemesis_core::{Capability, ClusterChange, FaultKind};
+use nemesis_core::{Capability, FaultKind};
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -41,6 +41,37 @@ struct Commands {
     release: Option<Spanned<String>>,
     add_broker: Option<Spanned<String>>,
     decommission_broker: Option<Spanned<String>>,
+}
+
+impl Commands {
+    /// Every command, with its key.
+    fn all(&self) -> [(&'static str, &Option<Spanned<String>>); 18] {
+        [
+            ("start", &self.start),
+            ("stop", &self.stop),
+            ("kill", &self.kill),
+            ("pause", &self.pause),
+            ("resume", &self.resume),
+            ("exec", &self.exec),
+            ("cut", &self.cut),
+            ("heal", &self.heal),
+            ("reaches", &self.reaches),
+            ("logs", &self.logs),
+            ("role-of", &self.role_of),
+            ("addresses", &self.addresses),
+            ("upgrade", &self.upgrade),
+            ("downgrade", &self.downgrade),
+            ("finish-upgrade", &self.finish_upgrade),
+            ("release", &self.release),
+            ("add-broker", &self.add_broker),
+            ("decommission-broker", &self.decommission_broker),
+        ]
+    }
+
+    fn named(&self, key: &str) -> Option<&Spanned<String>> {
+        let (_, command) = self.all().into_iter().find(|(name, _)| *name == key)?;
+        command.as_ref()
+    }
 }
 
 #[derive(Debug, Deserialize)]
@@ -143,14 +174,12 @@ impl DriverFile {
     }
 
     pub fn command(&self, action: ProcessCommand) -> Option<&str> {
-        let command = match action {
-            ProcessCommand::Start => &self.commands.start,
-            ProcessCommand::Stop => &self.commands.stop,
-            ProcessCommand::Kill => &self.commands.kill,
-            ProcessCommand::Pause => &self.commands.pause,
-            ProcessCommand::Resume => &self.commands.resume,
-        };
-        text_of(command)
+        self.command_named(action.name())
+    }
+
+    /// The command with this key in `[commands]`.
+    pub(super) fn command_named(&self, key: &str) -> Option<&str> {
+        self.commands.named(key).map(|it| it.get_ref().as_str())
     }
 
     /// The command that prints a broker's log.
@@ -171,17 +200,6 @@ impl DriverFile {
     /// The command that prints which release a broker runs.
     pub(super) fn release(&self) -> Option<&str> {
         text_of(&self.commands.release)
-    }
-
-    pub(super) fn change(&self, change: ClusterChange) -> Option<&str> {
-        text_of(match change {
-            ClusterChange::Upgrade(_) => &self.commands.upgrade,
-            ClusterChange::Downgrade(_) => &self.commands.downgrade,
-            ClusterChange::FinishUpgrade => &self.commands.finish_upgrade,
-            ClusterChange::AddBroker => &self.commands.add_broker,
-            ClusterChange::DecommissionBroker => &self.commands.decommission_broker,
-            _ => return None,
-        })
     }
 
     pub(super) fn links(&self) -> Option<LinkCommands> {
@@ -242,27 +260,7 @@ fn text_of(command: &Option<Spanned<String>>) -> Option<&str> {
 
 /// Checks that no command is empty, and that every fault can be undone.
 fn check_commands(file: &Text<'_>, of: &Commands) -> Parsed<()> {
-    let all = [
-        ("start", &of.start),
-        ("stop", &of.stop),
-        ("kill", &of.kill),
-        ("pause", &of.pause),
-        ("resume", &of.resume),
-        ("exec", &of.exec),
-        ("cut", &of.cut),
-        ("heal", &of.heal),
-        ("reaches", &of.reaches),
-        ("logs", &of.logs),
-        ("role-of", &of.role_of),
-        ("addresses", &of.addresses),
-        ("upgrade", &of.upgrade),
-        ("downgrade", &of.downgrade),
-        ("finish-upgrade", &of.finish_upgrade),
-        ("release", &of.release),
-        ("add-broker", &of.add_broker),
-        ("decommission-broker", &of.decommission_broker),
-    ];
-    for (name, command) in all {
+    for (name, command) in of.all() {
         if let Some(command) = command
             && command.as_ref().trim().is_empty()
         {
@@ -270,22 +268,15 @@ fn check_commands(file: &Text<'_>, of: &Commands) -> Parsed<()> {
             return Err(file.error_at(command.span(), why));
         }
     }
-    for (name, command, undo, undone) in [
-        ("kill", &of.kill, "start", of.start.is_some()),
-        ("stop", &of.stop, "start", of.start.is_some()),
-        ("pause", &of.pause, "resume", of.resume.is_some()),
-        ("cut", &of.cut, "heal", of.heal.is_some()),
-        ("upgrade", &of.upgrade, "downgrade", of.downgrade.is_some()),
-        (
-            "add-broker",
-            &of.add_broker,
-            "decommission-broker",
-            of.decommission_broker.is_some(),
-        ),
+    for (name, undo) in [
+        ("kill", "start"),
+        ("stop", "start"),
+        ("pause", "resume"),
+        ("cut", "heal"),
+        ("upgrade", "downgrade"),
+        ("add-broker", "decommission-broker"),
     ] {
-        if let Some(command) = command
-            && !undone
-        {
+        if let (Some(command), None) = (of.named(name), of.named(undo)) {
             let why = format!("`{name}` needs `{undo}`, so that the fault can be healed");
             return Err(file.error_at(command.span(), why));
         }

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use nemesis_core::{ClusterError, Firewall, Listener, NodeId};
 
 use super::file::{LinkCommands, NodeEntry};
-use super::shell::{Shell, Variables, variables};
+use super::shell::{Shell, Variables, commands_log, variables};
 use crate::runtime::refused;
 
 pub(super) struct CommandFirewall {
@@ -22,10 +22,6 @@ impl CommandFirewall {
         let entry = self.nodes.iter().find(|entry| entry.id == node.0);
         entry.map(variables).ok_or(ClusterError::NoSuchNode(node))
     }
-
-    fn log(&self, node: NodeId) -> PathBuf {
-        self.logs.join(format!("{}.commands.log", node.0))
-    }
 }
 
 #[async_trait]
@@ -39,7 +35,7 @@ impl Firewall for CommandFirewall {
         let ids: Vec<String> = peers.iter().map(|peer| peer.0.to_string()).collect();
         let spares: Vec<&str> = spares.iter().map(|listener| listener.name()).collect();
         let isolated = peers.len() + 1 == self.nodes.len();
-        let (mut variables, log) = (self.variables(node)?, self.log(node));
+        let (mut variables, log) = (self.variables(node)?, commands_log(&self.logs, node.0));
         variables.extend([
             ("PEER_IDS", ids.join(" ")),
             ("SPARES", spares.join(" ")),
@@ -50,7 +46,7 @@ impl Firewall for CommandFirewall {
     }
 
     async fn heal(&self, node: NodeId) -> Result<(), ClusterError> {
-        let (variables, log) = (self.variables(node)?, self.log(node));
+        let (variables, log) = (self.variables(node)?, commands_log(&self.logs, node.0));
         let done = self.shell.act(&self.commands.heal, &variables, &log).await;
         done.map_err(|why| refused("`heal`", node, why))
     }

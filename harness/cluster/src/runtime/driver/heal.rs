@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use nemesis_core::journal::{Found, Lease};
-use nemesis_core::{Cluster as _, ClusterChange, FaultKind, NodeId};
+use nemesis_core::{Cluster as _, ClusterChange, FaultKind};
 use serde_json::Value as Json;
 
 use super::{Driven, Driver, DriverRun, FileDriver, STARTED_KIND, pods};
@@ -66,10 +66,8 @@ pub async fn heal(dir: &Path, open: &[Lease], healed: &mut Healed) -> Result<(),
         // No fault is in effect, so a driver file that has gone must not block later runs.
         Err(_) if open.is_empty() => return Ok(()),
         Err(why) => {
-            return Err(RuntimeError::failed(
-                format!("reading {}", path.display()),
-                why,
-            ));
+            let reading = format!("reading {}", path.display());
+            return Err(RuntimeError::failed(reading, why));
         }
     };
     let what = format!("cleaning up after {}", driver.name());
@@ -82,25 +80,18 @@ pub async fn heal(dir: &Path, open: &[Lease], healed: &mut Healed) -> Result<(),
     }
     let run = DriverRun::new(String::new(), dir, Path::new(""), Vec::new());
     let cluster = Driven::of(driver, &run, &access).await?;
-    let (started, faults): (Vec<&Lease>, Vec<&Lease>) =
-        open.iter().partition(|lease| lease.kind == STARTED_KIND);
-    let started: Vec<NodeId> = started
-        .iter()
-        .flat_map(|lease| lease.nodes.clone())
-        .collect();
+    let nodes_of = |is_wanted: fn(&str) -> bool| {
+        let leases = open.iter().filter(|lease| is_wanted(&lease.kind));
+        Vec::from_iter(leases.flat_map(|lease| lease.nodes.clone()))
+    };
+    let started = nodes_of(|kind| kind == STARTED_KIND);
     // Links first: an isolated broker may never finish starting.
     if let Some(firewall) = cluster.firewall() {
-        let cuts = faults
-            .iter()
-            .filter(|lease| lease.kind == FaultKind::Partition.name());
-        for node in cuts.flat_map(|lease| &lease.nodes) {
-            firewall.heal(*node).await?;
+        for node in nodes_of(|kind| kind == FaultKind::Partition.name()) {
+            firewall.heal(node).await?;
         }
     }
-    let mut hit: Vec<NodeId> = faults
-        .iter()
-        .flat_map(|lease| lease.nodes.clone())
-        .collect();
+    let mut hit = nodes_of(|kind| kind != STARTED_KIND);
     hit.sort_unstable();
     hit.dedup();
     hit.retain(|node| !started.contains(node));
@@ -115,10 +106,7 @@ pub async fn heal(dir: &Path, open: &[Lease], healed: &mut Healed) -> Result<(),
         };
         healed.removed.push(format!("a fault on {what} {}", node.0));
     }
-    if faults
-        .iter()
-        .any(|it| it.kind == FaultKind::AddBroker.name())
-    {
+    if open.iter().any(|it| it.kind == FaultKind::AddBroker.name()) {
         cluster.change(ClusterChange::DecommissionBroker).await?;
         healed
             .removed

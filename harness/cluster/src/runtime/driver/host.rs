@@ -23,11 +23,8 @@ impl Driven {
             self.platform
                 .found_down
                 .fetch_or(!self.is_service(node), Ordering::Relaxed);
-            return Err(command_failed(
-                ProcessCommand::Pause,
-                node,
-                "it is down".to_owned(),
-            ));
+            let why = "it is down".to_owned();
+            return Err(command_failed(ProcessCommand::Pause, node, why));
         }
         self.act(node, ProcessCommand::Pause).await?;
         self.until(node, ProcessCommand::Pause, |state| {
@@ -133,10 +130,7 @@ impl Facilities for Driven {
             }
             _ => None,
         };
-        let (entry, logs) = (
-            broker.map(|it| &it.entry),
-            self.layout.spec.dir.join("brokers"),
-        );
+        let (entry, logs) = (broker.map(|it| &it.entry), self.logs());
         let node = broker.unwrap_or(&self.platform.brokers[0]).node;
         let done = self.platform.driver.change(change, entry, &logs).await;
         done.map_err(|why| refused(format!("`{}`", change.name()), node, why))
@@ -168,11 +162,8 @@ impl Facilities for Driven {
     }
 
     async fn release(&self, node: NodeId) -> Result<Option<String>, ClusterError> {
-        let release = self
-            .platform
-            .driver
-            .running_release(&self.broker(node)?.entry)
-            .await;
+        let entry = &self.broker(node)?.entry;
+        let release = self.platform.driver.running_release(entry).await;
         release.map_err(|why| refused("reading the release", node, why))
     }
 
@@ -184,11 +175,8 @@ impl Facilities for Driven {
     async fn replace_data(&self, node: NodeId) -> Result<u64, ClusterError> {
         let what = "replacing the disk";
         let Some(disk) = self.disks.0.get(&node).cloned() else {
-            return Err(refused(
-                what,
-                node,
-                "the harness does not own this cluster's disks",
-            ));
+            let why = "the harness does not own this cluster's disks";
+            return Err(refused(what, node, why));
         };
         let empty = move || {
             let dirs = std::fs::read_dir(disk.at())?;
@@ -200,11 +188,8 @@ impl Facilities for Driven {
     }
 
     async fn copy_out(&self, node: NodeId, _to: &Path) -> Result<(), ClusterError> {
-        Err(refused(
-            "copying the data directory",
-            node,
-            "the harness has no access to an external cluster's data",
-        ))
+        let why = "the harness has no access to an external cluster's data";
+        Err(refused("copying the data directory", node, why))
     }
 
     fn mark_as_kept(&self) -> Result<(), RuntimeError> {

@@ -23,6 +23,7 @@ pub(super) mod survival;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::net::{Ipv4Addr, SocketAddrV4};
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
@@ -40,6 +41,7 @@ use nemesis_core::{
 use tokio::time::{Instant, sleep, timeout};
 
 use self::file::NodeEntry;
+use self::shell::commands_log;
 use super::hosted::HostedCluster;
 use super::layout::{ExternalLayout, Layout};
 use super::plan::{Node, Program};
@@ -254,20 +256,19 @@ impl Driven {
     }
 
     fn broker(&self, node: NodeId) -> Result<&Broker, ClusterError> {
-        let found = self
-            .platform
-            .brokers
-            .iter()
-            .find(|broker| broker.node == node);
+        let mut brokers = self.platform.brokers.iter();
+        let found = brokers.find(|broker| broker.node == node);
         found.ok_or(ClusterError::NoSuchNode(node))
     }
 
     fn is_service(&self, node: NodeId) -> bool {
-        self.platform
-            .driver
-            .services()
-            .iter()
-            .any(|it| it.node == node)
+        let services = self.platform.driver.services();
+        services.iter().any(|it| it.node == node)
+    }
+
+    /// The folder for the output of the driver's commands.
+    fn logs(&self) -> PathBuf {
+        self.layout.spec.dir.join("brokers")
     }
 
     async fn act(&self, node: NodeId, action: ProcessCommand) -> Result<(), ClusterError> {
@@ -276,7 +277,7 @@ impl Driven {
             return done.map_err(|why| command_failed(action, node, why));
         }
         let broker = self.broker(node)?;
-        let logs = self.layout.spec.dir.join("brokers");
+        let logs = self.logs();
         let done = self.platform.driver.act(&broker.entry, action, &logs).await;
         done.map_err(|why| command_failed(action, node, why))
     }
@@ -354,12 +355,7 @@ impl Driven {
 
     /// The end of a broker's log, as a message for the user.
     pub async fn log_tail(&self, node: NodeId) -> String {
-        let commands = self
-            .layout
-            .spec
-            .dir
-            .join("brokers")
-            .join(format!("{}.commands.log", node.0));
+        let commands = commands_log(&self.logs(), node.0);
         let log = match self.broker(node) {
             Ok(broker) => self.log(broker).await,
             Err(error) => Err(error.to_string()),

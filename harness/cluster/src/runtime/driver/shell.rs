@@ -7,6 +7,7 @@
 //!
 //! Values reach a command as environment variables, and are never pasted into its text.
 
+use std::fmt::Display;
 use std::fs::File;
 use std::io::{Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
@@ -37,6 +38,11 @@ pub fn variables(node: &NodeEntry) -> Variables {
         ("NODE_HOST", host.to_owned()),
         ("NODE_PORT", port.to_owned()),
     ]
+}
+
+/// The file in `dir` for the output of the commands on one node, or on the whole cluster.
+pub fn commands_log(dir: &Path, subject: impl Display) -> PathBuf {
+    dir.join(format!("{subject}.commands.log"))
 }
 
 #[derive(Clone, Debug)]

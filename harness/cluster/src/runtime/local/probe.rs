@@ -115,7 +115,7 @@ pub async fn flood(path: Path, address: SocketAddr, order: &Flood) -> ProbeResul
     /// Below the request size that brokers reject.
     const ANNOUNCED: u32 = 900 << 10;
     let limit = Duration::from_millis(order.timeout_ms.max(1).into());
-    let mut result = probing::empty_result(order.to);
+    let mut result = ProbeResult::new(order.to);
     let began = Instant::now();
     let sending = async {
         let mut opened = open(&path, address).await?;

@@ -41,29 +41,14 @@ pub fn allowed() -> Result<(), String> {
 
 /// Advice on the sysctl that forbids user namespaces, if one can be identified.
 fn remedy() -> String {
-    let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
     let knobs = [
-        (
-            "kernel.apparmor_restrict_unprivileged_userns",
-            "/proc/sys/kernel/apparmor_restrict_unprivileged_userns",
-            "1",
-            "0",
-        ),
-        (
-            "kernel.unprivileged_userns_clone",
-            "/proc/sys/kernel/unprivileged_userns_clone",
-            "0",
-            "1",
-        ),
-        (
-            "user.max_user_namespaces",
-            "/proc/sys/user/max_user_namespaces",
-            "0",
-            "10000",
-        ),
+        ("kernel.apparmor_restrict_unprivileged_userns", "1", "0"),
+        ("kernel.unprivileged_userns_clone", "0", "1"),
+        ("user.max_user_namespaces", "0", "10000"),
     ];
-    for (name, path, bad, good) in knobs {
-        if read(path).trim() == bad {
+    for (name, bad, good) in knobs {
+        let path = format!("/proc/sys/{}", name.replace('.', "/"));
+        if fs::read_to_string(path).is_ok_and(|value| value.trim() == bad) {
             return format!("allow them: sudo sysctl -w {name}={good}");
         }
     }

@@ -374,15 +374,7 @@ impl Launcher {
     /// Looks into the pod's main container. For a broker, that is the one with its listener.
     pub async fn inspect(&self, pod: &Pod, client_port: Option<u16>) -> Result<Inspected, String> {
         let mut containers = pod.spec.containers.clone();
-        containers.sort_by_key(|container| {
-            let mut ports = container.ports.iter();
-            let has_port = ports.any(|port| Some(port.container_port) == client_port);
-            let has_data = container
-                .volume_mounts
-                .iter()
-                .any(|mount| pod.is_persistent(mount));
-            (!has_port, !has_data)
-        });
+        containers.sort_by_key(|it| pod.server_rank(it, |port| Some(port) == client_port));
         for container in &containers {
             let mut found = self
                 .inspect_as(pod, container, self.user_for(pod, container))

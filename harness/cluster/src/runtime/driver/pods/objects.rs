@@ -188,6 +188,17 @@ impl Pod {
         })
     }
 
+    /// Sorts first the container that is most likely the server: by its ports, then by its data.
+    pub(crate) fn server_rank(
+        &self,
+        container: &Container,
+        is_port: impl Fn(u16) -> bool,
+    ) -> (bool, bool) {
+        let has_port = container.ports.iter().any(|it| is_port(it.container_port));
+        let mut mounts = container.volume_mounts.iter();
+        (!has_port, !mounts.any(|mount| self.is_persistent(mount)))
+    }
+
     pub fn address(&self) -> Option<Ipv4Addr> {
         self.status.pod_ip.parse().ok()
     }

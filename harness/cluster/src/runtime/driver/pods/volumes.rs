@@ -41,23 +41,9 @@ async fn by_listing(
     is_diskless: bool,
 ) -> Survival {
     let name = pod.name();
-    let is_listener = |port| {
-        outline
-            .listeners
-            .iter()
-            .any(|listener| listener.port == port)
-    };
-    let server = pod.spec.containers.iter().min_by_key(|container| {
-        let has_port = container
-            .ports
-            .iter()
-            .any(|port| is_listener(port.container_port));
-        let has_data = container
-            .volume_mounts
-            .iter()
-            .any(|mount| pod.is_persistent(mount));
-        (!has_port, !has_data)
-    });
+    let is_listener = |port: u16| outline.listeners.iter().any(|it| it.port == port);
+    let containers = pod.spec.containers.iter();
+    let server = containers.min_by_key(|container| pod.server_rank(container, is_listener));
     let Some(server) = server else {
         return Survival::Unknown(format!("pod {name} has no container"));
     };

@@ -229,11 +229,7 @@ impl Attached {
         if kind == AgentKind::Process && self.is_down(id) {
             // The node's only agent has ended with its container, and so have its listeners.
             let probes = destinations.into_iter().map(probing::refused).collect();
-            return Ok(AgentReply {
-                ok: true,
-                probes,
-                ..AgentReply::default()
-            });
+            return Ok(AgentReply::probed(probes));
         }
         let is_destination =
             |peer: &&Member| destinations.iter().any(|to| *to.ip() == peer.node.address);
