@@ -4,7 +4,7 @@
 //! an fsync fails, waits while its disk is full, and shuts down gracefully on SIGTERM. It syncs one
 //! file after each line and another never, so their lengths show what a power loss discarded.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4, TcpListener, TcpStream};
 use std::os::unix::fs::FileExt;
@@ -18,9 +18,9 @@ use nix::sys::signal::{SigSet, Signal};
 const PAUSE: Duration = Duration::from_millis(50);
 const CONNECT: Duration = Duration::from_secs(1);
 /// The file that is synced after each line.
-pub(crate) const SYNCED: &str = "synced.log";
+const SYNCED: &str = "synced.log";
 /// The file that is never synced.
-pub(crate) const LOOSE: &str = "loose.log";
+const LOOSE: &str = "loose.log";
 
 /// Serves until SIGTERM.
 pub fn run(
@@ -125,10 +125,4 @@ fn write(synced: &mut Lines, loose: &mut Lines) {
         }
         thread::sleep(PAUSE);
     }
-}
-
-/// Counts the lines in one of the two data files. A missing file has none.
-pub fn lines(data: &Path, name: &str) -> u64 {
-    let length = fs::metadata(data.join(name)).map_or(0, |file| file.len());
-    length / LINE.len() as u64
 }

@@ -238,12 +238,6 @@ async fn library_in_image(
     found
 }
 
-/// Checks that a container of `image` has libfaketime.
-pub async fn possible(docker: &Docker, container: &str, image: &str) -> Result<(), String> {
-    let found = find_library(image, |path| engine::has_file(docker, container, path)).await;
-    found.map(drop)
-}
-
 /// Checks that Apache Kafka's image on this machine supports clock faults.
 pub async fn examine() -> Result<String, String> {
     examine_image(KAFKA_IMAGE).await?;
