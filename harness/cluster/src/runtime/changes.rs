@@ -1,6 +1,6 @@
 //! Upgrades, and the broker that is added and decommissioned, on a target file's cluster.
 
-use super::host::{Facilities, Host};
+use super::host::Host;
 use harness_base::interrupt;
 use nemesis_core::{ClusterChange, ClusterError, NodeId};
 
@@ -10,7 +10,7 @@ use crate::target_file::{Launch, Task};
 
 /// See [`nemesis_core::Cluster::change`].
 pub(super) async fn change(
-    host: &(impl Facilities + Runtime),
+    host: &(impl Host + Runtime),
     layout: &Layout,
     change: ClusterChange,
 ) -> Result<(), ClusterError> {

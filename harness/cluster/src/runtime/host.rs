@@ -37,8 +37,11 @@ pub enum DiskFault {
 }
 
 /// Starts, signals and enters the nodes of a [`HostedCluster`](super::hosted::HostedCluster).
+/// It also provides their releases, clocks and data, and removes them.
 #[async_trait]
 pub trait Host: Send + Sync {
+    const KIND: RuntimeKind;
+
     /// A node with its present addresses, where a restart may change them.
     fn locate(&self, node: &Node) -> Node {
         *node
@@ -84,12 +87,6 @@ pub trait Host: Send + Sync {
         listener: Listener,
         limit: Duration,
     ) -> Result<Option<Duration>, ClusterError>;
-}
-
-/// What a platform offers beside its nodes' processes: releases, clocks, data and its own removal.
-#[async_trait]
-pub trait Facilities: Host {
-    const KIND: RuntimeKind;
 
     /// Makes a stopped node's next start follow its current description.
     async fn recreate(&self, _node: NodeId) -> Result<(), ClusterError> {

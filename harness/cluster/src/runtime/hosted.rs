@@ -17,7 +17,7 @@ use nemesis_core::{
 };
 
 use super::exits::Exits;
-use super::host::{DiskFault, Facilities, Host, NodeSignal};
+use super::host::{DiskFault, Host, NodeSignal};
 use super::layout::Layout;
 use super::plan::{self, Disks, Node, Program};
 use super::proxies::ClientProxies;
@@ -52,7 +52,8 @@ impl<P> HostedCluster<P> {
     }
 
     pub(super) fn node(&self, id: NodeId) -> Result<&Node, ClusterError> {
-        plan::find(&self.nodes, id)
+        let found = self.nodes.iter().find(|node| node.id == id);
+        found.ok_or(ClusterError::NoSuchNode(id))
     }
 
     pub(super) fn is_detached(&self) -> bool {
@@ -86,7 +87,7 @@ impl<P> HostedCluster<P> {
 #[async_trait]
 impl<P: Send + Sync> Cluster for HostedCluster<P>
 where
-    Self: Facilities,
+    Self: Host,
 {
     fn nodes(&self) -> Vec<NodeId> {
         self.layout.brokers()
@@ -301,7 +302,7 @@ where
 #[async_trait]
 impl<P: Send + Sync> Runtime for HostedCluster<P>
 where
-    Self: Facilities,
+    Self: Host,
 {
     fn kind(&self) -> RuntimeKind {
         Self::KIND

@@ -195,11 +195,6 @@ impl Disks {
     }
 }
 
-pub fn find(nodes: &[Node], id: NodeId) -> Result<&Node, ClusterError> {
-    let found = nodes.iter().find(|node| node.id == id);
-    found.ok_or(ClusterError::NoSuchNode(id))
-}
-
 pub fn ids(count: u32) -> impl Iterator<Item = NodeId> {
     (1..=count).map(NodeId)
 }

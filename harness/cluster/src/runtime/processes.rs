@@ -23,7 +23,7 @@ use tokio::time::timeout;
 
 use super::changes;
 use super::exits::LogStart;
-use super::host::{Facilities, Host, NodeSignal};
+use super::host::{Host, NodeSignal};
 use super::hosted::HostedCluster;
 use super::in_image::ImageDefaults;
 use super::layout::{Dirs, Layout};
@@ -84,7 +84,7 @@ pub struct Processes<N> {
 }
 
 impl<N: Network> ProcessCluster<N> {
-    /// See [`super::up`].
+    /// See [`super::up_in_run`].
     pub(super) async fn up(
         layout: Layout,
         program: Option<Executable>,
@@ -229,6 +229,8 @@ fn signal_group(leader: &Process, signal: Signal) {
 
 #[async_trait]
 impl<N: Network> Host for ProcessCluster<N> {
+    const KIND: RuntimeKind = N::KIND;
+
     async fn start_process(&self, id: NodeId) -> Result<(), ClusterError> {
         let (spec, node) = (&self.layout.spec, self.node(id)?);
         let data = data::of_node(&spec.dir, id);
@@ -339,11 +341,6 @@ impl<N: Network> Host for ProcessCluster<N> {
     ) -> Result<Option<Duration>, ClusterError> {
         Ok(self.platform.network.reach(node, listener, limit).await)
     }
-}
-
-#[async_trait]
-impl<N: Network> Facilities for ProcessCluster<N> {
-    const KIND: RuntimeKind = N::KIND;
 
     async fn apply_change(&self, change: ClusterChange) -> Result<(), ClusterError> {
         changes::change(self, &self.layout, change).await

@@ -24,7 +24,7 @@ use super::launcher::{AgentImage, Launcher};
 use super::signals::PausedBy;
 use super::{Containers, POLL, agent, clocks, engine, heal, logs, signals};
 use crate::runtime::exits::LogStart;
-use crate::runtime::host::{Facilities, Host, NodeSignal};
+use crate::runtime::host::{Host, NodeSignal};
 use crate::runtime::plan::{API_VERSIONS, KILL_TIMEOUT, Node};
 use crate::runtime::proxies::ClientProxies;
 use crate::runtime::{
@@ -34,6 +34,8 @@ use crate::target_file::Task;
 
 #[async_trait]
 impl Host for Containers {
+    const KIND: RuntimeKind = RuntimeKind::Docker;
+
     async fn start_process(&self, node: NodeId) -> Result<(), ClusterError> {
         lock(&self.platform.signalled).remove(&node);
         self.init(node).await?;
@@ -135,11 +137,6 @@ impl Host for Containers {
         let reached = timeout(limit, reaching).await;
         Ok(matches!(reached, Ok(Ok(()))).then(|| begin.elapsed()))
     }
-}
-
-#[async_trait]
-impl Facilities for Containers {
-    const KIND: RuntimeKind = RuntimeKind::Docker;
 
     /// Its volumes and its sidecar stay.
     async fn recreate(&self, node: NodeId) -> Result<(), ClusterError> {

@@ -13,7 +13,7 @@ use nemesis_core::{Cluster, ClusterChange, ClusterError, Firewall, Listener, Nod
 use tokio::time::{Instant, sleep};
 
 use super::{Driven, EFFECT_TIMEOUT, POLL, command_failed};
-use crate::runtime::host::{DiskFault, Facilities, Host, NodeSignal};
+use crate::runtime::host::{DiskFault, Host, NodeSignal};
 use crate::runtime::plan::Node;
 use crate::runtime::{RuntimeError, RuntimeKind, data, lock, refused};
 
@@ -36,6 +36,8 @@ impl Driven {
 
 #[async_trait]
 impl Host for Driven {
+    const KIND: RuntimeKind = RuntimeKind::External;
+
     fn locate(&self, node: &Node) -> Node {
         let mut located = *node;
         if let Some(network) = self.platform.driver.network(node.id) {
@@ -117,11 +119,6 @@ impl Host for Driven {
         let probe = self.probe(self.broker(node)?, limit).await;
         Ok(probe.answer_us.map(|_| begin.elapsed()))
     }
-}
-
-#[async_trait]
-impl Facilities for Driven {
-    const KIND: RuntimeKind = RuntimeKind::External;
 
     async fn apply_change(&self, change: ClusterChange) -> Result<(), ClusterError> {
         let broker = match change {
