@@ -60,18 +60,10 @@ pub struct End {
 pub type Ends = Arc<Mutex<BTreeMap<i32, End>>>;
 
 impl Sampler {
-    /// Samples in the background until `stop` turns true.
-    pub fn spawn(self, stop: watch::Receiver<bool>) -> JoinHandle<()> {
-        self.spawn_with(false, stop)
-    }
-
-    /// Like [`Sampler::spawn`]. Each sample begins with a read_committed search for a recent time,
-    /// which must not find a record of a transaction that is still open.
-    pub fn spawn_searching(self, stop: watch::Receiver<bool>) -> JoinHandle<()> {
-        self.spawn_with(true, stop)
-    }
-
-    fn spawn_with(self, searches: bool, mut stop: watch::Receiver<bool>) -> JoinHandle<()> {
+    /// Samples in the background until `stop` turns true. If it `searches`, each sample begins with
+    /// a read_committed search for a recent time, which must not find a record of a transaction
+    /// that is still open.
+    pub fn spawn(self, searches: bool, mut stop: watch::Receiver<bool>) -> JoinHandle<()> {
         tokio::spawn(async move {
             let mut skipped_until: BTreeMap<i32, Instant> = BTreeMap::new();
             let mut patience = Patience::default();

@@ -18,18 +18,7 @@ pub enum CoordinatorKey<'a> {
     Transactions(&'a str),
 }
 
-/// Queries one broker for the coordinator's id; `None` while there is no coordinator.
-pub async fn find_coordinator(
-    conn: &mut Conn,
-    coordinator_key: CoordinatorKey<'_>,
-    within: Duration,
-) -> Result<Option<i32>, RequestError> {
-    Ok(locate(conn, coordinator_key, within)
-        .await?
-        .map(|broker| broker.id))
-}
-
-/// Like [`find_coordinator`], with the address.
+/// Queries one broker for the coordinator; `None` while there is none.
 pub(super) async fn locate(
     conn: &mut Conn,
     coordinator_key: CoordinatorKey<'_>,

@@ -59,19 +59,9 @@ impl Conn {
         }
     }
 
-    /// Sets the replicas of these partitions. The first is the preferred leader.
+    /// Sets the replicas of these partitions; `None` cancels a reassignment. The first replica is
+    /// the preferred leader.
     pub async fn reassign(
-        &mut self,
-        topic: &str,
-        replicas: &BTreeMap<i32, Vec<i32>>,
-        within: Duration,
-    ) -> Result<(), RequestError> {
-        let replicas = replicas.iter().map(|(it, to)| (*it, Some(to.clone())));
-        let replicas = BTreeMap::from_iter(replicas);
-        self.alter_reassignments(topic, &replicas, within).await
-    }
-
-    pub(super) async fn alter_reassignments(
         &mut self,
         topic: &str,
         replicas: &BTreeMap<i32, Option<Vec<i32>>>,

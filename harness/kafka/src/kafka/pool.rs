@@ -169,12 +169,7 @@ impl Brokers {
     }
 
     /// Discovers the brokers from any `bootstrap` address. If none responds, returns the last
-    /// error.
-    pub async fn discover(bootstrap: &str, within: Duration) -> Result<Self, RequestError> {
-        Self::discover_secured(bootstrap, None, within).await
-    }
-
-    /// Like [`Brokers::discover`], with TLS and SASL if there is a connector.
+    /// error. It uses TLS and SASL if there is a connector.
     pub async fn discover_secured(
         bootstrap: &str,
         connector: Option<Arc<Connector>>,

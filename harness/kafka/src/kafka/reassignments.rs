@@ -70,9 +70,8 @@ impl Brokers {
         let ids = |nodes: &Vec<i32>| nodes.iter().map(|it| self.kafka_id(*it)).collect();
         let replicas = replicas.iter().map(|(it, to)| (*it, to.as_ref().map(ids)));
         let replicas = &BTreeMap::from_iter(replicas);
-        let request =
-            |mut conn: Conn| async move { conn.alter_reassignments(topic, replicas, within).await };
-        self.on_any(within, request).await
+        let request = |mut conn: Conn| async move { conn.reassign(topic, replicas, within).await };
+        self.on_any_of(&self.ids(), within, request).await
     }
 
     /// Those of a topic's first `partitions` that are being reassigned.
@@ -96,7 +95,7 @@ impl Brokers {
     ) -> Result<(), RequestError> {
         let request =
             |mut conn: Conn| async move { conn.elect_preferred(topic, partitions, within).await };
-        self.on_any(within, request).await
+        self.on_any_of(&self.ids(), within, request).await
     }
 
     /// Gives partitions these orders of their replicas, and elects the first of each. Only the
@@ -109,9 +108,7 @@ impl Brokers {
         within: Duration,
     ) -> Result<(), RequestError> {
         let ids = |nodes: &Vec<i32>| nodes.iter().map(|&node| self.kafka_id(node)).collect();
-        let replicas = replicas
-            .iter()
-            .map(|(&partition, order)| (partition, ids(order)));
+        let replicas = replicas.iter().map(|(it, order)| (*it, Some(ids(order))));
         let replicas = &BTreeMap::from_iter(replicas);
         let partitions = &Vec::from_iter(replicas.keys().copied());
         let request = |mut conn: Conn| async move {
@@ -141,14 +138,6 @@ impl Brokers {
             by_partition.insert(listed.partition_index, reassignment);
         }
         Ok(by_partition)
-    }
-
-    async fn on_any<T, F: Future<Output = Result<T, RequestError>>>(
-        &self,
-        within: Duration,
-        request: impl Fn(Conn) -> F,
-    ) -> Result<T, RequestError> {
-        self.on_any_of(&self.ids(), within, request).await
     }
 
     /// Tries each broker, because with ZooKeeper only the controller accepts these requests.

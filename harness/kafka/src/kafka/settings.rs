@@ -33,17 +33,6 @@ pub enum Alteration<'a> {
     Validate(&'a str),
 }
 
-/// Sets one config of a topic. Fails unless the broker confirms it.
-pub async fn alter_setting(
-    conn: &mut Conn,
-    topic: &str,
-    (name, value): (&str, &str),
-    within: Duration,
-) -> Result<(), RequestError> {
-    conn.alter(topic, name, Alteration::Set(value), within)
-        .await
-}
-
 impl Conn {
     /// Alters one config of a topic. Fails unless the broker confirms it.
     pub async fn alter(
@@ -77,18 +66,6 @@ impl Conn {
             None => Err(self.malformed(format!("the response lacks topic {topic}"))),
         }
     }
-}
-
-/// The value of one config of a topic, if this broker reports it.
-pub async fn setting_of(
-    conn: &mut Conn,
-    topic: &str,
-    name: &str,
-    within: Duration,
-) -> Result<Option<String>, RequestError> {
-    Ok(settings_of(conn, (TOPIC, topic), &[name], within)
-        .await?
-        .remove(name))
 }
 
 /// The values of those settings of a resource that this broker reports; without names, of all.

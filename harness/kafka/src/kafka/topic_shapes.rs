@@ -60,17 +60,6 @@ impl Conn {
         send_creation(self, request, &["NONE"], within).await
     }
 
-    /// Raises the number of a topic's partitions to `count`.
-    pub async fn create_partitions(
-        &mut self,
-        topic: &str,
-        count: i32,
-        within: Duration,
-    ) -> Result<(), RequestError> {
-        self.add_partitions(topic, count, &Placement::default(), within)
-            .await
-    }
-
     /// Raises the number of a topic's partitions to `count`, and says where the new ones go.
     pub async fn add_partitions(
         &mut self,

@@ -18,7 +18,6 @@ use nemesis_core::{ClusterError, NodeId};
 use tokio::sync::Mutex;
 
 use super::frame::RequestHead;
-use super::odd::Odd;
 use super::proxy::{KafkaProxy, ProxyContext};
 use super::pump::AddressRewriter;
 use super::shapes::{Shaped, decode, encode};
@@ -62,20 +61,14 @@ pub trait Gateway: Send + Sync {
 
 impl KafkaProxy {
     /// Opens a loopback proxy for a broker's listener. `addresses` rewrites the broker addresses in
-    /// responses, and `odd` applies oddities to them.
-    pub fn open(
-        behind: (String, u16),
-        addresses: Weak<Addresses>,
-        odd: Option<Arc<Odd>>,
-    ) -> std::io::Result<Self> {
+    /// responses.
+    pub fn open(behind: (String, u16), addresses: Weak<Addresses>) -> std::io::Result<Self> {
         let all = addresses.upgrade();
         let context = ProxyContext {
-            wire: Arc::default(),
             is_unlogged: all.as_ref().is_some_and(|all| all.gateway.is_some()),
             connector: all.and_then(|all| all.connector.clone()),
             addresses: Some(addresses),
-            odd,
-            rewriter: None,
+            ..ProxyContext::default()
         };
         Self::with(behind, context)
     }
@@ -145,7 +138,7 @@ impl Addresses {
                 ours.push(self.advertised(proxy));
                 continue;
             }
-            let proxy = KafkaProxy::open((host, port), self.me.clone(), None)?;
+            let proxy = KafkaProxy::open((host, port), self.me.clone())?;
             ours.push(self.advertised(proxy.address));
             self.first.lock().await.push(proxy);
         }
@@ -194,7 +187,7 @@ impl Addresses {
         if proxies.len() >= PROXIES_MAX {
             return None;
         }
-        let proxy = KafkaProxy::open(behind, self.me.clone(), None).ok()?;
+        let proxy = KafkaProxy::open(behind, self.me.clone()).ok()?;
         let address = proxy.address;
         proxies.insert(id, proxy);
         Some(address)

@@ -35,7 +35,7 @@ impl FakeBroker {
             }
         });
         let behind = ("127.0.0.1".to_owned(), here.port());
-        (broker, KafkaProxy::open(behind, Weak::new(), None).unwrap())
+        (broker, KafkaProxy::open(behind, Weak::new()).unwrap())
     }
 
     async fn serve(self, stream: TcpStream) {
@@ -330,7 +330,7 @@ async fn a_client_is_disconnected_when_there_is_no_broker() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     drop(listener);
-    let proxy = KafkaProxy::open(("127.0.0.1".to_owned(), port), Weak::new(), None).unwrap();
+    let proxy = KafkaProxy::open(("127.0.0.1".to_owned(), port), Weak::new()).unwrap();
     let mut client = TcpStream::connect(proxy.address).await.unwrap();
     assert!(response(&mut client).await.is_err());
 }

@@ -251,10 +251,8 @@ impl<'a> Run<'a> {
         let (stop, stopped) = watch::channel(false);
         let recorder = &self.session.recorder;
         let background = self.backend.spawn_background(recorder, stopped.clone());
-        let sampler = match workload.spec.get(&flags::TRANSACTIONS) {
-            true => self.sampler(0).spawn_searching(stopped),
-            false => self.sampler(0).spawn(stopped),
-        };
+        let searches = workload.spec.get(&flags::TRANSACTIONS);
+        let sampler = self.sampler(0).spawn(searches, stopped);
         let coordinators = self.follow_coordinators();
         self.follow_logs();
         // Without optimisation, every caller would keep several copies of this future on its stack.

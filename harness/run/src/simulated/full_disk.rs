@@ -11,7 +11,7 @@ use broker_base::types::TopicPartition;
 use harness_base::history::{Event, Kind, Process, Recorder, Stall, Value};
 use harness_base::limits::{Limit, Unmet, Wait};
 use harness_cluster::runtime::sim::SimCluster;
-use harness_kafka::kafka::{Brokers, Conn, CreateTopic, alter_setting, batch_of};
+use harness_kafka::kafka::{Alteration, Brokers, Conn, CreateTopic, batch_of};
 use nemesis_core::NodeId;
 use rand::Rng as _;
 use rand::seq::IndexedRandom as _;
@@ -240,7 +240,8 @@ impl FullDisk {
             }
             Relief::Retention => {
                 if let Some(mut leader) = self.connect_to_leader().await {
-                    let _ = alter_setting(&mut leader, TOPIC, ("retention.ms", "1"), within).await;
+                    let shortest = Alteration::Set("1");
+                    let _ = leader.alter(TOPIC, "retention.ms", shortest, within).await;
                 }
             }
             Relief::Reassignment => {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use harness_base::history;
 use harness_kafka::kafka::{Conn, list_offsets};
 use harness_workload::clients::{Library, expect_ready};
-use harness_workload::traffic::drain::{Drained, Ranges, Waits, drain};
+use harness_workload::traffic::drain::{Drained, Ranges, Waits, drain_sampled};
 use harness_workload::traffic::pace::Pace;
 use harness_workload::traffic::plan::{Plan, PlanSpec};
 use harness_workload::traffic::{Clients, consumers, probe, producers};
@@ -27,6 +27,10 @@ use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
 
 const RUN: u64 = 99;
+
+async fn drain(clients: &Clients, ranges: &Ranges, consumers: u32, waits: Waits) -> Drained {
+    drain_sampled(clients, ranges, consumers, waits, None).await
+}
 
 fn spec() -> PlanSpec {
     PlanSpec {

@@ -38,12 +38,8 @@ pub(super) fn value(clients: &Clients, offsets: &[(i32, impl serde::Serialize)])
     Value::Json(json!({"group": clients.group_name(), "offsets": offsets}))
 }
 
-/// Commits the start offset of every partition. Fails if the group cannot be reached.
-pub async fn begin(clients: &Clients, enough: &(dyn Fn() -> bool + Sync)) -> Result<(), String> {
-    begin_at(clients, 0, enough).await
-}
-
-/// The same, `ahead` of the start offset.
+/// Commits the offset that is `ahead` of the start of every partition. Fails if the group cannot be
+/// reached.
 pub(crate) async fn begin_at(
     clients: &Clients,
     ahead: i64,

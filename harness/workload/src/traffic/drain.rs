@@ -66,11 +66,8 @@ pub struct Waits {
 }
 
 /// Reads all partitions with `consumers` fresh consumers at once.
-pub async fn drain(clients: &Clients, ranges: &Ranges, consumers: u32, waits: Waits) -> Drained {
-    drain_sampled(clients, ranges, consumers, waits, None).await
-}
-
-/// Like [`drain`]. A consumer that retention overtakes goes on at the log start offset that
+///
+/// A consumer that retention overtakes goes on at the log start offset that
 /// `sampler` records, so that the checker can judge whether the deletion was due.
 pub async fn drain_sampled(
     clients: &Clients,

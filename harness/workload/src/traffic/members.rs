@@ -71,11 +71,7 @@ impl MemberChurn {
 }
 
 /// Spawns a thread for a member, which polls until the clients are stopped.
-pub fn spawn(clients: &Clients, number: u32, pause: Duration) -> std::io::Result<JoinHandle<()>> {
-    spawn_with_churn(clients, number, pause, None)
-}
-
-pub(crate) fn spawn_with_churn(
+pub(crate) fn spawn(
     clients: &Clients,
     number: u32,
     pause: Duration,

@@ -53,11 +53,6 @@ pub(crate) fn spawn_task(
     })
 }
 
-/// One producer, until the clients are stopped.
-pub async fn run(clients: &Clients, plan: Plan, pace: Pace, start: Instant) {
-    resume(clients, &Task::new(plan, pace, start)).await;
-}
-
 /// A producer's remaining work, which each occupant of its slot resumes.
 struct Task {
     plan: Mutex<Plan>,

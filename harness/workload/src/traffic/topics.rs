@@ -38,12 +38,8 @@ pub fn names(topic: &str) -> impl Iterator<Item = String> {
 }
 
 /// Changes topics through each broker in turn until the clients are stopped, paced to fill `time`.
-pub async fn change(clients: &Clients, brokers: &Brokers, time: Duration) -> Changed {
-    change_and_roll(clients, brokers, time, false).await
-}
-
-/// Like [`change`]. If `rolls`, each topic begins a new segment just before it is deleted.
-pub(crate) async fn change_and_roll(
+/// If `rolls`, each topic begins a new segment just before it is deleted.
+pub(crate) async fn change(
     clients: &Clients,
     brokers: &Brokers,
     time: Duration,
@@ -134,7 +130,8 @@ async fn apply(conn: &mut Conn, step: &TopicState, replicas: i16) -> Result<(), 
                 .settings
                 .first_key_value()
                 .expect("it changes something");
-            kafka::alter_setting(conn, name, (setting, value), WITHIN).await
+            let alteration = kafka::Alteration::Set(value);
+            conn.alter(name, setting, alteration, WITHIN).await
         }
     }
 }
@@ -170,16 +167,6 @@ pub(crate) fn is_refusal(error: &RequestError) -> bool {
 
 /// Queries every broker for every topic, retrying while it disagrees with the last change. The
 /// error names a broker that never agreed.
-pub async fn inspect(
-    clients: &Clients,
-    brokers: &Brokers,
-    changed: &Changed,
-) -> Result<(), String> {
-    let agreement = await_agreement(clients, brokers, changed, &|| false).await;
-    agreement.map_err(|unmet| unmet.to_string())
-}
-
-/// [`inspect`] for a run.
 pub(crate) async fn await_agreement(
     clients: &Clients,
     brokers: &Brokers,
@@ -241,8 +228,8 @@ async fn describe(
         wanted.settings.is_empty().then_some(SETTING),
     );
     for name in wanted.settings.keys().map(String::as_str).chain(usual) {
-        let value = kafka::setting_of(&mut conn, topic, name, WITHIN).await?;
-        settings.extend(value.map(|value| (name.to_owned(), value)));
+        let reported = conn.describe_setting(topic, name, WITHIN).await?;
+        settings.extend(reported.map(|it| (name.to_owned(), it.value)));
     }
     Ok(TopicState {
         topic: topic.to_owned(),

@@ -96,8 +96,7 @@ impl Activity for TopicChanges {
                 let time = context.spec.get(&TIME);
                 let (_, settings) = &context.created_with;
                 let rolls = settings.iter().any(|(name, _)| name == "segment.ms");
-                let change =
-                    async move { topics::change_and_roll(&clients, &brokers, time, rolls).await };
+                let change = async move { topics::change(&clients, &brokers, time, rolls).await };
                 self.task = Some(tokio::spawn(change));
             }
             Stage::Stop => {

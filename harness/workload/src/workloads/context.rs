@@ -311,7 +311,7 @@ impl Context {
                     let rng = spec
                         .get(&GROUP_CHURN)
                         .then(|| seed::stream(self.seed, Use::Whims, number));
-                    threads.push(members::spawn_with_churn(&clients, number, pause, rng)?);
+                    threads.push(members::spawn(&clients, number, pause, rng)?);
                 }
                 (false, _) if share.is_empty() => {}
                 (false, Library::Own) => {

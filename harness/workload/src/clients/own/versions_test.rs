@@ -281,7 +281,8 @@ async fn send_on_connection(broker: &StandIn) {
     check!(kafka::delete_topic(conn, TOPIC, WITHIN));
     check!(conn.delete_topic_by_id(TOPIC, WITHIN));
     check!(conn.delete_records((TOPIC, 0), 1, WITHIN));
-    check!(conn.reassign(TOPIC, &BTreeMap::from([(0, vec![0])]), WITHIN));
+    let replicas = BTreeMap::from([(0, Some(vec![0]))]);
+    check!(conn.reassign(TOPIC, &replicas, WITHIN));
     check!(conn.elect_preferred(TOPIC, &[0], WITHIN));
     check!(conn.alter(TOPIC, "name", Alteration::Validate("1"), WITHIN));
     check!(conn.alter(TOPIC, "name", Alteration::Delete, WITHIN));
