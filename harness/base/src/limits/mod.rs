@@ -5,7 +5,7 @@
 //! system under test.
 
 mod requests;
-mod values;
+pub mod values;
 mod wait;
 
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -17,7 +17,7 @@ use serde_json::Value as Json;
 use crate::threads::lock;
 pub use requests::RequestTimer;
 use requests::Requests;
-pub use values::{Given, manual_table};
+pub use values::Given;
 pub use wait::{Expired, InterruptCheck, Limit, Unmet, Wait};
 
 /// The limits of a run, and what its connections have learnt about the cluster. Clones share all

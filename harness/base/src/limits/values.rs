@@ -2,20 +2,19 @@
 
 use std::time::Duration;
 
-use checker_base::duration::with_unit;
 use checker_history::limits::LimitKind;
 
 const DEFAULT_RECOVERY: Duration = Duration::from_secs(30);
 const DEFAULT_EXIT: Duration = Duration::from_secs(300);
 // A user who asks for a quick recovery does not thereby ask for a quick read, start or stop.
-const LEAST_RESPONSE: Duration = Duration::from_secs(15);
-const LEAST_SILENCE: Duration = Duration::from_secs(15);
-const LEAST_VISIBILITY: Duration = Duration::from_secs(10);
-const LEAST_START: Duration = Duration::from_secs(120);
-const LEAST_STOP: Duration = Duration::from_secs(30);
+pub const LEAST_RESPONSE: Duration = Duration::from_secs(15);
+pub const LEAST_SILENCE: Duration = Duration::from_secs(15);
+pub const LEAST_VISIBILITY: Duration = Duration::from_secs(10);
+pub const LEAST_START: Duration = Duration::from_secs(120);
+pub const LEAST_STOP: Duration = Duration::from_secs(30);
 /// A client needs about this many requests in a row to find a leader and write to it.
-const RESPONSES_PER_RECOVERY: u32 = 10;
-const RECOVERIES_PER_START: u32 = 4;
+pub const RESPONSES_PER_RECOVERY: u32 = 10;
+pub const RECOVERIES_PER_START: u32 = 4;
 
 /// What is known of the limits before the cluster has responded.
 #[derive(Clone, Copy, Debug)]
@@ -53,7 +52,8 @@ impl Default for Given {
 }
 
 impl Given {
-    pub(super) fn time(&self, kind: LimitKind, response_time: Duration) -> Duration {
+    /// The length of a limit, if a response usually takes `response_time`.
+    pub fn time(&self, kind: LimitKind, response_time: Duration) -> Duration {
         let whole_seconds = (response_time * RESPONSES_PER_RECOVERY).as_secs();
         let recovery = self.recovery.max(Duration::from_secs(whole_seconds));
         let response = self.response.unwrap_or(LEAST_RESPONSE.max(recovery / 2));
@@ -69,61 +69,6 @@ impl Given {
             _ => recovery,
         }
     }
-}
-
-fn purpose(kind: LimitKind) -> &'static str {
-    match kind {
-        LimitKind::Response => "one response, before the first fault and after the last",
-        LimitKind::Silence => "the next record of a read after the faults",
-        LimitKind::Visibility => "acknowledged records to become visible to a final read",
-        LimitKind::Start => "the start of a cluster, a broker, an application or an adapter",
-        LimitKind::Stop => "a graceful stop, after which a broker is killed",
-        LimitKind::Failover => "an acknowledgement while one broker is down",
-        LimitKind::Exit => "the end of the command of `harness exec`, after the faults",
-        _ => "leaders, full ISRs, writes and the progress of groups after the last fault",
-    }
-}
-
-fn rule(kind: LimitKind) -> String {
-    match kind {
-        LimitKind::Response => format!(
-            "the flag; otherwise half of the recovery limit, and at least {}",
-            with_unit(LEAST_RESPONSE)
-        ),
-        LimitKind::Silence => format!(
-            "the recovery limit, and at least the response limit and {}",
-            with_unit(LEAST_SILENCE)
-        ),
-        LimitKind::Visibility => format!("the flag plus {}", with_unit(LEAST_VISIBILITY)),
-        LimitKind::Start => format!(
-            "the flag; otherwise {RECOVERIES_PER_START} recovery limits, and at least {} and twice \
-             a target file's `start-timeout-seconds`",
-            with_unit(LEAST_START)
-        ),
-        LimitKind::Stop => format!("the recovery limit, and at least {}", with_unit(LEAST_STOP)),
-        LimitKind::Failover | LimitKind::Exit => "the flag".to_owned(),
-        _ => format!("the flag, and at least {RESPONSES_PER_RECOVERY} response times"),
-    }
-}
-
-/// The table of the limits in the manual, as Markdown.
-pub fn manual_table() -> String {
-    let mut table = "| limit | what it waits for | flag | default | value |\n".to_owned();
-    table += "|---|---|---|---|---|\n";
-    for &kind in LimitKind::ALL {
-        let default = match Given::default().time(kind, Duration::ZERO) {
-            Duration::ZERO => "off".to_owned(),
-            time => with_unit(time),
-        };
-        table += &format!(
-            "| {} | {} | `--{}` | {default} | {} |\n",
-            kind.name(),
-            purpose(kind),
-            kind.flag(),
-            rule(kind)
-        );
-    }
-    table
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! The reference pages that are made from the programs. `UPDATE_DOCS=1` writes them.
 
 mod fault_kinds;
+mod limits;
 
 use std::fmt::Write as _;
 use std::process::Command;
@@ -155,7 +156,7 @@ fn the_table_of_limits_is_current() {
     let text = format!(
         "# The limits of a run\n\n[The guide to runs](runs.md#stalled-runs-and-time-limits) \
          explains how they apply.\n\n{}",
-        harness_base::limits::manual_table()
+        limits::table()
     );
     is_current("docs/limits.md", &text);
 }
