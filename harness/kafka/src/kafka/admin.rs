@@ -117,7 +117,7 @@ async fn metadata(
         0 => request.with_topics(Some(Vec::new())),
         _ => request.with_topics(None),
     };
-    let mut response = match conn.request("Metadata", &request, version, within).await {
+    let mut response = match conn.request(&request, version, within).await {
         // Otherwise not even `harness conform` could start, and say which versions are broken.
         Err(error @ RequestError::Malformed { .. })
             if conn.falls_back::<MetadataRequest>(version) =>
@@ -228,13 +228,12 @@ pub(super) async fn send_creation(
 ) -> Result<(), RequestError> {
     let version = conn.version_up_to::<CreateTopicsRequest>(CREATE_TOPICS_VERSION_MAX)?;
     let request = request.with_timeout_ms(millis(within));
-    let what = "CreateTopics";
-    let response = conn.request(what, &request, version, within).await?;
+    let response = conn.request(&request, version, within).await?;
     conn.throttle_time = duration(response.throttle_time_ms);
     let mut results = response.topics.into_iter();
     match results.find(|one| !good.contains(&&*name_of(one.error_code))) {
         None => Ok(()),
-        Some(one) => Err(conn.refused(what, one.error_code, one.error_message)),
+        Some(one) => Err(conn.refused("CreateTopics", one.error_code, one.error_message)),
     }
 }
 
@@ -284,13 +283,12 @@ pub(super) async fn send_deletion(
     within: Duration,
 ) -> Result<(), RequestError> {
     let request = request.with_timeout_ms(millis(within));
-    let what = "DeleteTopics";
-    let response = conn.request(what, &request, version, within).await?;
+    let response = conn.request(&request, version, within).await?;
     conn.throttle_time = duration(response.throttle_time_ms);
     let mut results = response.responses.into_iter();
     match results.find(|one| !good.contains(&&*name_of(one.error_code))) {
         None => Ok(()),
-        Some(one) => Err(conn.refused(what, one.error_code, one.error_message)),
+        Some(one) => Err(conn.refused("DeleteTopics", one.error_code, one.error_message)),
     }
 }
 
@@ -304,8 +302,7 @@ pub(super) async fn delete_groups(
     let names = groups.iter().map(|name| GroupId(name.clone().into()));
     let request = DeleteGroupsRequest::default().with_groups_names(names.collect());
     let mut refusals = Vec::new();
-    let what = "DeleteGroups";
-    for result in conn.request(what, &request, version, within).await?.results {
+    for result in conn.request(&request, version, within).await?.results {
         match name_of(result.error_code).as_str() {
             "NONE" | "GROUP_ID_NOT_FOUND" => groups.retain(|name| name != result.group_id.as_str()),
             code => {
@@ -313,7 +310,7 @@ pub(super) async fn delete_groups(
                     // If this fails, the members' sessions will expire.
                     let _ = remove_members(conn, result.group_id, within).await;
                 }
-                refusals.push(conn.refused(what, result.error_code, None));
+                refusals.push(conn.refused("DeleteGroups", result.error_code, None));
             }
         }
     }
@@ -334,9 +331,7 @@ async fn remove_members(
     }
     let version = conn.version_of::<DescribeGroupsRequest>(DESCRIBE_GROUPS_VERSION_MAX)?;
     let request = DescribeGroupsRequest::default().with_groups(vec![group.clone()]);
-    let described = conn
-        .request("DescribeGroups", &request, version, within)
-        .await?;
+    let described = conn.request(&request, version, within).await?;
     let members = described.groups.into_iter().flat_map(|it| it.members);
     let members = members.map(|it| {
         MemberIdentity::default()
@@ -346,7 +341,6 @@ async fn remove_members(
     let request = LeaveGroupRequest::default()
         .with_group_id(group)
         .with_members(members.collect());
-    conn.request("LeaveGroup", &request, LEAVE_GROUP_VERSION, within)
-        .await?;
+    conn.request(&request, LEAVE_GROUP_VERSION, within).await?;
     Ok(())
 }

@@ -41,6 +41,10 @@ fn endpoint(address: &str) -> Option<Endpoint> {
     })
 }
 
+pub(super) fn api_of<R: Request>() -> &'static str {
+    Message::of(R::KEY).map_or("a request", |[request, _]| request.api())
+}
+
 fn fill_in_length(frame: &mut [u8]) {
     let length = u32::try_from(frame.len() - 4).expect("our requests are small");
     frame[..4].copy_from_slice(&length.to_be_bytes());
@@ -220,7 +224,7 @@ impl Conn {
         let request = ApiVersionsRequest::default()
             .with_client_software_name(CLIENT_ID.into())
             .with_client_software_version(env!("CARGO_PKG_VERSION").into());
-        self.request("ApiVersions", &request, version, within).await
+        self.request(&request, version, within).await
     }
 
     /// The broker's address as it was given.
@@ -283,6 +287,17 @@ impl Conn {
     /// [`Conn::usable`].
     pub async fn request<R: Request>(
         &mut self,
+        request: &R,
+        version: i16,
+        within: Duration,
+    ) -> Result<R::Response, RequestError> {
+        self.request_as(api_of::<R>(), request, version, within)
+            .await
+    }
+
+    /// Like [`Conn::request`], but errors and the measured response times call the request `what`.
+    pub async fn request_as<R: Request>(
+        &mut self,
         what: &'static str,
         request: &R,
         version: i16,
@@ -291,7 +306,13 @@ impl Conn {
         if self.broken {
             return Err(self.broke("an earlier request on it failed".to_owned()));
         }
-        self.exchange(what, request, version, within).await
+        self.broken = true;
+        self.correlation = self.correlation.wrapping_add(1);
+        let (frame, logged) = self.frame(request, version)?;
+        let response = self.round_trip(what, &frame, within).await?;
+        let response = self.decode::<R>(response, version, self.correlation, logged)?;
+        self.broken = false;
+        Ok(response)
     }
 
     /// Names the sender in the log of requests. Unlike a `client.id`, no broker or fault sees that.
@@ -306,7 +327,6 @@ impl Conn {
     /// Sends a request that gets no response (Produce with `acks=0`).
     pub async fn send_oneway<R: Request>(
         &mut self,
-        what: &'static str,
         request: &R,
         version: i16,
         within: Duration,
@@ -315,7 +335,7 @@ impl Conn {
         self.correlation = self.correlation.wrapping_add(1);
         let (frame, _logged) = self.frame(request, version)?;
         let sent = timeout(within, self.send(&frame)).await;
-        sent.map_err(|_| self.timed_out(what, within))??;
+        sent.map_err(|_| self.timed_out(api_of::<R>(), within))??;
         self.broken = false;
         Ok(())
     }
@@ -362,22 +382,6 @@ impl Conn {
             Err(waited) => responses.push(Err(self.timed_out(what, waited))),
         }
         responses
-    }
-
-    async fn exchange<R: Request>(
-        &mut self,
-        what: &'static str,
-        request: &R,
-        version: i16,
-        within: Duration,
-    ) -> Result<R::Response, RequestError> {
-        self.broken = true;
-        self.correlation = self.correlation.wrapping_add(1);
-        let (frame, logged) = self.frame(request, version)?;
-        let response = self.round_trip(what, &frame, within).await?;
-        let response = self.decode::<R>(response, version, self.correlation, logged)?;
-        self.broken = false;
-        Ok(response)
     }
 
     /// Sends an encoded body, and returns that of the response. The request is not logged, and its

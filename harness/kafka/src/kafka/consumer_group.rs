@@ -48,7 +48,7 @@ impl Conn {
             .with_group_id(StrBytes::from_static_str(NOBODY).into())
             .with_member_id(StrBytes::from_static_str(NOBODY))
             .with_member_epoch(LEAVING);
-        let response = self.request("ConsumerGroupHeartbeat", &request, version, within);
+        let response = self.request(&request, version, within);
         let unsupported = ResponseError::UnsupportedVersion.code();
         !response
             .await
@@ -86,14 +86,7 @@ impl Coordinator {
             .with_server_assignor(self.assignor.map(StrBytes::from_static_str))
             .with_rack_id(self.assignor.map(|_| StrBytes::from_static_str(RACK)))
             .with_topic_partitions(Some(Vec::from_iter(owned)));
-        let response = self
-            .request(
-                "ConsumerGroupHeartbeat",
-                &request,
-                version..=version,
-                self.within,
-            )
-            .await?;
+        let response = self.request(&request, version..=version).await?;
         let fenced = [
             ResponseError::FencedMemberEpoch,
             ResponseError::UnknownMemberId,
@@ -137,9 +130,7 @@ impl Coordinator {
 
     async fn last_heartbeat(&mut self, member: &Membership, epoch: i32) -> Result<(), GroupError> {
         let request = self.heartbeat_of(member, epoch);
-        let response = self
-            .request("ConsumerGroupHeartbeat", &request, 0..=0, self.within)
-            .await?;
+        let response = self.request(&request, 0..=0).await?;
         // No error ends a member that leaves anyway, and this one may never have joined.
         self.result_of(response.error_code)
     }

@@ -40,9 +40,7 @@ pub(super) async fn locate(
         ..=VERSION_MAX => request.with_key(key),
         _ => request.with_coordinator_keys(vec![key]),
     };
-    let mut response = conn
-        .request("FindCoordinator", &request, version, within)
-        .await?;
+    let mut response = conn.request(&request, version, within).await?;
     if let Some(one) = response.coordinators.pop() {
         (response.error_code, response.node_id) = (one.error_code, one.node_id);
         (response.host, response.port) = (one.host, one.port);

@@ -11,6 +11,7 @@ use kafka_protocol::protocol::{Request, StrBytes};
 use nemesis_core::Client;
 
 use super::arguments::Arguments;
+use super::conn::api_of;
 use super::coordinator::{CoordinatorKey, locate};
 use super::errors::name_of;
 use super::versions::RandomVersions;
@@ -284,16 +285,23 @@ impl Coordinator {
 
     pub(super) async fn request<R: Request>(
         &mut self,
-        what: &'static str,
+        request: &R,
+        versions: RangeInclusive<i16>,
+    ) -> Result<R::Response, GroupError> {
+        self.request_within(request, versions, self.within).await
+    }
+
+    pub(super) async fn request_within<R: Request>(
+        &mut self,
         request: &R,
         versions: RangeInclusive<i16>,
         within: Duration,
     ) -> Result<R::Response, GroupError> {
         let mut conn = self.take_connection().await?;
         let version = conn.version_within::<R>(versions.clone(), *versions.end())?;
-        let response = conn.request(what, request, version, within).await?;
+        let response = conn.request(request, version, within).await?;
         self.conn = Some(conn);
-        self.last_api = what;
+        self.last_api = api_of::<R>();
         Ok(response)
     }
 

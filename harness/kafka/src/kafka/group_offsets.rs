@@ -77,9 +77,7 @@ impl Coordinator {
             .with_group_instance_id(instance)
             .with_generation_id_or_member_epoch(membership.generation)
             .with_topics(vec![topic]);
-        let response = self
-            .request("OffsetCommit", &request, version..=version, self.within)
-            .await?;
+        let response = self.request(&request, version..=version).await?;
         let results = response.topics.iter().flat_map(|topic| &topic.partitions);
         let codes = results.map(|partition| partition.error_code).collect();
         self.all_accepted(codes, next.len())
@@ -145,9 +143,7 @@ impl Coordinator {
             let topics = (!is_of_all).then(|| vec![topic]);
             request.with_group_id(group).with_topics(topics)
         };
-        let response = self
-            .request("OffsetFetch", &request, version..=version, self.within)
-            .await?;
+        let response = self.request(&request, version..=version).await?;
         let group = response.groups.first();
         Ok(FetchedOffsets {
             error_code: group.map_or(response.error_code, |group| group.error_code),
@@ -159,9 +155,7 @@ impl Coordinator {
     /// Deletes the group, which must have no members, with its offsets.
     pub async fn delete(&mut self) -> Result<(), GroupError> {
         let request = DeleteGroupsRequest::default().with_groups_names(vec![self.group.clone()]);
-        let response = self
-            .request("DeleteGroups", &request, 0..=2, self.within)
-            .await?;
+        let response = self.request(&request, 0..=2).await?;
         let result = response.results.first();
         self.accepted(result.ok_or(GroupError::Lacks("the group"))?.error_code)
     }
@@ -176,9 +170,7 @@ impl Coordinator {
         let request = OffsetDeleteRequest::default()
             .with_group_id(self.group.clone())
             .with_topics(vec![topic]);
-        let response = self
-            .request("OffsetDelete", &request, 0..=0, self.within)
-            .await?;
+        let response = self.request(&request, 0..=0).await?;
         self.accepted(response.error_code)?;
         let results = response.topics.iter().flat_map(|topic| &topic.partitions);
         let codes = results.map(|partition| partition.error_code).collect();

@@ -81,13 +81,13 @@ impl Coordinator {
         // The group waits for the longest rebalance timeout of any member.
         let within = longest + self.within;
         let mut joined = self
-            .request("JoinGroup", &request, version..=version, within)
+            .request_within(&request, version..=version, within)
             .await?;
         if joined.error_code == ResponseError::MemberIdRequired.code() {
             membership.member = joined.member_id.clone();
             request.member_id = joined.member_id;
             joined = self
-                .request("JoinGroup", &request, version..=version, within)
+                .request_within(&request, version..=version, within)
                 .await?;
         }
         // A late JoinGroup request with the same instance id has replaced a member that is fenced.
@@ -116,7 +116,7 @@ impl Coordinator {
             .with_protocol_name(joined.protocol_name.clone())
             .with_assignments(self.assign(&joined, partitions));
         let synced = self
-            .request("SyncGroup", &request, version..=version, within)
+            .request_within(&request, version..=version, within)
             .await?;
         self.accepted(synced.error_code)?;
         decode_assignment(synced.assignment)
@@ -162,9 +162,7 @@ impl Coordinator {
             .with_member_id(membership.member.clone())
             .with_group_instance_id(instance)
             .with_generation_id(membership.generation);
-        let response = self
-            .request("Heartbeat", &request, version..=version, self.within)
-            .await?;
+        let response = self.request(&request, version..=version).await?;
         self.accepted(response.error_code)
     }
 
@@ -183,9 +181,7 @@ impl Coordinator {
             ..=LEAVE_VERSION_MAX => request.with_member_id(member.member_id),
             _ => request.with_members(vec![member]),
         };
-        let response = self
-            .request("LeaveGroup", &request, version..=version, self.within)
-            .await?;
+        let response = self.request(&request, version..=version).await?;
         self.accepted(response.error_code)
     }
 }

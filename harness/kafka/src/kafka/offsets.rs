@@ -92,9 +92,7 @@ async fn look_up(
             continue;
         }
         let request = request(topic, 0..partitions, timestamp, isolation);
-        let response = conn
-            .request("ListOffsets", &request, version, within)
-            .await?;
+        let response = conn.request(&request, version, within).await?;
         for partition in response.topics.into_iter().flat_map(|t| t.partitions) {
             let entry = all.entry(partition.partition_index).or_default();
             if partition.error_code != 0 {
@@ -178,9 +176,7 @@ impl Conn {
             is_read_committed.into(),
         );
         let request = request.with_timeout_ms(super::admin::millis(within));
-        let response = self
-            .request("ListOffsets", &request, version, within)
-            .await?;
+        let response = self.request(&request, version, within).await?;
         match response.topics.iter().flat_map(|it| &it.partitions).next() {
             Some(one) if one.error_code != 0 => {
                 Err(self.refused("ListOffsets", one.error_code, None))
@@ -211,7 +207,7 @@ impl Conn {
         let request = OffsetForLeaderEpochRequest::default()
             .with_replica_id(BrokerId(-1))
             .with_topics(vec![topic]);
-        let response = self.request(what, &request, version, within).await?;
+        let response = self.request(&request, version, within).await?;
         match response.topics.iter().flat_map(|it| &it.partitions).next() {
             Some(one) if one.error_code != 0 => Err(self.refused(what, one.error_code, None)),
             result => Ok(result.map(|it| it.end_offset).filter(|it| *it >= 0)),
@@ -232,9 +228,7 @@ pub(super) async fn search_by_time(
         return Ok(BTreeMap::new());
     }
     let request = request(topic, 0..partitions, millis, READ_COMMITTED);
-    let response = conn
-        .request("ListOffsets", &request, version, within)
-        .await?;
+    let response = conn.request(&request, version, within).await?;
     let results = response.topics.into_iter().flat_map(|it| it.partitions);
     let found = results.filter(|it| it.error_code == 0 && it.offset >= 0);
     Ok(found.map(|it| (it.partition_index, it.offset)).collect())

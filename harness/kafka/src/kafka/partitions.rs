@@ -40,7 +40,6 @@ impl Conn {
         before: i64,
         within: Duration,
     ) -> Result<i64, RequestError> {
-        let what = "DeleteRecords";
         let version = self.version_up_to::<DeleteRecordsRequest>(DELETE_VERSION_MAX)?;
         let one = DeleteRecordsPartition::default()
             .with_partition_index(partition)
@@ -51,10 +50,10 @@ impl Conn {
         let request = DeleteRecordsRequest::default()
             .with_topics(vec![topic])
             .with_timeout_ms(timeout_ms(within));
-        let response = self.request(what, &request, version, within).await?;
+        let response = self.request(&request, version, within).await?;
         match response.topics.iter().flat_map(|it| &it.partitions).next() {
             Some(one) if one.error_code == 0 => Ok(one.low_watermark),
-            Some(one) => Err(self.refused(what, one.error_code, None)),
+            Some(one) => Err(self.refused("DeleteRecords", one.error_code, None)),
             None => Err(self.malformed(format!("the response lacks partition {partition}"))),
         }
     }
@@ -82,7 +81,7 @@ impl Conn {
         let request = AlterPartitionReassignmentsRequest::default()
             .with_topics(vec![topic])
             .with_timeout_ms(timeout_ms(within));
-        let response = self.request(what, &request, version, within).await?;
+        let response = self.request(&request, version, within).await?;
         let partitions = response.responses.into_iter().flat_map(|it| it.partitions);
         let results = partitions.map(|one| (one.error_code, one.error_message));
         let mut results = [(response.error_code, response.error_message)]
@@ -101,7 +100,6 @@ impl Conn {
         partitions: &[i32],
         within: Duration,
     ) -> Result<(), RequestError> {
-        let what = "ElectLeaders";
         let version = self.version_up_to::<ElectLeadersRequest>(ELECT_VERSION_MAX)?;
         let topic = TopicPartitions::default()
             .with_topic(name(topic))
@@ -109,14 +107,14 @@ impl Conn {
         let request = ElectLeadersRequest::default()
             .with_topic_partitions(Some(vec![topic]))
             .with_timeout_ms(timeout_ms(within));
-        let response = self.request(what, &request, version, within).await?;
+        let response = self.request(&request, version, within).await?;
         let topics = response.replica_election_results.into_iter();
         let partitions = topics.flat_map(|it| it.partition_result);
         let results = partitions.map(|one| (one.error_code, one.error_message));
         let mut results = [(response.error_code, None)].into_iter().chain(results);
         let successes = [0, ResponseError::ElectionNotNeeded.code()];
         match results.find(|(code, _)| !successes.contains(code)) {
-            Some((code, message)) => Err(self.refused(what, code, message)),
+            Some((code, message)) => Err(self.refused("ElectLeaders", code, message)),
             None => Ok(()),
         }
     }

@@ -34,7 +34,7 @@ pub async fn produce(
         .with_acks(ACKS)
         .with_timeout_ms(millis(within))
         .with_topic_data(vec![data]);
-    let response = conn.request("Produce", &request, version, within).await?;
+    let response = conn.request(&request, version, within).await?;
     let topics = response.responses.into_iter();
     match topics.flat_map(|topic| topic.partition_responses).next() {
         Some(result) if result.error_code == 0 => Ok(result.log_append_time_ms),

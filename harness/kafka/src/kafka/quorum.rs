@@ -33,9 +33,7 @@ pub async fn quorum_leader(
         .with_topic_name(TopicName(StrBytes::from_static_str(METADATA)))
         .with_partitions(vec![PartitionData::default().with_partition_index(0)]);
     let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
-    let response = conn
-        .request("DescribeQuorum", &request, version, within)
-        .await?;
+    let response = conn.request(&request, version, within).await?;
     leader_of(&response).map_err(|code| conn.refused("DescribeQuorum", code, None))
 }
 

@@ -49,7 +49,7 @@ impl Conn {
         let request = ListPartitionReassignmentsRequest::default()
             .with_topics(Some(vec![topic]))
             .with_timeout_ms(timeout_ms(within));
-        let response = self.request(what, &request, version, within).await?;
+        let response = self.request(&request, version, within).await?;
         if response.error_code != 0 {
             return Err(self.refused(what, response.error_code, response.error_message));
         }

@@ -59,7 +59,7 @@ impl Conn {
         let request = IncrementalAlterConfigsRequest::default()
             .with_resources(vec![resource])
             .with_validate_only(matches!(alteration, Alteration::Validate(_)));
-        let response = self.request(what, &request, version, within).await?;
+        let response = self.request(&request, version, within).await?;
         match response.responses.into_iter().next() {
             Some(result) if result.error_code == 0 => Ok(()),
             Some(result) => Err(self.refused(what, result.error_code, result.error_message)),
@@ -116,9 +116,7 @@ async fn describe(
         .with_resource_name(name.to_owned().into())
         .with_configuration_keys((!names.is_empty()).then(|| keys.collect()));
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-    let response = conn
-        .request("DescribeConfigs", &request, version, within)
-        .await?;
+    let response = conn.request(&request, version, within).await?;
     let results = response.results.iter().filter(|one| one.error_code == 0);
     let reported = results
         .flat_map(|result| &result.configs)

@@ -83,7 +83,7 @@ impl Conn {
             .with_topics(vec![grown])
             .with_timeout_ms(timeout_ms(within))
             .with_validate_only(placement.is_trial);
-        let mut response = self.request(what, &request, version, within).await?;
+        let mut response = self.request(&request, version, within).await?;
         match response.results.pop() {
             Some(result) if result.error_code == 0 => Ok(()),
             Some(result) => Err(self.refused(what, result.error_code, result.error_message)),

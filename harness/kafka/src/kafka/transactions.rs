@@ -164,13 +164,9 @@ impl TransactionCoordinator {
             .with_transaction_timeout_ms(millis(timeout))
             .with_producer_id(ProducerId(id))
             .with_producer_epoch(epoch);
-        let (version, within) = (
-            self.version
-                .coordinator_versions(current.map_or(0, |_| WITH_FENCING)),
-            self.inner.within,
-        );
-        let sending = (self.inner).request("InitProducerId", &request, version, within);
-        let response = sending.await?;
+        let oldest = current.map_or(0, |_| WITH_FENCING);
+        let versions = self.version.coordinator_versions(oldest);
+        let response = self.inner.request(&request, versions).await?;
         self.inner.accepted(response.error_code)?;
         Ok((response.producer_id.0, response.producer_epoch))
     }
@@ -189,8 +185,7 @@ impl TransactionCoordinator {
             .with_v3_and_below_producer_id(ProducerId(id))
             .with_v3_and_below_producer_epoch(epoch)
             .with_v3_and_below_topics(vec![topic]);
-        let (version, within) = (0..=ADD_PARTITIONS_VERSION_MAX, self.inner.within);
-        let sending = (self.inner).request("AddPartitionsToTxn", &request, version, within);
+        let sending = self.inner.request(&request, 0..=ADD_PARTITIONS_VERSION_MAX);
         let topics = sending.await?.results_by_topic_v3_and_below.into_iter();
         let results = topics.flat_map(|topic| topic.results_by_partition);
         let codes = results.map(|it| it.partition_error_code).collect();
@@ -208,8 +203,7 @@ impl TransactionCoordinator {
             .with_producer_id(ProducerId(id))
             .with_producer_epoch(epoch)
             .with_group_id(group.group.clone());
-        let (version, within) = (0..=ADD_OFFSETS_VERSION_MAX, self.inner.within);
-        let sending = (self.inner).request("AddOffsetsToTxn", &request, version, within);
+        let sending = self.inner.request(&request, 0..=ADD_OFFSETS_VERSION_MAX);
         let response = sending.await?;
         self.inner.accepted(response.error_code)
     }
@@ -248,11 +242,8 @@ impl TransactionCoordinator {
             .with_group_instance_id(group.instance.clone())
             .with_generation_id(membership.generation)
             .with_topics(vec![topic]);
-        let (version, within) = (
-            self.version.coordinator_versions(WITH_FENCING),
-            self.inner.within,
-        );
-        let sending = group.request("TxnOffsetCommit", &request, version, within);
+        let versions = self.version.coordinator_versions(WITH_FENCING);
+        let sending = group.request_within(&request, versions, self.inner.within);
         let results = sending.await?.topics.into_iter();
         let results = results.flat_map(|topic| topic.partitions);
         group.all_accepted(results.map(|it| it.error_code).collect(), next.len())
@@ -269,9 +260,8 @@ impl TransactionCoordinator {
             .with_producer_id(ProducerId(id))
             .with_producer_epoch(epoch)
             .with_committed(commit);
-        let (version, within) = (self.version.coordinator_versions(0), self.inner.within);
-        let sending = self.inner.request("EndTxn", &request, version, within);
-        let response = sending.await?;
+        let versions = self.version.coordinator_versions(0);
+        let response = self.inner.request(&request, versions).await?;
         self.inner.accepted(response.error_code)?;
         match self.version {
             TransactionVersion::V1 => Ok((id, epoch)),

@@ -56,10 +56,7 @@ async fn one(address: &str, connector: Option<&Connector>) -> Result<(), Request
 /// The SASL mechanisms that a broker lists in response to an empty handshake.
 async fn mechanisms(conn: Option<Conn>) -> Option<String> {
     let request = SaslHandshakeRequest::default();
-    let response = conn?
-        .request("SaslHandshake", &request, 1, WITHIN)
-        .await
-        .ok()?;
+    let response = conn?.request(&request, 1, WITHIN).await.ok()?;
     let offered: Vec<&str> = response
         .mechanisms
         .iter()

@@ -217,7 +217,7 @@ fn is_denied(code: Option<i16>) -> bool {
 /// The response, if the broker offers the API in a version up to `up_to` and responds.
 async fn send<R: Request>(conn: &mut Conn, request: &R, up_to: i16) -> Option<R::Response> {
     let version = conn.version_of::<R>(up_to).ok()?;
-    let response = conn.request("a check of ACLs", request, version, WITHIN);
+    let response = conn.request_as("a check of ACLs", request, version, WITHIN);
     response.await.ok()
 }
 

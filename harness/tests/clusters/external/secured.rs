@@ -94,9 +94,9 @@ pub fn create_unrelated_topic(user: &Watched, address: &str) -> bool {
 fn names(user: &Watched, address: &str) -> Vec<String> {
     ask(user, address, async |mut conn| {
         let all = MetadataRequest::default().with_topics(None);
-        let topics = conn.request("Metadata", &all, 4, WITHIN).await.ok()?.topics;
+        let topics = conn.request(&all, 4, WITHIN).await.ok()?.topics;
         let all = ListGroupsRequest::default();
-        let listed = conn.request("ListGroups", &all, 2, WITHIN).await.ok()?;
+        let listed = conn.request(&all, 2, WITHIN).await.ok()?;
         let groups = listed.groups.iter().map(|group| group.group_id.to_string());
         let topics = topics.into_iter().filter(|topic| !topic.is_internal);
         let topics = topics.map(|topic| topic.name.unwrap().to_string());

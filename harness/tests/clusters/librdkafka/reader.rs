@@ -142,7 +142,7 @@ async fn codec_in_log(bootstrap: &str) -> u8 {
         .with_session_epoch(-1)
         .with_topics(vec![topic]);
     let version = conn.version_of::<FetchRequest>(11).expect("a version");
-    let response = conn.request("Fetch", &request, version, within).await;
+    let response = conn.request(&request, version, within).await;
     let partition = &response.expect("an answer").responses[0].partitions[0];
     partition.records.as_ref().expect("a batch")[22] & 0b111
 }

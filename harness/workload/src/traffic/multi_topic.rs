@@ -66,7 +66,7 @@ pub async fn send(brokers: &Brokers, topics: &mut [(Clients, Plan)]) {
             continue;
         }
         let response = conn
-            .request("Produce", &request, version, WITHIN)
+            .request(&request, version, WITHIN)
             .await
             .unwrap_or_default();
         for (clients, process, batch) in sends {

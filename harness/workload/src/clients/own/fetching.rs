@@ -104,10 +104,10 @@ pub async fn fetch(
         partitions.for_each(|it| it.last_fetched_epoch = -1);
     }
     let Some(session) = session.filter(|_| version >= WITH_SESSIONS) else {
-        return conn.request("Fetch", &request, version, within).await;
+        return conn.request(&request, version, within).await;
     };
     session.make_incremental(&mut request, version);
-    let response = conn.request("Fetch", &request, version, within).await;
+    let response = conn.request(&request, version, within).await;
     match &response {
         Ok(it) if it.error_code == 0 && it.session_id != 0 => {
             (session.id, session.epoch) = (it.session_id, session.epoch + 1);

@@ -381,7 +381,7 @@ async fn init_producer_id(conn: &mut Conn, errors: &ErrorLog) -> Option<(i64, i1
         .with_transaction_timeout_ms(0)
         .with_producer_id(ProducerId(-1))
         .with_producer_epoch(-1);
-    let pending = conn.request("InitProducerId", &request, version, INIT_TIMEOUT);
+    let pending = conn.request(&request, version, INIT_TIMEOUT);
     let response = pending.await.ok()?;
     if response.error_code != 0 {
         errors.note(Api::InitProducerId.name(), &name_of(response.error_code));
@@ -510,9 +510,7 @@ async fn send_requests(
     };
     if how.acks == Acks::Zero {
         for request in requests {
-            let sent = conn
-                .send_oneway("Produce", request, version, METADATA_TIMEOUT)
-                .await;
+            let sent = conn.send_oneway(request, version, METADATA_TIMEOUT).await;
             let response = sent.map(|()| ProduceResponse::default());
             responses.push(response.map_err(|_| classify::NO_RESPONSE));
         }

@@ -163,7 +163,7 @@ impl Requests {
         }));
         let response = self
             .conn
-            .request("Fetch", &request, version, fetch.wait + WITHIN)
+            .request(&request, version, fetch.wait + WITHIN)
             .await;
         for (wanted, read) in fetch.wanted.iter().zip(&mut reads) {
             let result = match &response {
