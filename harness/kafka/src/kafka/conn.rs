@@ -69,6 +69,25 @@ pub(super) fn decode_body<R: Request>(
     })
 }
 
+/// What the connections of one client have in common.
+#[derive(Clone, Default)]
+pub struct Dialer {
+    /// See [`Conn::in_run`].
+    pub limits: Limits,
+    /// Names the sender in the log of requests. Unlike a `client.id`, no broker or fault sees that.
+    pub client: Option<Client>,
+    /// See [`Conn::with_versions`].
+    pub versions: Option<RandomVersions>,
+}
+
+impl Dialer {
+    pub async fn open(&self, address: &str, within: Duration) -> Result<Conn, RequestError> {
+        let mut conn = Conn::in_run(address, None, within, &self.limits).await?;
+        conn.client = self.client;
+        conn.with_versions(self.versions.as_ref(), within).await
+    }
+}
+
 pub struct Conn {
     stream: Box<dyn Stream>,
     session: Option<Session>,
@@ -313,11 +332,6 @@ impl Conn {
         let response = self.decode::<R>(response, version, self.correlation, logged)?;
         self.broken = false;
         Ok(response)
-    }
-
-    /// Names the sender in the log of requests. Unlike a `client.id`, no broker or fault sees that.
-    pub fn of_client(self, client: Option<Client>) -> Self {
-        Self { client, ..self }
     }
 
     pub fn set_client_id(&mut self, id: String) {

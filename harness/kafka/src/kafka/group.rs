@@ -4,17 +4,14 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use harness_base::limits::Limits;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{EndTxnRequest, GroupId, OffsetFetchRequest, TopicName};
 use kafka_protocol::protocol::{Request, StrBytes};
-use nemesis_core::Client;
 
 use super::arguments::Arguments;
-use super::conn::api_of;
+use super::conn::{Dialer, api_of};
 use super::coordinator::{CoordinatorKey, locate};
 use super::errors::name_of;
-use super::versions::RandomVersions;
 use super::{Conn, Culprit, RequestError};
 
 /// Later versions of OffsetFetch are batched.
@@ -40,6 +37,16 @@ impl GroupError {
     /// Whether the broker lacks the API, so that retrying is pointless.
     pub fn is_unsupported(&self) -> bool {
         matches!(self, Self::Request(RequestError::Unsupported { .. }))
+    }
+
+    /// Kafka's name of the error, or the harness's if there is no error code.
+    pub fn code(&self) -> String {
+        match self {
+            Self::NoCoordinator => "COORDINATOR_NOT_AVAILABLE".to_owned(),
+            Self::Request(error) => error.code().to_owned(),
+            Self::Refused(error) => name_of(error.code()),
+            Self::Lacks(_) => "MALFORMED".to_owned(),
+        }
     }
 
     /// Whether nothing was sent, and a retry would not be sent either.
@@ -83,8 +90,7 @@ pub struct Coordinator {
     pub(super) requires_stable: bool,
     /// Members of the consumer protocol must commit in the newest version (KIP-848).
     pub(super) is_of_consumer_protocol: bool,
-    versions: Option<RandomVersions>,
-    limits: Limits,
+    dialer: Dialer,
     /// The metadata of each committed offset, unless `arguments` decides it.
     pub(super) metadata: Option<StrBytes>,
     pub(super) arguments: Arguments,
@@ -97,7 +103,6 @@ pub struct Coordinator {
     /// The broker that was last found to be the coordinator.
     broker: Option<i32>,
     on_error: Option<ErrorListener>,
-    client: Option<Client>,
 }
 
 /// It is told the names of an API and of the error code in its response, and which coordinator
@@ -120,8 +125,7 @@ impl Coordinator {
             is_of_transactions: false,
             requires_stable: false,
             is_of_consumer_protocol: false,
-            versions: None,
-            limits: Limits::default(),
+            dialer: Dialer::default(),
             metadata: None,
             arguments: Arguments::default(),
             instance: None,
@@ -129,7 +133,6 @@ impl Coordinator {
             last_api: "",
             broker: None,
             on_error: None,
-            client: None,
         }
     }
 
@@ -141,20 +144,8 @@ impl Coordinator {
         self
     }
 
-    /// See [`Conn::in_run`].
-    pub fn in_run(self, limits: &Limits) -> Self {
-        let limits = limits.clone();
-        Self { limits, ..self }
-    }
-
-    /// See [`Conn::of_client`].
-    pub fn of_client(self, client: Option<Client>) -> Self {
-        Self { client, ..self }
-    }
-
-    /// See [`Conn::with_versions`].
-    pub fn with_versions(self, versions: Option<RandomVersions>) -> Self {
-        Self { versions, ..self }
+    pub fn with_dialer(self, dialer: Dialer) -> Self {
+        Self { dialer, ..self }
     }
 
     /// Calls `listener` with Kafka's names of the API and the code when a request fails with an
@@ -233,10 +224,8 @@ impl Coordinator {
         usual: i16,
     ) -> Result<i16, GroupError> {
         let conn = self.take_connection().await?;
-        Ok(self
-            .conn
-            .insert(conn)
-            .version_within::<R>(possible, usual)?)
+        let conn = self.conn.insert(conn);
+        Ok(conn.version_within::<R>(possible, usual)?)
     }
 
     /// Fails unless the coordinator has version `oldest` of `R`, or a newer one.
@@ -252,12 +241,7 @@ impl Coordinator {
     async fn find(&mut self) -> Result<Conn, GroupError> {
         let address = &self.bootstrap[self.turn % self.bootstrap.len()];
         self.turn += 1;
-        let (versions, within) = (self.versions.as_ref(), self.within);
-        let mut conn = Conn::in_run(address, None, within, &self.limits)
-            .await?
-            .of_client(self.client)
-            .with_versions(versions, within)
-            .await?;
+        let mut conn = self.dialer.open(address, self.within).await?;
         // A broker without such a coordinator may report COORDINATOR_NOT_AVAILABLE forever.
         let key = if self.is_of_transactions {
             conn.version_of::<EndTxnRequest>(i16::MAX)?;
@@ -274,11 +258,7 @@ impl Coordinator {
         self.broker = located.as_ref().map(|found| found.id);
         match located {
             Some(found) if found.address == *address => Ok(conn),
-            Some(found) => Ok(Conn::in_run(&found.address, None, within, &self.limits)
-                .await?
-                .of_client(self.client)
-                .with_versions(versions, within)
-                .await?),
+            Some(found) => Ok(self.dialer.open(&found.address, self.within).await?),
             None => Err(GroupError::NoCoordinator),
         }
     }

@@ -40,7 +40,7 @@ pub use admin::{
 pub use arguments::Arguments;
 pub use batch::{Batch, Sequence};
 pub use clock::{create_clocks, time_of_day};
-pub use conn::Conn;
+pub use conn::{Conn, Dialer};
 pub use consumer_group::ConsumerAssignment;
 pub use coordinator::CoordinatorKey;
 pub use errors::name_of;

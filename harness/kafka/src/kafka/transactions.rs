@@ -4,7 +4,6 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use harness_base::limits::Limits;
 use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use kafka_protocol::messages::txn_offset_commit_request::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
@@ -13,10 +12,9 @@ use kafka_protocol::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, ApiVersionsRequest, EndTxnRequest,
     InitProducerIdRequest, ProducerId, TransactionalId, TxnOffsetCommitRequest,
 };
-use nemesis_core::Client;
 
 use super::admin::millis;
-use super::{Conn, Coordinator, GroupError, Membership, RandomVersions, RequestError, Requirement};
+use super::{Conn, Coordinator, GroupError, Membership, RequestError, Requirement};
 
 /// Later versions are those of brokers.
 const ADD_PARTITIONS_VERSION_MAX: i16 = 3;
@@ -92,52 +90,11 @@ pub struct TransactionCoordinator {
 }
 
 impl TransactionCoordinator {
-    /// Connects on first use.
-    pub fn new(
-        bootstrap: &str,
-        (id, version): (&str, TransactionVersion),
-        topic: &str,
-        within: Duration,
-    ) -> Self {
-        let mut inner = Coordinator::new(bootstrap, id, topic, within);
+    /// The transactional id is what `inner` has in the place of a group.
+    pub fn new(mut inner: Coordinator, version: TransactionVersion) -> Self {
         inner.is_of_transactions = true;
-        let id = TransactionalId(id.to_owned().into());
+        let id = TransactionalId(inner.group.0.clone());
         Self { inner, id, version }
-    }
-
-    /// See [`Conn::in_run`].
-    pub fn in_run(self, limits: &Limits) -> Self {
-        Self {
-            inner: self.inner.in_run(limits),
-            ..self
-        }
-    }
-
-    /// See [`Conn::of_client`].
-    pub fn of_client(self, client: Option<Client>) -> Self {
-        Self {
-            inner: self.inner.of_client(client),
-            ..self
-        }
-    }
-
-    /// See [`Conn::with_versions`].
-    pub fn with_versions(self, versions: Option<RandomVersions>) -> Self {
-        Self {
-            inner: self.inner.with_versions(versions),
-            ..self
-        }
-    }
-
-    /// See [`Coordinator::on_error`].
-    pub fn on_error(
-        self,
-        listener: impl Fn(&str, &str, Option<i32>) + Send + Sync + 'static,
-    ) -> Self {
-        Self {
-            inner: self.inner.on_error(listener),
-            ..self
-        }
     }
 
     /// See [`Coordinator::connect`].

@@ -10,7 +10,7 @@ use checker_history::observation::{MALFORMED_RESPONSE, WRONG_OFFSET_METADATA};
 use harness_base::keys::Keys;
 use harness_base::record::Format;
 use harness_base::seed::mix;
-use harness_kafka::kafka::{Arguments, RandomVersions};
+use harness_kafka::kafka::{Arguments, Dialer, RandomVersions};
 use nemesis_core::Client;
 use rdkafka::ClientConfig;
 use rdkafka::consumer::BaseConsumer;
@@ -189,6 +189,15 @@ impl ClientSettings {
         let now = broker_runtime::clock::unix_millis();
         let report = move |what| violations.note(MALFORMED_RESPONSE, what);
         Some(RandomVersions::new(seed ^ now.unsigned_abs() << 20, report))
+    }
+
+    /// How a client that starts now connects.
+    pub(crate) fn dialer(&self) -> Dialer {
+        Dialer {
+            limits: self.options.limits.clone(),
+            client: self.identity.client,
+            versions: self.versions(),
+        }
     }
 
     pub(crate) fn use_random_arguments(&mut self, seed: u64) {

@@ -216,18 +216,15 @@ pub(super) async fn fetch(
 }
 
 pub(crate) fn coordinator(clients: &Clients) -> Coordinator {
-    let errors = ErrorLog::of(&clients.settings).with("group", json!(clients.group_name()));
-    Coordinator::new(
-        &clients.settings.bootstrap,
-        &clients.group_name(),
-        &clients.topic,
-        REQUEST_TIMEOUT,
-    )
-    .on_error(errors.into_listener())
-    .in_run(clients.limits())
-    .requiring_stable(clients.commits_in_transactions())
-    .with_versions(clients.settings.versions())
-    .with_arguments(clients.settings.arguments())
+    let (settings, group) = (&clients.settings, clients.group_name());
+    let errors = ErrorLog::of(settings).with("group", json!(group));
+    let mut dialer = settings.dialer();
+    dialer.client = None;
+    Coordinator::new(&settings.bootstrap, &group, &clients.topic, REQUEST_TIMEOUT)
+        .on_error(errors.into_listener())
+        .with_dialer(dialer)
+        .requiring_stable(clients.commits_in_transactions())
+        .with_arguments(settings.arguments())
 }
 
 /// Fetches the group's offsets once, without recording that.
@@ -255,11 +252,5 @@ async fn fetch_with_retries(
 }
 
 fn error_json(error: &GroupError) -> Json {
-    let code = match error {
-        GroupError::NoCoordinator => "COORDINATOR_NOT_AVAILABLE".to_owned(),
-        GroupError::Request(error) => error.code().to_owned(),
-        GroupError::Refused(error) => harness_kafka::kafka::name_of(error.code()),
-        GroupError::Lacks(_) => "MALFORMED".to_owned(),
-    };
-    json!({"code": code, "message": error.to_string()})
+    json!({"code": error.code(), "message": error.to_string()})
 }

@@ -10,7 +10,7 @@ use harness_base::flag::{Flag, Need, Theme};
 use harness_base::history::Kind;
 use harness_base::history::Proof;
 use harness_base::note::{self, Note};
-use harness_kafka::kafka::{Membership, TransactionCoordinator};
+use harness_kafka::kafka::{Coordinator, Dialer, Membership, TransactionCoordinator};
 use harness_kafka::secure::claim::Names;
 use tokio::time::Instant;
 
@@ -200,13 +200,12 @@ fn fill_internal_topics(context: &Context, clients: Clients) {
     let filler = "x".repeat(FILLER_BYTES);
     let id = format!("{}-{filler}", clients.group_name());
     let mut transactions = context.spec.transaction_version().map(|version| {
-        TransactionCoordinator::new(
-            &clients.settings.bootstrap,
-            (&id, version),
-            &clients.topic,
-            WITHIN,
-        )
-        .in_run(clients.limits())
+        let dialer = Dialer {
+            limits: clients.limits().clone(),
+            ..Dialer::default()
+        };
+        let inner = Coordinator::new(&clients.settings.bootstrap, &id, &clients.topic, WITHIN);
+        TransactionCoordinator::new(inner.with_dialer(dialer), version)
     });
     let mut group = committed::coordinator(&clients).with_metadata(filler);
     let offsets = Vec::from_iter((0..clients.partitions.min(6)).map(|it| (it, 0)));

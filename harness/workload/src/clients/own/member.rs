@@ -74,10 +74,8 @@ impl OwnMember {
         Self {
             coordinator: coordinator
                 .on_error(errors.into_listener())
-                .in_run(&settings.options.limits)
-                .of_client(settings.identity.client)
+                .with_dialer(settings.dialer())
                 .requiring_stable(true)
-                .with_versions(settings.versions())
                 .with_arguments(settings.arguments())
                 .with_instance(settings.instance()),
             target: (settings.uses_consumer_protocol()).then(ConsumerAssignment::default),

@@ -4,9 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use harness_base::limits::Limits;
-use harness_kafka::kafka::{Conn, RandomVersions, describe_cluster};
-use nemesis_core::Client;
+use harness_kafka::kafka::{Conn, Dialer, describe_cluster};
 use uuid::Uuid;
 
 use crate::clients::ClientSettings;
@@ -35,9 +33,7 @@ pub struct ClusterMetadata {
     turn: usize,
     uses_any_broker: bool,
     stale: bool,
-    versions: Option<RandomVersions>,
-    limits: Limits,
-    client: Option<Client>,
+    dialer: Dialer,
     /// The id by which the newest versions of Produce and Fetch name the topic.
     pub topic_id: Option<Uuid>,
 }
@@ -48,9 +44,7 @@ impl ClusterMetadata {
         let uses_any_broker = settings.options.uses_any_broker;
         Self {
             uses_any_broker,
-            versions: settings.versions(),
-            limits: settings.options.limits.clone(),
-            client: settings.identity.client,
+            dialer: settings.dialer(),
             topic_id: None,
             bootstrap: settings.bootstrap.split(',').map(str::to_owned).collect(),
             topic: topic.to_owned(),
@@ -83,14 +77,11 @@ impl ClusterMetadata {
         self.turn += 1;
         // In the newest version, since older ones have no leader epochs.
         let query = async {
-            let mut conn = Conn::in_run(&address, None, METADATA_TIMEOUT, &self.limits)
-                .await
-                .ok()?;
-            describe_cluster(&mut conn, Some(&self.topic), METADATA_TIMEOUT)
-                .await
-                .ok()
+            let opening = Conn::in_run(&address, None, METADATA_TIMEOUT, &self.dialer.limits);
+            let mut conn = opening.await?;
+            describe_cluster(&mut conn, Some(&self.topic), METADATA_TIMEOUT).await
         };
-        let Some(view) = query.await else {
+        let Ok(view) = query.await else {
             return false;
         };
         self.topic_id = view.topic_id.or(self.topic_id);
@@ -128,15 +119,10 @@ impl ClusterMetadata {
 
     /// Checks out the connection to broker `id` for one request.
     pub fn take(&mut self, id: i32) -> Option<Checkout> {
-        let open = self.conns.remove(&id);
-        let address = self.addresses.get(&id)?.clone();
-        let versions = self.versions.clone();
         Some(Checkout {
-            open,
-            address,
-            versions,
-            limits: self.limits.clone(),
-            client: self.client,
+            open: self.conns.remove(&id),
+            address: self.addresses.get(&id)?.clone(),
+            dialer: self.dialer.clone(),
         })
     }
 
@@ -161,10 +147,8 @@ impl ClusterMetadata {
     /// Returns a connection to the pool, if it is still usable.
     pub fn give_back(&mut self, id: i32, conn: Option<Conn>) {
         // A new connection draws other versions.
-        let is_kept = self
-            .versions
-            .iter()
-            .all(|it| !it.draw().is_multiple_of(REQUESTS_PER_CONNECTION));
+        let mut versions = self.dialer.versions.iter();
+        let is_kept = versions.all(|it| !it.draw().is_multiple_of(REQUESTS_PER_CONNECTION));
         if let Some(conn) = conn.filter(|it| it.usable() && is_kept) {
             self.conns.insert(id, conn);
         }
@@ -175,9 +159,7 @@ impl ClusterMetadata {
 pub struct Checkout {
     open: Option<Conn>,
     address: String,
-    versions: Option<RandomVersions>,
-    limits: Limits,
-    client: Option<Client>,
+    dialer: Dialer,
 }
 
 impl Checkout {
@@ -185,15 +167,7 @@ impl Checkout {
     pub async fn conn(self) -> Option<Conn> {
         match self.open {
             Some(conn) => Some(conn),
-            None => {
-                let conn = Conn::in_run(&self.address, None, METADATA_TIMEOUT, &self.limits)
-                    .await
-                    .ok()?;
-                conn.of_client(self.client)
-                    .with_versions(self.versions.as_ref(), METADATA_TIMEOUT)
-                    .await
-                    .ok()
-            }
+            None => self.dialer.open(&self.address, METADATA_TIMEOUT).await.ok(),
         }
     }
 }

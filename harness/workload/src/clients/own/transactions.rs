@@ -19,7 +19,7 @@ use crate::clients::transaction_outcome::{Ended, TransactionError};
 use crate::clients::{BatchOutcome, ClientSettings, DeliveryOutcome, Outgoing, conclude};
 use harness_base::history::Kind;
 use harness_kafka::kafka::{
-    Coordinator, GroupError, Membership, TransactionCoordinator, TransactionVersion, name_of,
+    Coordinator, GroupError, Membership, TransactionCoordinator, TransactionVersion,
 };
 
 /// A coordinator may have to be elected first.
@@ -93,13 +93,7 @@ struct Failure {
 
 impl From<Failure> for TransactionError {
     fn from(Failure { api, error, .. }: Failure) -> Self {
-        let message = format!("{api}: {error}");
-        match error {
-            GroupError::Refused(error) => Self::new(&name_of(error.code()), message),
-            GroupError::Request(error) => Self::new(error.code(), message),
-            GroupError::NoCoordinator => Self::new("COORDINATOR_NOT_AVAILABLE", message),
-            GroupError::Lacks(_) => Self::new("MALFORMED", message),
-        }
+        Self::new(&error.code(), format!("{api}: {error}"))
     }
 }
 
@@ -112,12 +106,11 @@ impl OwnTransactions {
     ) -> Result<Self, TransactionError> {
         let within = settings.options.answer_within.max(RESPONSE_WITHIN_AT_LEAST);
         let errors = ErrorLog::of(settings).with("transactional-id", json!(id.0));
+        let coordinator = Coordinator::new(&settings.bootstrap, id.0, topic, within)
+            .on_error(errors.into_listener())
+            .with_dialer(settings.dialer());
         let mut session = Session {
-            coordinator: TransactionCoordinator::new(&settings.bootstrap, id, topic, within)
-                .on_error(errors.into_listener())
-                .in_run(&settings.options.limits)
-                .of_client(settings.identity.client)
-                .with_versions(settings.versions()),
+            coordinator: TransactionCoordinator::new(coordinator, id.1),
             identity: (-1, -1),
             transaction_timeout: settings.transaction_timeout(),
             patience: INIT_WITHIN,

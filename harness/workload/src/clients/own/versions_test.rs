@@ -9,7 +9,7 @@ use harness_base::history::Kind;
 use harness_base::limits::{Given, Limits};
 use harness_kafka::kafka::{
     self, Alteration, Arguments, Brokers, Conn, ConsumerAssignment, Coordinator, CreateTopic,
-    Membership, OffsetSpec, Placement, RandomVersions, Requirement, TransactionCoordinator,
+    Dialer, Membership, OffsetSpec, Placement, RandomVersions, Requirement, TransactionCoordinator,
     TransactionVersion,
 };
 use harness_kafka::schema::Message;
@@ -179,24 +179,27 @@ impl StandIn {
         random.unwrap_or_default()
     }
 
+    fn dialer(&self) -> Dialer {
+        Dialer {
+            limits: self.limits.clone(),
+            client: None,
+            versions: self.versions(),
+        }
+    }
+
     async fn conn(&self) -> Conn {
-        let conn = Conn::in_run(&self.address(), None, WITHIN, &self.limits).await;
-        let versions = self.versions();
-        let drawing = conn.unwrap().with_versions(versions.as_ref(), WITHIN);
-        drawing.await.unwrap()
+        self.dialer().open(&self.address(), WITHIN).await.unwrap()
     }
 
     fn group(&self) -> Coordinator {
         Coordinator::new(&self.address(), "group", TOPIC, WITHIN)
-            .in_run(&self.limits)
-            .with_versions(self.versions())
+            .with_dialer(self.dialer())
             .with_arguments(self.arguments())
     }
 
     fn transactions(&self, version: TransactionVersion) -> TransactionCoordinator {
-        TransactionCoordinator::new(&self.address(), ("id", version), TOPIC, WITHIN)
-            .in_run(&self.limits)
-            .with_versions(self.versions())
+        let inner = Coordinator::new(&self.address(), "id", TOPIC, WITHIN);
+        TransactionCoordinator::new(inner.with_dialer(self.dialer()), version)
     }
 
     /// Notes whether the last call could not encode a request, even if its result hides that.
