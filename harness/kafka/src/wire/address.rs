@@ -20,7 +20,7 @@ use tokio::sync::Mutex;
 use super::frame::RequestHead;
 use super::proxy::{KafkaProxy, ProxyContext};
 use super::pump::AddressRewriter;
-use super::shapes::{Shaped, decode, encode};
+use super::shapes::{Shaped, decode, decode_response, encode};
 
 /// APIs whose responses name brokers, with the versions that can be decoded. Other versions are not
 /// advertised to clients, so that no broker address slips through.
@@ -215,10 +215,7 @@ impl Addresses {
 
     /// `None` if the response names no broker, or cannot be decoded.
     async fn renamed<M: HasBrokers>(&self, head: RequestHead, response: &Bytes) -> Option<Bytes> {
-        let at = head
-            .response_header_len()
-            .filter(|at| *at <= response.len())?;
-        let mut message: M = decode(head.version, &response.slice(at..))?;
+        let (header, mut message) = decode_response::<M>(head, response)?;
         let mut some = false;
         for (id, host, port) in message.named() {
             // An absent broker has no address.
@@ -230,7 +227,7 @@ impl Addresses {
             *port = proxy.port().into();
             some = true;
         }
-        some.then(|| encode(head.version, &response[..at], &message))?
+        some.then(|| encode(head.version, header, &message))?
     }
 }
 
@@ -268,9 +265,7 @@ impl HasBrokers for FindCoordinatorResponse {
 
 /// Caps the advertised versions of APIs whose responses name brokers at those that can be decoded.
 fn offered(head: RequestHead, response: &Bytes) -> Option<Bytes> {
-    let at = head
-        .response_header_len()
-        .filter(|at| *at <= response.len())?;
+    let at = head.response_body_at(response)?;
     let body = response.slice(at..);
     // A broker responds to an unknown version with version 0.
     let info: Option<ApiVersionsResponse> = decode(head.version, &body);

@@ -137,6 +137,11 @@ impl RequestHead {
         }
     }
 
+    /// The offset of the body in the response to this request; `None` if it is too short.
+    pub fn response_body_at(self, frame: &[u8]) -> Option<usize> {
+        self.response_header_len().filter(|at| *at <= frame.len())
+    }
+
     /// The length of the response header, assuming that it has no tagged fields.
     pub fn response_header_len(self) -> Option<usize> {
         let api = self.api()?;

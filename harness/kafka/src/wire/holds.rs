@@ -9,7 +9,7 @@ use nemesis_core::WireStatus;
 use nemesis_core::hold::{Hold, ResponseClass};
 
 use super::frame::RequestHead;
-use super::shapes::decode;
+use super::shapes::{decode_request, decode_response};
 
 /// The ends of a connection through the proxy.
 #[derive(Clone, Copy)]
@@ -96,8 +96,7 @@ fn is_chosen(hold: &Hold, message: &Passing<'_>) -> bool {
 
 /// In a fetch session, a request names only the partitions whose position has changed.
 fn fetches(request: &Passing<'_>, partition: u32) -> Option<bool> {
-    let body = request.frame.slice(request.head.body_at(request.frame)?..);
-    let fetch: FetchRequest = decode(request.head.version, &body)?;
+    let fetch: FetchRequest = decode_request(request.head, request.frame)?;
     let mut named = fetch.topics.iter().flat_map(|topic| &topic.partitions);
     Some(named.any(|named| named.partition == partition.cast_signed()))
 }
@@ -107,9 +106,7 @@ fn is_of_class(
     class: ResponseClass,
     partition: Option<u32>,
 ) -> Option<bool> {
-    let header = response.head.response_header_len()?;
-    let body = response.frame.slice(header.min(response.frame.len())..);
-    let fetch: FetchResponse = decode(response.head.version, &body)?;
+    let (_, fetch) = decode_response::<FetchResponse>(response.head, response.frame)?;
     let all = fetch.responses.iter().flat_map(|topic| &topic.partitions);
     let is_meant = |data: &&PartitionData| {
         partition.is_none_or(|number| data.partition_index == number.cast_signed())

@@ -23,6 +23,7 @@ use super::frame::Frames;
 use super::holds::Route;
 use super::odd::Odd;
 use super::pump::{AddressRewriter, Pump, reset};
+use super::tap::Tap;
 use super::upstream::Upstream;
 use super::{Wire, owner};
 
@@ -174,11 +175,11 @@ impl ProxyContext {
             sender: from.ip(),
             port: behind.port,
         };
-        let pump = Pump::new(&self.wire, route, addresses.as_deref(), self.odd.as_deref());
-        let mut pump = pump.failing(self.rewriter.as_deref());
-        if !self.is_unlogged {
-            pump = pump.logging_requests_to(format!("{}:{}", behind.host, behind.port));
-        }
+        // The requests between brokers are too many to be logged.
+        let is_logged = !self.is_unlogged && !self.wire.between_brokers;
+        let tap = Tap::to(is_logged.then(|| format!("{}:{}", behind.host, behind.port)));
+        let (odd, rewriter) = (self.odd.as_deref(), self.rewriter.as_deref());
+        let pump = Pump::new(&self.wire, route, addresses.as_deref(), odd, rewriter, tap);
         self.wire.state().senders.insert(from);
         pump.run(requests, to_client, broker).await;
         self.wire.state().senders.remove(&from);

@@ -118,26 +118,18 @@ impl<'a> Pump<'a> {
         route: Route,
         addresses: Option<&'a dyn AddressRewriter>,
         odd: Option<&'a Odd>,
+        rewriter: Option<&'a dyn Rewriter>,
+        tap: Tap,
     ) -> Self {
         Self {
             wire,
             route,
             addresses,
             odd,
-            rewriter: None,
+            rewriter,
             caller: OnceLock::new(),
-            tap: Tap::default(),
+            tap,
         }
-    }
-
-    pub(super) fn failing(self, rewriter: Option<&'a dyn Rewriter>) -> Self {
-        Self { rewriter, ..self }
-    }
-
-    /// The requests between brokers are too many to be logged.
-    pub(super) fn logging_requests_to(self, address: String) -> Self {
-        let tap = Tap::to((!self.wire.between_brokers).then_some(address));
-        Self { tap, ..self }
     }
 
     /// Runs until the connection ends.
@@ -173,7 +165,7 @@ impl<'a> Pump<'a> {
         reset(to_client);
         drop(requests);
         if let Ending::Late(frame, tag, delay) = ending {
-            let late = Late { frame, tag, delay };
+            let late = (frame, tag, delay);
             self.late(late, expected, &mut responses, &mut to_broker)
                 .await;
         }
@@ -380,35 +372,32 @@ impl<'a> Pump<'a> {
                 next = expected.recv() => next,
                 _ = responses.next() => return Ending::Closed,
             };
-            let delivery = match next {
-                None => return Ending::Closed,
-                Some((Expected::Instead(response), _)) => {
+            let Some((due, info)) = next else {
+                return Ending::Closed;
+            };
+            let response = match &due {
+                Expected::Instead(own) => own.clone(),
+                _ => match responses.next().await {
+                    Ok(Some(response)) => response,
+                    Ok(None) => return Ending::Closed,
+                    Err(_) => return Ending::Reset,
+                },
+            };
+            let delivery = match due {
+                Expected::Instead(_) => {
                     self.tap.response(&response);
                     Delivery::plain(response)
                 }
-                Some((Expected::Surplus, _)) => match responses.next().await {
-                    Ok(Some(response)) => {
-                        self.tap.response(&response);
-                        continue;
-                    }
-                    Ok(None) => return Ending::Closed,
-                    Err(_) => return Ending::Reset,
-                },
-                Some((Expected::Ours(sender), _)) => match responses.next().await {
-                    Ok(Some(response)) => {
-                        // The receiver is dropped only with the connection.
-                        let _ = sender.send(response);
-                        continue;
-                    }
-                    Ok(None) => return Ending::Closed,
-                    Err(_) => return Ending::Reset,
-                },
-                Some((Expected::Response(head, then), info)) => {
-                    let response = match responses.next().await {
-                        Ok(Some(response)) => response,
-                        Ok(None) => return Ending::Closed,
-                        Err(_) => return Ending::Reset,
-                    };
+                Expected::Surplus => {
+                    self.tap.response(&response);
+                    continue;
+                }
+                Expected::Ours(sender) => {
+                    // The receiver is dropped only with the connection.
+                    let _ = sender.send(response);
+                    continue;
+                }
+                Expected::Response(head, then) => {
                     if let Then::Lose(tag, linger) = then {
                         self.wire.hit(&tag);
                         self.tap.lost_response(&response);
@@ -456,13 +445,9 @@ impl<'a> Pump<'a> {
                 rewritten.unwrap_or(response)
             }
             Then::Learn(cache_key) => {
-                if let Some(at) = head
-                    .response_header_len()
-                    .filter(|at| *at <= response.len())
-                {
-                    self.wire
-                        .metadata_cache()
-                        .learn(cache_key, response.slice(at..));
+                if let Some(at) = head.response_body_at(&response) {
+                    let body = response.slice(at..);
+                    self.wire.metadata_cache().learn(cache_key, body);
                 }
                 response
             }
@@ -534,18 +519,18 @@ impl<'a> Pump<'a> {
     /// Sends a request to the broker after its client has been disconnected.
     async fn late(
         &self,
-        late: Late,
+        (frame, tag, delay): (Bytes, String, Duration),
         mut expected: mpsc::Receiver<Due>,
         responses: &mut Responses,
         broker: &mut ToBroker,
     ) {
         // Counted now, because the delay may last until the fault ends.
-        self.wire.hit(&late.tag);
-        self.while_active(&late.tag, late.delay).await;
+        self.wire.hit(&tag);
+        self.while_active(&tag, delay).await;
         let mut bytes = Vec::new();
-        push(&mut bytes, &late.frame);
+        push(&mut bytes, &frame);
         let delayed = Some(Interference::DelayedRequest);
-        self.tap.request(&late.frame, delayed, true);
+        self.tap.request(&frame, delayed, true);
         if broker.send(&bytes).await.is_err() {
             return;
         }
@@ -585,12 +570,6 @@ async fn log_in_again(
     }
     tracing::debug!("logged in again");
     Some(())
-}
-
-struct Late {
-    frame: Bytes,
-    tag: String,
-    delay: Duration,
 }
 
 /// Writes a response to the client, repeated or truncated as specified. Returns how the connection

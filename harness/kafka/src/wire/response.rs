@@ -6,7 +6,7 @@ use kafka_protocol::messages::produce_response::{PartitionProduceResponse, Topic
 use kafka_protocol::messages::{ApiKey, FetchResponse, ProduceRequest, ProduceResponse};
 
 use super::frame::RequestHead;
-use super::shapes::{decode, encode};
+use super::shapes::{decode, decode_response, encode};
 
 pub(crate) fn response_header(head: RequestHead) -> Option<Vec<u8>> {
     let mut bytes = head.correlation.to_be_bytes().to_vec();
@@ -61,15 +61,8 @@ pub fn split(head: RequestHead, frame: &Bytes, partition: Option<u32>, code: i16
     let meant = |index: i32| partition.is_none_or(|wanted| u32::try_from(index) == Ok(wanted));
     let mut instead = ProduceResponse::default();
     for topic in &mut request.topic_data {
-        let (hit, rest) = std::mem::take(&mut topic.partition_data)
-            .into_iter()
-            .partition(
-                |data: &kafka_protocol::messages::produce_request::PartitionProduceData| {
-                    meant(data.index)
-                },
-            );
-        let hit: Vec<_> = hit;
-        topic.partition_data = rest;
+        let hit = topic.partition_data.extract_if(.., |it| meant(it.index));
+        let hit = Vec::from_iter(hit);
         if hit.is_empty() {
             continue;
         }
@@ -105,9 +98,7 @@ pub fn whole(head: RequestHead, instead: &ProduceResponse) -> Option<Bytes> {
 
 /// Merges the synthetic part into the broker's response.
 pub fn joined(head: RequestHead, encoded: &Bytes, instead: ProduceResponse) -> Option<Bytes> {
-    let at = head.response_header_len()?;
-    let mut response: ProduceResponse =
-        decode(head.version, &encoded.slice(at.min(encoded.len())..))?;
+    let (header, mut response) = decode_response::<ProduceResponse>(head, encoded)?;
     for added in instead.responses {
         let same = |topic: &&mut TopicProduceResponse| {
             topic.name == added.name && topic.topic_id == added.topic_id
@@ -117,7 +108,7 @@ pub fn joined(head: RequestHead, encoded: &Bytes, instead: ProduceResponse) -> O
             None => response.responses.push(added),
         }
     }
-    encode(head.version, &encoded[..at], &response)
+    encode(head.version, header, &response)
 }
 
 /// Injects an error for `partition` (`None`: all) into the broker's response. Returns `None` if the

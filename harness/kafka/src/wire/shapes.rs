@@ -5,6 +5,7 @@ use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::{self as kafka, ApiKey};
 use kafka_protocol::protocol::{Decodable, Encodable, Message};
 
+use super::frame::RequestHead;
 use crate::schema;
 
 /// A message that the proxy can decode.
@@ -52,6 +53,17 @@ pub fn decode<M: Shaped>(version: i16, body: &Bytes) -> Option<M> {
         return None;
     }
     M::decode(&mut body.clone(), version).ok()
+}
+
+/// Decodes the body of a request from its frame.
+pub fn decode_request<M: Shaped>(head: RequestHead, frame: &Bytes) -> Option<M> {
+    decode(head.version, &frame.slice(head.body_at(frame)?..))
+}
+
+/// Splits the response to a request into its header and its decoded body.
+pub fn decode_response<M: Shaped>(head: RequestHead, frame: &Bytes) -> Option<(&[u8], M)> {
+    let at = head.response_body_at(frame)?;
+    Some((&frame[..at], decode(head.version, &frame.slice(at..))?))
 }
 
 /// Encodes a message after `head`; `None` if the version cannot represent it.

@@ -29,9 +29,7 @@ pub fn rewrite(head: RequestHead, encoded: &Bytes, rng: &mut impl Rng) -> Option
     if !meant || rng.random_range(0..100) >= PERCENT {
         return None;
     }
-    let at = head
-        .response_header_len()
-        .filter(|at| *at <= encoded.len())?;
+    let at = head.response_body_at(encoded)?;
     let (version, header, body) = (head.version, &encoded[..at], encoded.slice(at..));
     match api {
         ApiKey::Produce => {

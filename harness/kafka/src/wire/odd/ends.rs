@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::PartitionKey;
 use crate::wire::frame::RequestHead;
-use crate::wire::shapes::{decode, encode};
+use crate::wire::shapes::{decode_request, decode_response, encode};
 
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
@@ -24,21 +24,16 @@ pub type Timestamps = BTreeMap<PartitionKey, i64>;
 
 /// Extracts the timestamps from a ListOffsets request, and whether it is read_committed.
 pub fn timestamps(head: RequestHead, frame: &Bytes) -> Option<(Timestamps, bool)> {
-    let at = head.body_at(frame)?;
-    let request: ListOffsetsRequest = decode(head.version, &frame.slice(at..))?;
+    let request: ListOffsetsRequest = decode_request(head, frame)?;
     let is_read_committed = request.isolation_level != 0;
-    let topics = request.topics.into_iter();
-    let all = topics.flat_map(|topic| {
-        let name = topic.name.to_string();
-        let partitions = topic.partitions.into_iter();
-        partitions.map(move |requested| {
-            (
-                (name.clone(), requested.partition_index),
-                requested.timestamp,
-            )
-        })
-    });
-    Some((all.collect(), is_read_committed))
+    let mut all = Timestamps::new();
+    for topic in request.topics {
+        for requested in topic.partitions {
+            let key = (topic.name.to_string(), requested.partition_index);
+            all.insert(key, requested.timestamp);
+        }
+    }
+    Some((all, is_read_committed))
 }
 
 /// How stale the latest offset is.
@@ -91,10 +86,7 @@ impl Ends {
         (lagging, moving): (bool, bool),
         rng: &mut impl Rng,
     ) -> Option<Bytes> {
-        let at = head
-            .response_header_len()
-            .filter(|at| *at <= encoded.len())?;
-        let mut response: ListOffsetsResponse = decode(head.version, &encoded.slice(at..))?;
+        let (header, mut response) = decode_response::<ListOffsetsResponse>(head, encoded)?;
         for topic in &mut response.topics {
             for reported in &mut topic.partitions {
                 let key = (topic.name.to_string(), reported.partition_index);
@@ -125,7 +117,7 @@ impl Ends {
                 };
             }
         }
-        encode(head.version, &encoded[..at], &response)
+        encode(head.version, header, &response)
     }
 
     fn remember(&mut self, key: PartitionKey, correlation: i32, stale: i64) {

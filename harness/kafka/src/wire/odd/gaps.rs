@@ -9,7 +9,7 @@ use kafka_protocol::messages::{FetchResponse, ProduceRequest};
 
 use crate::kafka::{Batch, Stored, batch_of};
 use crate::wire::frame::RequestHead;
-use crate::wire::shapes::{decode, encode};
+use crate::wire::shapes::{decode, decode_response, encode};
 
 const FILLER: &[u8] = b"an offset that nobody reads";
 
@@ -33,15 +33,12 @@ pub fn filler(head: RequestHead, frame: &Bytes) -> Option<Bytes> {
 
 /// Empties the filler batches in a Fetch response.
 pub fn emptied(head: RequestHead, encoded: &Bytes) -> Option<Bytes> {
-    let at = head
-        .response_header_len()
-        .filter(|at| *at <= encoded.len())?;
-    let mut response: FetchResponse = decode(head.version, &encoded.slice(at..))?;
+    let (header, mut response) = decode_response::<FetchResponse>(head, encoded)?;
     let topics = response.responses.iter_mut();
     for reported in topics.flat_map(|topic| &mut topic.partitions) {
         reported.records = reported.records.take().map(without_fillers);
     }
-    encode(head.version, &encoded[..at], &response)
+    encode(head.version, header, &response)
 }
 
 fn without_fillers(mut records: Bytes) -> Bytes {

@@ -263,9 +263,7 @@ impl Odd {
             }
             Some(RequestInfo::Batches(batches)) => stored.rewrite(head, &batches, response),
             Some(RequestInfo::Metadata(cache_key)) => {
-                let at = head
-                    .response_header_len()
-                    .filter(|at| *at <= response.len())?;
+                let at = head.response_body_at(response)?;
                 let old = past.rewrite(cache_key, response.slice(at..), Instant::now(), rng)?;
                 response::repeated(head, &old)
             }

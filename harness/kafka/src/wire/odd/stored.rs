@@ -10,7 +10,7 @@ use uuid::Uuid;
 use super::PartitionKey;
 use crate::kafka::{Batch, Sequence};
 use crate::wire::frame::RequestHead;
-use crate::wire::shapes::{decode, encode};
+use crate::wire::shapes::{decode_request, decode_response, encode};
 
 const DUPLICATE_SEQUENCE_NUMBER: i16 = 46;
 /// Batches remembered per producer and partition, as in Apache Kafka.
@@ -26,8 +26,7 @@ fn key(name: &TopicName, id: Uuid, partition: i32) -> PartitionKey {
 
 /// The batches of a request that come from idempotent producers.
 pub fn batches(head: RequestHead, frame: &Bytes) -> Option<Vec<(PartitionKey, Sequence)>> {
-    let at = head.body_at(frame)?;
-    let request: ProduceRequest = decode(head.version, &frame.slice(at..))?;
+    let request: ProduceRequest = decode_request(head, frame)?;
     let mut all = Vec::new();
     for topic in request.topic_data {
         for data in topic.partition_data {
@@ -58,10 +57,7 @@ impl Stored {
         batches: &[(PartitionKey, Sequence)],
         encoded: &Bytes,
     ) -> Option<Bytes> {
-        let at = head
-            .response_header_len()
-            .filter(|at| *at <= encoded.len())?;
-        let mut response: ProduceResponse = decode(head.version, &encoded.slice(at..))?;
+        let (header, mut response) = decode_response::<ProduceResponse>(head, encoded)?;
         for topic in &mut response.responses {
             for reported in &mut topic.partition_responses {
                 let here = key(&topic.name, topic.topic_id, reported.index);
@@ -73,7 +69,7 @@ impl Stored {
                 }
             }
         }
-        encode(head.version, &encoded[..at], &response)
+        encode(head.version, header, &response)
     }
 
     /// Records the batch as acknowledged, and returns whether it was before.
