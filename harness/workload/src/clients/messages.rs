@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use harness_base::history::Polled;
-use harness_base::payload;
+use harness_base::payload::{self, Identity};
 use harness_base::record::{Format, Record};
 use rdkafka::types::RDKafkaErrorCode;
 use serde::{Deserialize, Serialize};
@@ -20,6 +20,16 @@ pub struct Outgoing {
     pub value: i64,
     /// Size of its payload.
     pub bytes: usize,
+}
+
+impl Outgoing {
+    pub(crate) fn identity(&self, run: u64) -> Identity {
+        Identity {
+            run,
+            partition: self.partition,
+            value: self.value,
+        }
+    }
 }
 
 /// Partitions that one rebalance assigned or revoked.

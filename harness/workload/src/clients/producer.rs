@@ -23,7 +23,6 @@ use super::{
     BatchOutcome, ClientSettings, DeliveryOutcome, Outgoing, WriteKind, code_name, conclude,
 };
 use harness_base::history::Kind;
-use harness_base::payload::Identity;
 use harness_base::record::{Format, Record};
 
 /// How long to wait for reports beyond librdkafka's delivery timeout.
@@ -200,16 +199,8 @@ impl BatchProducer {
         self.reports.take_responders();
         let mut open = batch.len();
         for (i, message) in batch.iter().enumerate() {
-            let identity = Identity {
-                run,
-                partition: message.partition,
-                value: message.value,
-            };
-            let parts = self.format.record(
-                identity,
-                message.bytes,
-                broker_runtime::clock::unix_millis(),
-            );
+            let (identity, now) = (message.identity(run), broker_runtime::clock::unix_millis());
+            let parts = self.format.record(identity, message.bytes, now);
             if let Err(delivery) = self.enqueue(topic, message.partition, &parts, i, give_up) {
                 outcomes[i] = Some((delivery, Instant::now()));
                 open -= 1;
@@ -261,12 +252,8 @@ impl BatchProducer {
         record.timestamp = parts.timestamp;
         for (name, value) in &parts.headers {
             let (key, value) = (&*String::from_utf8_lossy(name), value.as_ref());
-            record.headers = Some(
-                record
-                    .headers
-                    .unwrap_or_default()
-                    .insert(Header { key, value }),
-            );
+            let headers = record.headers.unwrap_or_default();
+            record.headers = Some(headers.insert(Header { key, value }));
         }
         loop {
             let (error, returned) = match self.inner.send(record) {

@@ -219,6 +219,7 @@ pub(crate) fn coordinator(clients: &Clients) -> Coordinator {
     let (settings, group) = (&clients.settings, clients.group_name());
     let errors = ErrorLog::of(settings).with("group", json!(group));
     let mut dialer = settings.dialer();
+    // These requests are the harness's, on behalf of no client.
     dialer.client = None;
     Coordinator::new(&settings.bootstrap, &group, &clients.topic, REQUEST_TIMEOUT)
         .on_error(errors.into_listener())

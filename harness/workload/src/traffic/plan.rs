@@ -12,7 +12,6 @@ use rand_chacha::ChaCha8Rng;
 
 use crate::clients::Outgoing;
 use harness_base::keys::Keys;
-use harness_base::payload::Identity;
 use harness_base::seed::{self, Use};
 
 /// What all plans of a run have in common.
@@ -124,16 +123,7 @@ impl Plan {
 
     /// One tombstone to each partition of a compacted topic.
     pub fn tombstones(&mut self, keys: Keys, run: u64) -> Vec<Outgoing> {
-        let is_tombstone = |&Outgoing {
-                                partition, value, ..
-                            }: &Outgoing| {
-            keys.update(Identity {
-                run,
-                partition,
-                value,
-            })
-            .is_tombstone
-        };
+        let is_tombstone = |message: &Outgoing| keys.update(message.identity(run)).is_tombstone;
         let partitions = 0..self.spec.partitions;
         partitions
             .filter_map(|it| std::iter::repeat_with(|| self.message(it)).find(is_tombstone))

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use checker_history::attempts::{ACKNOWLEDGED_BY, RETRIED};
 use checker_history::record_keys::{RECORD_KEYS, TOMBSTONES};
-use harness_base::payload::Identity;
 use harness_base::threads::lock;
 use nemesis_core::Client;
+use rdkafka::types::RDKafkaErrorCode as Code;
 use serde_json::{Value as Json, json};
 use tokio::time::Instant;
 
@@ -153,7 +153,7 @@ pub async fn send(
 /// Converts a batch for its invocation event, and counts its messages as invoked.
 pub fn invoked(clients: &Clients, batch: &[Outgoing]) -> Vec<Sent> {
     clients.stats.note_invoked(batch);
-    offsets(batch, &[])
+    offsets(clients, batch, &[])
 }
 
 /// Adds a batch's record keys and tombstones, if it has any, to its invocation event.
@@ -162,16 +162,9 @@ pub fn with_record_keys(clients: &Clients, batch: &[Outgoing], mut event: Event)
         return event;
     };
     let mut lists: BTreeMap<(&str, i32), Vec<Json>> = BTreeMap::new();
-    for &Outgoing {
-        partition, value, ..
-    } in batch
-    {
-        let run = clients.run;
-        let update = keys.update(Identity {
-            run,
-            partition,
-            value,
-        });
+    for message in batch {
+        let (partition, value) = (message.partition, message.value);
+        let update = keys.update(message.identity(clients.run));
         let mut add = |field, entry| lists.entry((field, partition)).or_default().push(entry);
         add(RECORD_KEYS, json!([value, update.key]));
         if update.is_tombstone {
@@ -185,12 +178,16 @@ pub fn with_record_keys(clients: &Clients, batch: &[Outgoing], mut event: Event)
 }
 
 /// The messages of `batch`, each with the offset at which it was acknowledged, if any.
-pub(super) fn offsets(batch: &[Outgoing], outcomes: &[DeliveryOutcome]) -> Vec<Sent> {
+pub(super) fn offsets(
+    clients: &Clients,
+    batch: &[Outgoing],
+    outcomes: &[DeliveryOutcome],
+) -> Vec<Sent> {
     let sent = |(at, message): (usize, &Outgoing)| Sent {
         partition: message.partition,
         value: message.value,
         offset: match outcomes.get(at) {
-            Some(DeliveryOutcome::Acknowledged(offset)) => *offset,
+            Some(DeliveryOutcome::Acknowledged(offset)) if clients.trusts_acked_offsets => *offset,
             _ => None,
         },
     };
@@ -220,25 +217,13 @@ pub fn concluded(clients: &Clients, batch: &[Outgoing], outcome: &BatchOutcome) 
     stats.failed.fetch_add(failed, Ordering::Relaxed);
     stats.unknown.fetch_add(unknown, Ordering::Relaxed);
     note_refused_codec(clients, &outcome.fates);
-    offsets(
-        batch,
-        if clients.trusts_acked_offsets {
-            &outcome.fates
-        } else {
-            &[]
-        },
-    )
+    offsets(clients, batch, &outcome.fates)
 }
 
 pub(super) fn note_refused_codec(clients: &Clients, outcomes: &[DeliveryOutcome]) {
-    let code = rdkafka::types::RDKafkaErrorCode::UnsupportedCompressionType;
-    if [
-        DeliveryOutcome::NotPersisted(code),
-        DeliveryOutcome::Unknown(code),
-    ]
-    .iter()
-    .any(|it| outcomes.contains(it))
-    {
+    let code = Code::UnsupportedCompressionType;
+    let is_reported = |outcome: fn(Code) -> DeliveryOutcome| outcomes.contains(&outcome(code));
+    if is_reported(DeliveryOutcome::NotPersisted) || is_reported(DeliveryOutcome::Unknown) {
         clients.was_codec_refused.store(true, Ordering::Relaxed);
     }
 }
@@ -303,7 +288,7 @@ fn ack_times(recorder: &Recorder, acked_at: &[Option<Instant>]) -> Json {
 }
 
 fn never_sent(clients: &Clients, process: Process, batch: &[Outgoing], why: &str) -> Kind {
-    let value = Value::Sent(clients.topic.clone(), offsets(batch, &[]));
+    let value = Value::Sent(clients.topic.clone(), offsets(clients, batch, &[]));
     let error = json!({"code": clients.code_of_failed_creation(), "message": why});
     let event = Event::new(process, Kind::Fail, "send", value);
     clients.recorder.record(event.with_error(Some(error)));

@@ -304,12 +304,8 @@ impl Transaction<'_> {
         let (kind, session) = (self.kind, self.session);
         let clients = &session.clients;
         note_refused_codec(clients, &self.outcomes);
-        let outcomes = if clients.trusts_acked_offsets {
-            &self.outcomes[..]
-        } else {
-            &[]
-        };
-        let mut value = Value::Sent(clients.topic.clone(), offsets(&self.batch, outcomes));
+        let sent = offsets(clients, &self.batch, &self.outcomes);
+        let mut value = Value::Sent(clients.topic.clone(), sent);
         let (polled, fields_of_poll) = self.polled.map(|poll| (poll.value, poll.beside)).unzip();
         if polled.is_some() || self.offsets.is_some() {
             let micro_ops = [polled, Some(value), self.offsets];

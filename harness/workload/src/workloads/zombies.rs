@@ -13,8 +13,8 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::{Activity, Context, Stage};
+use crate::clients::Outgoing;
 use crate::clients::own::OwnProducer;
-use crate::clients::{BatchOutcome, Outgoing};
 use crate::traffic::Clients;
 use crate::traffic::plan::Plan;
 use crate::traffic::producers;
@@ -77,42 +77,25 @@ async fn send(clients: &Clients, producer: &mut OwnProducer, batch: &[Outgoing])
     if producer.identity().is_none() && !producer.introduce(&clients.topic).await {
         return Kind::Fail;
     }
-    record(clients, process, producer, Kind::Invoke, batch, None);
+    let value = Value::Sending(clients.topic.clone(), producers::invoked(clients, batch));
+    let event = event_of(producer, process, Kind::Invoke, value);
+    let event = producers::with_record_keys(clients, batch, event);
+    clients.recorder.record(event);
     let never = || false;
     let sending = producer.send_batch(&clients.topic, clients.run, batch, &never);
     let outcome = sending.await;
-    record(
-        clients,
-        process,
-        producer,
-        outcome.kind,
-        batch,
-        Some(&outcome),
-    );
+    let sent = producers::concluded(clients, batch, &outcome);
+    let value = Value::Sent(clients.topic.clone(), sent);
+    let event = event_of(producer, process, outcome.kind, value);
+    let errors = outcome.errors.to_json();
+    clients.recorder.record(event.with_error(errors));
     outcome.kind
 }
 
-fn record(
-    clients: &Clients,
-    process: Process,
-    producer: &OwnProducer,
-    kind: Kind,
-    batch: &[Outgoing],
-    outcome: Option<&BatchOutcome>,
-) {
-    let topic = clients.topic.clone();
-    let value = match outcome {
-        None => Value::Sending(topic, producers::invoked(clients, batch)),
-        Some(outcome) => Value::Sent(topic, producers::concluded(clients, batch, outcome)),
-    };
+fn event_of(producer: &OwnProducer, process: Process, kind: Kind, value: Value) -> Event {
     let mut event = Event::new(process, kind, "send", value);
-    if kind == Kind::Invoke {
-        event = producers::with_record_keys(clients, batch, event);
+    if let Some(pair) = producer.identity() {
+        event.beside.insert("producer".to_owned(), json!(pair));
     }
-    let identity = producer.identity().map(|(id, epoch)| json!([id, epoch]));
     event
-        .beside
-        .extend(identity.map(|pair| ("producer".to_owned(), pair)));
-    let errors = outcome.and_then(|outcome| outcome.errors.to_json());
-    clients.recorder.record(event.with_error(errors));
 }

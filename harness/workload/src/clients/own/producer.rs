@@ -26,7 +26,6 @@ use super::metadata::{Checkout, ClusterMetadata, METADATA_TIMEOUT};
 use super::sending::{Chunk, Completed, Layer, RefusedSequence, Sending};
 use crate::clients::{Acks, BatchOutcome, ClientOptions, ClientSettings, Outgoing, Responders};
 use harness_base::limits::Limits;
-use harness_base::payload::Identity;
 use harness_base::seed::mix;
 use harness_kafka::kafka::{
     Arguments, Batch, Codec, Conn, RequestError, Sequence, TransactionVersion, name_of,
@@ -167,7 +166,6 @@ impl OwnProducer {
         };
         if granted {
             self.split_into_chunks(run, batch, &mut sending);
-            let flights = FuturesUnordered::new();
             let how = Requests {
                 topic: topic.to_owned(),
                 oldest_version: self.settings.oldest_versions().0,
@@ -177,16 +175,9 @@ impl OwnProducer {
                 transactional: self.transactional.clone(),
             };
             let has_failed = AtomicBool::new(false);
-            let delivery = pin!(deliver(
-                &how,
-                &mut metadata,
-                &mut sending,
-                flights,
-                &has_failed,
-                give_up
-            ));
+            let delivery = deliver(&how, &mut metadata, &mut sending, &has_failed, give_up);
             // Whatever is in flight after this may have been stored.
-            await_delivery(delivery, deadline, &has_failed, &how.options.limits).await;
+            await_delivery(pin!(delivery), deadline, &has_failed, &how.options.limits).await;
         }
         // Without idempotence there are no sequence numbers to violate.
         if self.settings.idempotence {
@@ -322,12 +313,8 @@ impl OwnProducer {
                 first,
             });
         let messages = Vec::from_iter(some.iter().map(|at| batch[*at]));
-        encode(
-            &self.settings,
-            run,
-            &messages,
-            (sequence, self.transactional.is_some()),
-        )
+        let sequence = (sequence, self.transactional.is_some());
+        encode(&self.settings, run, &messages, sequence)
     }
 }
 
@@ -342,21 +329,7 @@ pub(crate) fn encode(
         broker_runtime::clock::unix_millis(),
         settings.record_format(),
     );
-    let record = |&Outgoing {
-                      partition,
-                      value,
-                      bytes,
-                  }| {
-        format.record(
-            Identity {
-                run,
-                partition,
-                value,
-            },
-            bytes,
-            now,
-        )
-    };
+    let record = |message: &Outgoing| format.record(message.identity(run), message.bytes, now);
     let turn = messages
         .first()
         .map_or(0, |it| mix(it.value.unsigned_abs()));
@@ -364,12 +337,8 @@ pub(crate) fn encode(
         .iter()
         .find(|it| it.0 == settings.codec(turn as usize));
     let records = Vec::from_iter(messages.iter().map(record));
-    Batch::encode(
-        &records,
-        sequence,
-        codec.map_or(Codec::None, |it| it.1),
-        now,
-    )
+    let codec = codec.map_or(Codec::None, |it| it.1);
+    Batch::encode(&records, sequence, codec, now)
 }
 
 async fn init_producer_id(conn: &mut Conn, errors: &ErrorLog) -> Option<(i64, i16)> {
@@ -415,10 +384,10 @@ async fn deliver(
     how: &Requests,
     metadata: &mut ClusterMetadata,
     sending: &mut Sending,
-    mut flights: Flights,
     has_failed: &AtomicBool,
     give_up: &(dyn Fn() -> bool + Send + Sync),
 ) {
+    let mut flights = Flights::new();
     while !sending.is_done() && !give_up() {
         let fresh = metadata.refresh().await;
         for (broker, layers) in sending.requests(metadata, how.options.pipeline) {
@@ -428,12 +397,8 @@ async fn deliver(
                 continue;
             };
             sending.busy.push(broker);
-            flights.push(Box::pin(flight(
-                (how.clone(), metadata.topic_id),
-                broker,
-                checkout,
-                layers,
-            )));
+            let request = (how.clone(), metadata.topic_id);
+            flights.push(Box::pin(flight(request, broker, checkout, layers)));
         }
         let next = timeout_at(Instant::now() + BACKOFF, flights.next());
         match next.await {

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use harness_base::history::Kind;
-use harness_base::payload::Identity;
 use harness_base::record::{Format, Record};
 use rdkafka::types::RDKafkaErrorCode;
 
@@ -173,11 +172,7 @@ impl SubprocessClient {
 
     fn batch(&self, topic: &str, run: u64, messages: &[Outgoing]) -> Batch {
         let record = |message: &Outgoing| {
-            let identity = Identity {
-                run,
-                partition: message.partition,
-                value: message.value,
-            };
+            let identity = message.identity(run);
             let now = broker_runtime::clock::unix_millis();
             let record = self.format.record(identity, message.bytes, now);
             JsonRecord::new(message.partition, &record.borrowed())
