@@ -19,7 +19,7 @@ use crate::clients::own::classify::code_of;
 use crate::clients::own::error_log::ErrorLog;
 use crate::clients::{Member, WriteKind};
 use harness_base::history::{Event, Kind, Process, Value};
-use harness_base::note::{self, Note};
+use harness_base::note;
 use harness_kafka::kafka::{Coordinator, GroupError, Membership, TransactionVersion};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(6);
@@ -74,7 +74,7 @@ pub(crate) async fn begin_at(
         {
             committed = commit_as_member(clients, &mut coordinator, &beginning).await.inspect(|()| {
                 let note = format!("Unlike Kafka, the broker refuses a commit from outside an empty group ({refusal}).");
-                clients.recorder.note(Note::new(note::Kind::ClusterDiffers, note));
+                clients.note(note::Kind::ClusterDiffers, note);
             });
         }
         let Err(error) = committed else {

@@ -17,8 +17,10 @@ use crate::clients::{
     Acks, ClientSettings, ClientSlots, ClientTask, DeliveryOutcome, Library, Outgoing, Responders,
     TaskSlots,
 };
+use harness_base::flag::Definition;
 use harness_base::history::{Event, Kind, Process, Recorder, Value};
 use harness_base::limits::Limits;
+use harness_base::note::{self, Note};
 use harness_base::threads::lock;
 use harness_kafka::kafka::Brokers;
 
@@ -377,6 +379,16 @@ impl Clients {
 
     pub fn record(&self, process: Process, kind: Kind, f: &'static str, value: Value) {
         self.recorder.record(Event::new(process, kind, f, value));
+    }
+
+    pub(crate) fn note(&self, kind: note::Kind, text: impl ToString) {
+        self.recorder.note(Note::new(kind, text));
+    }
+
+    /// Notes that the run has left out what `flag` asks for.
+    pub(crate) fn note_left_out(&self, flag: &Definition, text: impl ToString) {
+        let note = Note::new(note::Kind::WorkloadLeftOut, text);
+        self.recorder.note(note.of_flag(flag));
     }
 
     /// Records that a broker throttled a client for so long, if it did.

@@ -7,9 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use harness_base::containers::Deployment;
-use harness_base::flag::Definition;
 use harness_base::limits::{Limit, Limits, Wait};
-use harness_base::note::{self, Note};
 use harness_base::seed::{self, Use};
 use harness_base::threads::lock;
 use harness_base::threads::on_thread;
@@ -215,21 +213,15 @@ impl Context {
     /// Notes what the producers were to do now and then, and have never done.
     pub fn note_what_never_happened(&self) {
         let stats = &self.producers.stats;
-        let left_out = |flag: &Definition, text: String| {
-            let note = Note::new(note::Kind::WorkloadLeftOut, text);
-            self.clients.recorder.note(note.of_flag(flag));
-        };
         let missed = self.spec.missed_kinds(&lock(&stats.variants));
         for kind in missed {
-            left_out(
-                &TRANSACTION_KINDS,
-                format!("The run had no transaction of the kind {kind}."),
-            );
+            let text = format!("The run had no transaction of the kind {kind}.");
+            self.clients.note_left_out(&TRANSACTION_KINDS, text);
         }
         let lifetime = self.spec.get(&NEW_PRODUCER_EVERY);
         if lifetime > 0 && !stats.has_replaced_producer.load(Ordering::Relaxed) {
             let text = format!("No producer sent the {lifetime} batches of --new-producer-every.");
-            left_out(&NEW_PRODUCER_EVERY, text);
+            self.clients.note_left_out(&NEW_PRODUCER_EVERY, text);
         }
     }
 

@@ -11,7 +11,6 @@ use checker_history::deletion::DELETE_RECORDS as OPERATION;
 use harness_base::flag::{Flag, Need};
 use harness_base::history::Proof;
 use harness_base::history::{Event, Kind, Value};
-use harness_base::note::{self, Note};
 use harness_base::seed::{self, Use};
 use harness_kafka::kafka::{Brokers, Conn, RequestError, list_offsets};
 use rand::Rng as _;
@@ -77,9 +76,7 @@ impl Activity for Deletions {
             && !task.await?
         {
             let note = "No DeleteRecords request was acknowledged, so deletion was not tested.";
-            clients
-                .recorder
-                .note(Note::new(note::Kind::WorkloadLeftOut, note).of_flag(&DELETE_RECORDS));
+            clients.note_left_out(&DELETE_RECORDS, note);
         }
         Ok(None)
     }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use harness_base::history::Proof;
 use harness_base::limits::Limit;
-use harness_base::note::{self, Note};
+use harness_base::note;
 use harness_base::seed::activity_stream;
 use harness_kafka::secure::claim::Names;
 use rand::Rng as _;
@@ -53,8 +53,7 @@ impl Activity for Group {
                     && !task.await?
                 {
                     let text = "The run ended before --group-churn had stopped the group once.";
-                    let note = Note::new(note::Kind::WorkloadLeftOut, text);
-                    context.clients.recorder.note(note.of_flag(&GROUP_CHURN));
+                    context.clients.note_left_out(&GROUP_CHURN, text);
                 }
             }
             Stage::Recovered => return Ok(catch_up(context).await),
@@ -180,9 +179,7 @@ async fn catch_up(context: &Context) -> Option<Proof> {
             let note = format!(
                 "{key} was emptied before the group had read it, so its progress was not checked."
             );
-            clients
-                .recorder
-                .note(Note::new(note::Kind::PartlyTested, note));
+            clients.note(note::Kind::PartlyTested, note);
             *end = at;
         } else if let Err(unmet) = wait.check(&key) {
             let expired = unmet.expired()?;

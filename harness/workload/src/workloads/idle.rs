@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use harness_base::flag::{Flag, Need, Theme};
 use harness_base::history::Kind;
 use harness_base::history::Proof;
-use harness_base::note::{self, Note};
+use harness_base::note;
 use harness_kafka::kafka::{Coordinator, Dialer, Membership, TransactionCoordinator};
 use harness_kafka::secure::claim::Names;
 use tokio::time::Instant;
@@ -185,9 +185,7 @@ impl IdleClients {
                      {offset}.",
                     message.value
                 );
-                clients
-                    .recorder
-                    .note(Note::new(note::Kind::Occurrence, note));
+                clients.note(note::Kind::Occurrence, note);
                 reread::count(clients, message.partition, offset..offset.saturating_add(1)).await;
             }
         }

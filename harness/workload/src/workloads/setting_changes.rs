@@ -14,7 +14,7 @@ use checker_history::TopicState;
 use harness_base::flag::{Flag, Need, Optional};
 use harness_base::history::Proof;
 use harness_base::limits::Wait;
-use harness_base::note::{self, Note};
+use harness_base::note;
 use harness_base::rng::Rng;
 use harness_base::seed::activity_stream;
 use harness_kafka::kafka::{Alteration, Brokers, Conn, RequestError};
@@ -170,9 +170,7 @@ impl Changer {
 
     fn note(&self, name: &str, why: &str) {
         let note = format!("A change of {name} was not tested: {why}.");
-        self.clients
-            .recorder
-            .note(Note::new(note::Kind::PartlyTested, note));
+        self.clients.note(note::Kind::PartlyTested, note);
     }
 
     async fn connect(&mut self) -> Result<Conn, RequestError> {
@@ -319,9 +317,7 @@ impl Changer {
                 let is_refused = self.settings[number].is_refused;
                 if is_refused || wait.is_over() {
                     let note = format!("The topic's {name} could not be set back to {first}.");
-                    self.clients
-                        .recorder
-                        .note(Note::new(note::Kind::PartlyTested, note));
+                    self.clients.note(note::Kind::PartlyTested, note);
                     break;
                 }
                 sleep(BACKOFF).await;
@@ -343,8 +339,7 @@ impl Changer {
             };
             if !is_tested {
                 let text = format!("No change for --change-settings {name} was acknowledged.");
-                let note = Note::new(note::Kind::WorkloadLeftOut, text);
-                self.clients.recorder.note(note.of_flag(&CHANGE_SETTINGS));
+                self.clients.note_left_out(&CHANGE_SETTINGS, text);
             }
         }
     }
@@ -356,9 +351,7 @@ impl Changer {
                 "The last value of {} was not checked, because one change was not acknowledged.",
                 setting.name
             );
-            self.clients
-                .recorder
-                .note(Note::new(note::Kind::PartlyTested, note));
+            self.clients.note(note::Kind::PartlyTested, note);
         }
     }
 

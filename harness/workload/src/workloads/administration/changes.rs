@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use harness_base::note::{self, Note};
+use harness_base::note;
 use harness_base::rng::Rng;
 use harness_kafka::kafka::{self, Brokers, Conn, CreateTopic, Placement, RequestError};
 use rand::seq::SliceRandom as _;
@@ -125,17 +125,13 @@ impl Administrator {
 
     fn note(&self, change: Change, why: &str) {
         let note = format!("{change:?} was not tested: {why}.");
-        self.clients
-            .recorder
-            .note(Note::new(note::Kind::WorkloadLeftOut, note).of_flag(&ADMINISTER));
+        self.clients.note_left_out(&ADMINISTER, note);
     }
 
     /// The change was made, but a fault may have hidden its outcome.
     fn note_doubt(&self, change: Change, why: &str) {
         let note = format!("{change:?} was not tested: {why}.");
-        self.clients
-            .recorder
-            .note(Note::new(note::Kind::PartlyTested, note));
+        self.clients.note(note::Kind::PartlyTested, note);
     }
 
     /// Leaves new partitions to the controller, or puts them on drawn brokers, running or not.

@@ -9,7 +9,7 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use harness_base::limits::{Unmet, Wait};
-use harness_base::note::{self, Note};
+use harness_base::note;
 use harness_base::payload::{self, VERIFIABLE};
 use harness_base::program::{Instance, Log};
 use harness_base::signals;
@@ -198,9 +198,7 @@ impl Launcher {
                     // It may have been told to end after a number of messages.
                     (None, code) if works => {
                         let what = format!("{client} exited with code {code}, and was restarted.");
-                        clients
-                            .recorder
-                            .note(Note::new(note::Kind::Occurrence, what));
+                        clients.note(note::Kind::Occurrence, what);
                         return true;
                     }
                     (None, code) => {
