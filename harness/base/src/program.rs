@@ -11,14 +11,13 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use crate::secrets;
 use crate::secrets::{Masking, commands};
+use crate::{secrets, signals, supervisor};
 use checker_base::text::{clip, visible};
 use nix::sys::signal::Signal;
 
 use crate::process::{Process, Spawner};
 use crate::threads::lock;
-use crate::{signals, supervisor};
 
 /// A log keeps this much of the beginning of the output, and as much of its end.
 const KEPT_BYTES: usize = 2 << 20;

@@ -400,10 +400,8 @@ fn conclude(suite: &Suite, (case, version): Instance, problem: Option<Problem>) 
     match known.get(&signature).filter(|it| **it != case.name()) {
         _ if problem.status != Status::Fails => {}
         Some(first) => {
-            problem = Problem::new(
-                Status::Skipped,
-                format!("it depends on {first}, which fails in the same way"),
-            )
+            let why = format!("it depends on {first}, which fails in the same way");
+            problem = Problem::new(Status::Skipped, why)
         }
         None if is_shared => drop(known.insert(signature, case.name())),
         None => {}

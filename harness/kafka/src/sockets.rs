@@ -77,12 +77,8 @@ fn sock_diag(local: SocketAddrV4, remote: SocketAddrV4) -> Option<SocketInfo> {
     request[28..32].copy_from_slice(&local.ip().octets());
     request[44..48].copy_from_slice(&remote.ip().octets());
     request[64..].fill(0xFF);
-    let mut kernel = Socket::new(
-        libc::AF_NETLINK.into(),
-        Type::DGRAM,
-        Some(libc::NETLINK_SOCK_DIAG.into()),
-    )
-    .ok()?;
+    let protocol = Some(libc::NETLINK_SOCK_DIAG.into());
+    let mut kernel = Socket::new(libc::AF_NETLINK.into(), Type::DGRAM, protocol).ok()?;
     kernel.set_nonblocking(true).ok()?;
     kernel.send(&request).ok()?;
     // An `nlmsghdr`, then an `inet_diag_msg`, which ends with user and inode.

@@ -90,12 +90,8 @@ cases!(
     /// Records come back unchanged from a topic that has a codec of its own.
     #[case("Message format: Record Batch")]
     async fn by_the_topic(client: &Client) -> Outcome {
-        come_back(
-            client,
-            &[Codec::None, Codec::Gzip],
-            &[("compression.type", "lz4")],
-        )
-        .await
+        let settings = [("compression.type", "lz4")];
+        come_back(client, &[Codec::None, Codec::Gzip], &settings).await
     }
 
     /// A consumer can start inside a compressed batch.

@@ -45,27 +45,18 @@ cases!(
     /// A topic reports the setting that it was created with.
     #[case("KIP-133", each = DescribeConfigs)]
     async fn describe(client: &Client) -> Outcome {
-        compare_setting(
-            client,
-            &client.topic_with(1, &[(RETENTION, DAY)]).await?,
-            RETENTION,
-            DAY,
-        )
-        .await
+        let topic = client.topic_with(1, &[(RETENTION, DAY)]).await?;
+        compare_setting(client, &topic, RETENTION, DAY).await
     }
 
     /// AlterConfigs changes a setting, and the topic keeps its records.
     #[case("KIP-133", each = AlterConfigs)]
     async fn replace(client: &Client) -> Outcome {
         let (topic, _) = client.topic_of(&["a"]).await?;
-        alter(
-            client,
-            AlterConfigs,
-            &topic,
-            json!([{"name": RETENTION, "value": DAY}]),
-        )
-        .await?
-        .supported()?;
+        let configs = json!([{"name": RETENTION, "value": DAY}]);
+        alter(client, AlterConfigs, &topic, configs)
+            .await?
+            .supported()?;
         client.expect_values(&topic, &["a"]).await?;
         compare_setting(client, &topic, RETENTION, DAY).await
     }
@@ -74,14 +65,10 @@ cases!(
     #[case("KIP-339", each = IncrementalAlterConfigs)]
     async fn change(client: &Client) -> Outcome {
         let topic = client.topic_with(1, &[(RETENTION, DAY)]).await?;
-        alter(
-            client,
-            IncrementalAlterConfigs,
-            &topic,
-            json!([{"name": "retention.bytes", "value": "2000000000"}]),
-        )
-        .await?
-        .supported()?;
+        let configs = json!([{"name": "retention.bytes", "value": "2000000000"}]);
+        alter(client, IncrementalAlterConfigs, &topic, configs)
+            .await?
+            .supported()?;
         compare_setting(client, &topic, "retention.bytes", "2000000000").await?;
         compare_setting(client, &topic, RETENTION, DAY).await
     }
@@ -102,12 +89,10 @@ cases!(
     /// A batch above max.message.bytes is refused, and not stored.
     #[case("Protocol guide: Error Codes")]
     async fn max_message_bytes(client: &Client) -> Outcome {
-        let (topic, large) = (
-            client
-                .topic_with(1, &[("max.message.bytes", "1024")])
-                .await?,
-            "x".repeat(2000),
-        );
+        let topic = client
+            .topic_with(1, &[("max.message.bytes", "1024")])
+            .await?;
+        let large = "x".repeat(2000);
         super::produce::refuses_or_stores(client, &topic, batch(&[&large]), "MESSAGE_TOO_LARGE")
             .await
     }
@@ -131,12 +116,8 @@ cases!(
         let topic = client
             .topic_with(1, &[("message.timestamp.type", "LogAppendTime")])
             .await?;
-        let response = client
-            .append(
-                &topic,
-                batch_of(&[record_at("a", now() - 60_000)], Codec::None),
-            )
-            .await?;
+        let old = batch_of(&[record_at("a", now() - 60_000)], Codec::None);
+        let response = client.append(&topic, old).await?;
         response.compare(json!({"log_append_time_ms": client.expect_values(&topic, &["a"]).await?.records[0].timestamp}));
         Ok(())
     }

@@ -98,12 +98,8 @@ cases!(
             (client.connect(&To::Any).await?, client.version(Metadata)?);
         let requests =
             Vec::from_iter((0..20).map(|_| connection.prepare(Metadata, version, &no_topics())));
-        connection
-            .write(
-                &requests[0],
-                &Vec::from_iter(requests.iter().flat_map(|it| it.frame.clone())),
-            )
-            .await?;
+        let frames = Vec::from_iter(requests.iter().flat_map(|it| it.frame.clone()));
+        connection.write(&requests[0], &frames).await?;
         for request in requests {
             connection.receive(request).await?;
         }
@@ -115,12 +111,9 @@ cases!(
     async fn behind_a_waiting_fetch(client: &Client) -> Outcome {
         let topic = client.empty_topic().await?;
         let mut connection = client.connect(&topic.leader()).await?;
+        let body = fetch_request(&[&topic], 0, json!({}));
         let first = connection
-            .send(
-                Fetch,
-                client.version(Fetch)?,
-                &fetch_request(&[&topic], 0, json!({})),
-            )
+            .send(Fetch, client.version(Fetch)?, &body)
             .await?;
         let second = connection
             .send(Metadata, client.version(Metadata)?, &no_topics())
@@ -136,15 +129,9 @@ cases!(
         let topic = client.topic().await?;
         let (mut connection, mut requests) = (client.connect(&topic.leader()).await?, Vec::new());
         for value in SAMPLE {
-            requests.push(
-                connection
-                    .send(
-                        Produce,
-                        client.version(Produce)?,
-                        &produce_request(&[(&topic, batch(&[value]))]),
-                    )
-                    .await?,
-            );
+            let body = produce_request(&[(&topic, batch(&[value]))]);
+            let version = client.version(Produce)?;
+            requests.push(connection.send(Produce, version, &body).await?);
         }
         for request in requests {
             connection.receive(request).await?.succeeded()?;
@@ -158,15 +145,10 @@ cases!(
     async fn acks_0(client: &Client) -> Outcome {
         let topic = client.topic().await?;
         let mut connection = client.connect(&topic.leader()).await?;
+        let request = produce_request(&[(&topic, batch(&["a"]))]);
+        let body = with(request, json!({"acks": 0}));
         connection
-            .send(
-                Produce,
-                client.version(Produce)?,
-                &with(
-                    produce_request(&[(&topic, batch(&["a"]))]),
-                    json!({"acks": 0}),
-                ),
-            )
+            .send(Produce, client.version(Produce)?, &body)
             .await?;
         connection
             .exchange(Metadata, client.version(Metadata)?, &no_topics())
@@ -182,12 +164,9 @@ cases!(
         let (version, [first, second]) = (client.version(Produce)?, client.neighbours().await?);
         let mut connection = client.connect(&first.leader()).await?;
         connection.adds_unknown_tags = true;
+        let body = produce_request(&[(&first, batch(&["a"])), (&second, batch(&["b"]))]);
         connection
-            .exchange(
-                Produce,
-                version,
-                &produce_request(&[(&first, batch(&["a"])), (&second, batch(&["b"]))]),
-            )
+            .exchange(Produce, version, &body)
             .await?
             .succeeded()?;
         client.expect_values(&second, &["b"]).await?;

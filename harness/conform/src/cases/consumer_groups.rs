@@ -23,10 +23,8 @@ impl<'a> Consumer<'a> {
         member.client.depends_on_time();
         (member.id, member.generation) = (member.client.name(), 0);
         let timeout_ms = member.client.patience().with_latency_ms(30_000);
-        let body = with(
-            json!({"rebalance_timeout_ms": timeout_ms, "subscribed_topic_names": [member.topic.name]}),
-            changes,
-        );
+        let usual = json!({"rebalance_timeout_ms": timeout_ms, "subscribed_topic_names": [member.topic.name]});
+        let body = with(usual, changes);
         let mut consumer = Self {
             member,
             owned: json!([]),
@@ -35,11 +33,8 @@ impl<'a> Consumer<'a> {
         let Member {
             client, group, id, ..
         } = &consumer.member;
-        client.defer(
-            To::group(group),
-            ConsumerGroupHeartbeat,
-            json!({"group_id": group, "member_id": id, "member_epoch": -1}),
-        );
+        let body = json!({"group_id": group, "member_id": id, "member_epoch": -1});
+        client.defer(To::group(group), ConsumerGroupHeartbeat, body);
         Ok(consumer)
     }
 
@@ -79,11 +74,8 @@ impl<'a> Consumer<'a> {
         eventually(self.member.client, async || {
             let response = self.heartbeat(json!({})).await?;
             response.succeeded()?;
-            response.equal(
-                "the number of its partitions is",
-                self.partitions().len(),
-                count,
-            )
+            let owned = self.partitions().len();
+            response.equal("the number of its partitions is", owned, count)
         })
         .await
     }
@@ -188,14 +180,11 @@ cases!(
     #[case("KIP-848")]
     async fn partition_is_added(client: &Client) -> Outcome {
         client.version(ConsumerGroupHeartbeat)?;
-        let mut consumer = Consumer::join(
-            Member {
-                topic: client.topic().await?,
-                ..client.consumer().await?
-            },
-            json!({}),
-        )
-        .await?;
+        let member = Member {
+            topic: client.topic().await?,
+            ..client.consumer().await?
+        };
+        let mut consumer = Consumer::join(member, json!({})).await?;
         consumer.comes_to_own_all().await?;
         let count = consumer.member.topic.partitions + 1;
         client

@@ -31,13 +31,8 @@ async fn each_gets_its_own(client: &Client, both: [Topic; 2]) -> Outcome {
         client.append(topic, batch(&[&value(topic)])).await?;
         client.expect_values(topic, &[&value(topic)]).await?;
     }
-    let response = client
-        .call(
-            both[0].leader(),
-            Fetch,
-            fetch_request(&both.each_ref(), 0, json!({})),
-        )
-        .await?;
+    let body = fetch_request(&both.each_ref(), 0, json!({}));
+    let response = client.call(both[0].leader(), Fetch, body).await?;
     for topic in &both {
         let named = response.each("responses").into_iter().filter(|it| {
             it.expect(json!({"topic": topic.name, "topic_id": topic.id}))
@@ -228,11 +223,8 @@ cases!(
     async fn limit_after_an_empty_partition(client: &Client) -> Outcome {
         let [empty, full] = client.neighbours().await?;
         client.append(&full, batch(&["a"])).await?;
-        let request = fetch_request(
-            &[&empty, &full],
-            0,
-            json!({"max_bytes": 1, "partition_max_bytes": 1}),
-        );
+        let changes = json!({"max_bytes": 1, "partition_max_bytes": 1});
+        let request = fetch_request(&[&empty, &full], 0, changes);
         eventually(client, async || {
             let response = client.send(full.leader(), Fetch, request.clone()).await?;
             let partitions = response
@@ -250,12 +242,8 @@ cases!(
     /// Limits of 2^31 - 1 bytes do not overflow.
     #[case("Protocol guide: Fetch")]
     async fn highest_limits(client: &Client) -> Outcome {
-        starts_at(
-            client,
-            4,
-            json!({"max_bytes": i32::MAX, "partition_max_bytes": i32::MAX}),
-        )
-        .await?;
+        let changes = json!({"max_bytes": i32::MAX, "partition_max_bytes": i32::MAX});
+        starts_at(client, 4, changes).await?;
         Ok(())
     }
 
@@ -293,12 +281,9 @@ cases!(
     async fn wakes_up(client: &Client) -> Outcome {
         let topic = client.topic().await?;
         let mut connection = client.connect(&topic.leader()).await?;
+        let body = fetch_request(&[&topic], 0, json!({"max_wait_ms": TIMEOUT_MS}));
         let waiting = connection
-            .send(
-                Fetch,
-                client.version(Fetch)?,
-                &fetch_request(&[&topic], 0, json!({"max_wait_ms": TIMEOUT_MS})),
-            )
+            .send(Fetch, client.version(Fetch)?, &body)
             .await?;
         client.append(&topic, batch(&["a"])).await?;
         let response = connection.receive(waiting).await?.at(FETCHED)?;
@@ -326,13 +311,8 @@ cases!(
     #[case("Protocol guide: Error Codes")]
     async fn unknown_partition(client: &Client) -> Outcome {
         let (topic, _) = client.topic_of(&["a"]).await?;
-        let response = client
-            .send(
-                topic.leader(),
-                Fetch,
-                fetch_request(&[&topic, &topic.partition(7)], 0, json!({})),
-            )
-            .await?;
+        let body = fetch_request(&[&topic, &topic.partition(7)], 0, json!({}));
+        let response = client.send(topic.leader(), Fetch, body).await?;
         response.compare_error("UNKNOWN_TOPIC_OR_PARTITION");
         response
             .at(FETCHED)?

@@ -5,12 +5,9 @@ use super::prelude::*;
 /// Opens a session on one partition at offset 0, and returns its id.
 async fn open(client: &Client, topic: &Topic) -> Outcome<i64> {
     client.limit(Fetch, 7..);
+    let body = fetch_request(&[topic], 0, json!({"session_epoch": 0}));
     let id = client
-        .call(
-            topic.leader(),
-            Fetch,
-            fetch_request(&[topic], 0, json!({"session_epoch": 0})),
-        )
+        .call(topic.leader(), Fetch, body)
         .await?
         .number("session_id");
     if id == 0 {
@@ -22,11 +19,8 @@ async fn open(client: &Client, topic: &Topic) -> Outcome<i64> {
 
 /// The second request of a session.
 fn incremental(id: i64, changed: &[&Topic], offset: i64) -> Json {
-    fetch_request(
-        changed,
-        offset,
-        json!({"session_id": id, "session_epoch": 1}),
-    )
+    let changes = json!({"session_id": id, "session_epoch": 1});
+    fetch_request(changed, offset, changes)
 }
 
 /// A consumer recovers from a lost session by opening another.
@@ -74,13 +68,10 @@ cases!(
     async fn forgets_partitions(client: &Client) -> Outcome {
         let (topic, _) = client.sample().await?;
         let forgotten = json!({"forgotten_topics_data": [{"topic": topic.name, "topic_id": topic.id, "partitions": [0]}]});
-        next(
-            client,
-            &topic,
-            with(incremental(open(client, &topic).await?, &[], 0), forgotten),
-        )
-        .await?
-        .compare(json!({"responses": []}));
+        let request = with(incremental(open(client, &topic).await?, &[], 0), forgotten);
+        next(client, &topic, request)
+            .await?
+            .compare(json!({"responses": []}));
         Ok(())
     }
 
@@ -88,10 +79,8 @@ cases!(
     #[case("KIP-227")]
     async fn wrong_epoch(client: &Client) -> Outcome {
         let topic = client.sample_topic().await?;
-        let request = with(
-            incremental(open(client, &topic).await?, &[], 0),
-            json!({"session_epoch": 9}),
-        );
+        let usual = incremental(open(client, &topic).await?, &[], 0);
+        let request = with(usual, json!({"session_epoch": 9}));
         client
             .send(topic.leader(), Fetch, request)
             .await?

@@ -69,12 +69,9 @@ cases!(
     #[case("KIP-699")]
     async fn several_coordinators(client: &Client) -> Outcome {
         client.limit(FindCoordinator, 4..);
+        let body = json!({"coordinator_keys": [client.name(), client.name()]});
         client
-            .call(
-                To::Any,
-                FindCoordinator,
-                json!({"coordinator_keys": [client.name(), client.name()]}),
-            )
+            .call(To::Any, FindCoordinator, body)
             .await?
             .expect(json!({"coordinators": [{}, {}]}))
     }
@@ -146,11 +143,8 @@ cases!(
         let (before, mut second) = (first.generation, first.peer());
         let [one, other] = first.admit(&mut second).await?;
         other.expect(json!({"generation_id": first.generation, "leader": one.get("leader")}))?;
-        one.ensure(
-            first.generation > before,
-            "the generation is unchanged",
-            before + 1,
-        )?;
+        let has_risen = first.generation > before;
+        one.ensure(has_risen, "the generation is unchanged", before + 1)?;
         (if one.text("leader") == first.id {
             one
         } else {
@@ -355,11 +349,8 @@ cases!(
         let member = client.committer().await?;
         member.commit(1).await?;
         let response = member.send(ListGroups, json!({})).await?.supported()?;
-        response.tolerate(response.ensure(
-            response.find("groups", "group_id", &member.group).is_some(),
-            "the group is not listed",
-            &member.group,
-        ));
+        let is_listed = response.find("groups", "group_id", &member.group).is_some();
+        response.tolerate(response.ensure(is_listed, "the group is not listed", &member.group));
         Ok(())
     }
 

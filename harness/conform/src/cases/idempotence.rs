@@ -9,11 +9,9 @@ async fn after<'a>(
     client: &'a Client,
     values: &[&str],
 ) -> Outcome<(Producer<'a>, Topic, Vec<i64>)> {
-    let (mut producer, topic, mut offsets) = (
-        client.idempotent().await?,
-        client.topic().await?,
-        Vec::new(),
-    );
+    let mut producer = client.idempotent().await?;
+    let topic = client.topic().await?;
+    let mut offsets = Vec::new();
     for value in values {
         offsets.push(producer.append(&topic, &[value]).await?);
     }
@@ -65,13 +63,8 @@ cases!(
     async fn ids_of_all_brokers(client: &Client) -> Outcome {
         let mut issued = Vec::new();
         for broker in client.every_broker().await?.iter().cycle().take(6) {
-            let response = client
-                .call(
-                    broker.clone(),
-                    InitProducerId,
-                    json!({"transactional_id": null, "transaction_timeout_ms": i32::MAX}),
-                )
-                .await?;
+            let body = json!({"transactional_id": null, "transaction_timeout_ms": i32::MAX});
+            let response = client.call(broker.clone(), InitProducerId, body).await?;
             let id = response.number("producer_id");
             response.ensure(
                 !issued.contains(&id),
@@ -161,15 +154,9 @@ cases!(
         let (producer, topic, _) = after(client, &[]).await?;
         let (mut connection, mut requests) = (client.connect(&topic.leader()).await?, Vec::new());
         for (first, value) in (0..5).zip(SAMPLE) {
-            requests.push(
-                connection
-                    .send(
-                        Produce,
-                        client.version(Produce)?,
-                        &producer.request(&topic, first, &[value]),
-                    )
-                    .await?,
-            );
+            let body = producer.request(&topic, first, &[value]);
+            let version = client.version(Produce)?;
+            requests.push(connection.send(Produce, version, &body).await?);
         }
         for request in requests {
             connection.receive(request).await?.succeeded()?;
@@ -222,12 +209,9 @@ cases!(
     #[case("KIP-664", each = DescribeProducers)]
     async fn describe_producers(client: &Client) -> Outcome {
         let (producer, topic, _) = after(client, &["a", "b"]).await?;
+        let body = json!({"topics": [{"name": topic.name, "partition_indexes": [0]}]});
         let response = client
-            .send(
-                topic.leader(),
-                DescribeProducers,
-                json!({"topics": [{"name": topic.name, "partition_indexes": [0]}]}),
-            )
+            .send(topic.leader(), DescribeProducers, body)
             .await?
             .supported()?;
         response.compare(json!({"topics": [{"partitions": [{"active_producers": [{"producer_id": producer.id, "last_sequence": 1}]}]}]}));

@@ -18,15 +18,8 @@ async fn finds(client: &Client, (topic, log): (Topic, Log), record: usize, shift
 async fn timed(client: &Client, codec: Codec, batches: &[&[i64]]) -> Outcome<(Topic, Log)> {
     let (topic, start) = (client.topic().await?, now() - 60_000);
     for times in batches {
-        client
-            .append(
-                &topic,
-                batch_of(
-                    &Vec::from_iter(times.iter().map(|it| record_at("a", start + it * 1000))),
-                    codec,
-                ),
-            )
-            .await?;
+        let records = Vec::from_iter(times.iter().map(|it| record_at("a", start + it * 1000)));
+        client.append(&topic, batch_of(&records, codec)).await?;
     }
     let log = client
         .expect_values(&topic, &vec!["a"; batches.concat().len()])
@@ -151,37 +144,22 @@ cases!(
     /// Of several records with one timestamp, a search finds the first.
     #[case("KIP-79")]
     async fn time_repeats(client: &Client) -> Outcome {
-        finds(
-            client,
-            timed(client, Codec::None, &[&[1], &[2, 2], &[2], &[2], &[3]]).await?,
-            1,
-            0,
-        )
-        .await
+        let written = timed(client, Codec::None, &[&[1], &[2, 2], &[2], &[2], &[3]]).await?;
+        finds(client, written, 1, 0).await
     }
 
     /// A search finds the lowest offset whose time is late enough, not the nearest time.
     #[case("KIP-33")]
     async fn time_is_unordered(client: &Client) -> Outcome {
-        finds(
-            client,
-            timed(client, Codec::None, &[&[1], &[9, 2], &[3], &[4], &[5]]).await?,
-            1,
-            -4_000,
-        )
-        .await
+        let written = timed(client, Codec::None, &[&[1], &[9, 2], &[3], &[4], &[5]]).await?;
+        finds(client, written, 1, -4_000).await
     }
 
     /// A search finds a record inside a compressed batch.
     #[case("KIP-33")]
     async fn time_in_a_compressed_batch(client: &Client) -> Outcome {
-        finds(
-            client,
-            timed(client, Codec::Gzip, &[&[1, 2], &[3, 4, 5]]).await?,
-            3,
-            0,
-        )
-        .await
+        let written = timed(client, Codec::Gzip, &[&[1, 2], &[3, 4, 5]]).await?;
+        finds(client, written, 3, 0).await
     }
 
     /// A search finds a batch whose producer left its maximum timestamp unset, as Sarama does.
@@ -213,12 +191,9 @@ cases!(
     #[case("KIP-405")]
     async fn earliest_local(client: &Client) -> Outcome {
         client.limit(ListOffsets, 8..);
+        let topic = client.sample_topic().await?;
         client
-            .list_offsets(
-                &client.sample_topic().await?,
-                EARLIEST_LOCAL,
-                READ_UNCOMMITTED,
-            )
+            .list_offsets(&topic, EARLIEST_LOCAL, READ_UNCOMMITTED)
             .await?
             .supported()?
             .compare(json!({"offset": 0}));

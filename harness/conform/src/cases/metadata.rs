@@ -71,11 +71,8 @@ cases!(
         client.limit(Metadata, 1..);
         client.empty_topic().await?;
         let response = client.brokers().await?;
-        response.tolerate(response.equal(
-            "the number of topics is",
-            response.each("topics").len(),
-            0,
-        ));
+        let count = response.each("topics").len();
+        response.tolerate(response.equal("the number of topics is", count, 0));
         Ok(())
     }
 
@@ -145,24 +142,16 @@ cases!(
     #[case("KIP-966", each = DescribeTopicPartitions)]
     async fn describe_topic_partitions(client: &Client) -> Outcome {
         let topics = json!([{"name": client.empty_topic().await?.name}]);
+        let body = json!({"topics": topics, "response_partition_limit": 2});
         let first = client
-            .send(
-                To::Any,
-                DescribeTopicPartitions,
-                json!({"topics": topics, "response_partition_limit": 2}),
-            )
+            .send(To::Any, DescribeTopicPartitions, body)
             .await?
             .supported()?;
         first.compare(
             json!({"topics": [{"partitions": [{}, {}]}], "next_cursor": {"partition_index": 2}}),
         );
-        let second = client
-            .send(
-                To::Any,
-                DescribeTopicPartitions,
-                json!({"topics": topics, "cursor": first.get("next_cursor")}),
-            )
-            .await?;
+        let body = json!({"topics": topics, "cursor": first.get("next_cursor")});
+        let second = client.send(To::Any, DescribeTopicPartitions, body).await?;
         second.compare(
             json!({"topics": [{"partitions": [{"partition_index": 2}]}], "next_cursor": null}),
         );
@@ -189,11 +178,8 @@ cases!(
             .at("topics/0/partitions/0")?;
         response.compare(json!({"end_offset": log.end, "leader_epoch": epoch}));
         let end = response.number("end_offset");
-        let checked = response.ensure(
-            end >= log.end,
-            format!("the epoch ends at offset {end}"),
-            log.end,
-        );
+        let what = format!("the epoch ends at offset {end}");
+        let checked = response.ensure(end >= log.end, what, log.end);
         let pattern = json!({"end_offset": {"$least": log.end}});
         checked.map_err(|problem| problem.unless_it_matches(pattern))
     }

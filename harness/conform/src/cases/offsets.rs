@@ -184,12 +184,9 @@ cases!(
     #[case("KIP-496", each = OffsetDelete)]
     async fn delete(client: &Client) -> Outcome {
         let member = client.committer().await?;
-        member
-            .commit_partitions(
-                json!([{"committed_offset": 5}, {"partition_index": 1, "committed_offset": 6}]),
-            )
-            .await?
-            .succeeded()?;
+        let partitions =
+            json!([{"committed_offset": 5}, {"partition_index": 1, "committed_offset": 6}]);
+        member.commit_partitions(partitions).await?.succeeded()?;
         member.send(OffsetDelete, json!({"group_id": member.group, "topics": [{"name": member.topic.name, "partitions": [{}]}]})).await?.supported()?;
         member.fetch_offsets(Some(&[0, 1]), false).await?.expect(json!({"topics": [{"partitions": [{"committed_offset": -1}, {"committed_offset": 6}]}]}))
     }

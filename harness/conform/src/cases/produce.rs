@@ -78,14 +78,11 @@ cases!(
     #[case("Protocol guide: Produce", each = Produce)]
     async fn several_partitions(client: &Client) -> Outcome {
         let [first, second] = client.neighbours().await?;
-        let response = write(
-            client,
-            &[
-                (&first, native(client, Codec::None, &["a", "b"])?),
-                (&second, native(client, Codec::None, &["c", "d"])?),
-            ],
-        )
-        .await?;
+        let batches = [
+            (&first, native(client, Codec::None, &["a", "b"])?),
+            (&second, native(client, Codec::None, &["c", "d"])?),
+        ];
+        let response = write(client, &batches).await?;
         let acknowledged = response
             .each("responses")
             .iter()
@@ -146,16 +143,9 @@ cases!(
     #[case("Protocol guide: Produce")]
     async fn acks_1(client: &Client) -> Outcome {
         let topic = client.topic().await?;
-        client
-            .call(
-                topic.leader(),
-                Produce,
-                with(
-                    produce_request(&[(&topic, batch(&["a"]))]),
-                    json!({"acks": 1}),
-                ),
-            )
-            .await?;
+        let request = produce_request(&[(&topic, batch(&["a"]))]);
+        let body = with(request, json!({"acks": 1}));
+        client.call(topic.leader(), Produce, body).await?;
         client.expect_values(&topic, &["a"]).await?;
         Ok(())
     }
@@ -164,15 +154,10 @@ cases!(
     #[case("KIP-1")]
     async fn invalid_acks(client: &Client) -> Outcome {
         let topic = client.topic().await?;
+        let request = produce_request(&[(&topic, batch(&["a"]))]);
+        let body = with(request, json!({"acks": 2}));
         client
-            .send(
-                topic.leader(),
-                Produce,
-                with(
-                    produce_request(&[(&topic, batch(&["a"]))]),
-                    json!({"acks": 2}),
-                ),
-            )
+            .send(topic.leader(), Produce, body)
             .await?
             .compare_error("INVALID_REQUIRED_ACKS");
         Ok(())
@@ -195,13 +180,8 @@ cases!(
     async fn to_every_broker(client: &Client) -> Outcome {
         let (topic, mut acknowledged) = (client.topic().await?, Vec::new());
         for (broker, value) in client.every_broker().await?.into_iter().zip(SAMPLE) {
-            let response = client
-                .send(
-                    broker,
-                    Produce,
-                    produce_request(&[(&topic, batch(&[value]))]),
-                )
-                .await?;
+            let body = produce_request(&[(&topic, batch(&[value]))]);
+            let response = client.send(broker, Produce, body).await?;
             match response.error() {
                 Some(_) => response.compare_error("NOT_LEADER_OR_FOLLOWER"),
                 None => acknowledged.push(value),
@@ -216,16 +196,11 @@ cases!(
     #[case("Protocol guide: Error Codes")]
     async fn unknown_partition(client: &Client) -> Outcome {
         let topic = client.topic().await?;
-        let response = client
-            .send(
-                topic.leader(),
-                Produce,
-                produce_request(&[
-                    (&topic, batch(&["a"])),
-                    (&topic.partition(7), batch(&["b"])),
-                ]),
-            )
-            .await?;
+        let body = produce_request(&[
+            (&topic, batch(&["a"])),
+            (&topic.partition(7), batch(&["b"])),
+        ]);
+        let response = client.send(topic.leader(), Produce, body).await?;
         // Some brokers add the partition.
         if client.describe(&topic.name).await?.each("partitions").len() == 1 {
             response.refused("UNKNOWN_TOPIC_OR_PARTITION")?;
@@ -247,13 +222,8 @@ cases!(
             name: client.topic_name()?,
             ..Topic::default()
         };
-        let response = client
-            .send(
-                To::Any,
-                Produce,
-                produce_request(&[(&topic, batch(&["a"]))]),
-            )
-            .await?;
+        let body = produce_request(&[(&topic, batch(&["a"]))]);
+        let response = client.send(To::Any, Produce, body).await?;
         response.compare_error("UNKNOWN_TOPIC_OR_PARTITION");
         if response.error().is_some() {
             return Ok(());
@@ -318,10 +288,8 @@ cases!(
     #[case("KIP-31")]
     async fn compressed_message_set(client: &Client) -> Outcome {
         client.limit(Produce, ..3);
-        let (set, topic) = (
-            native(client, Codec::Gzip, &["a", "b"])?,
-            client.topic().await?,
-        );
+        let set = native(client, Codec::Gzip, &["a", "b"])?;
+        let topic = client.topic().await?;
         for _ in 0..2 {
             write(client, &[(&topic, set.clone())]).await?;
         }

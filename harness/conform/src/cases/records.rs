@@ -94,21 +94,15 @@ cases!(
     /// Records keep their keys, and a repeated key replaces nothing.
     #[case("Message format: Record")]
     async fn keys(client: &Client) -> Outcome {
-        come_back(
-            client,
-            &[keyed(Some(b"k"), Some(b"a")), keyed(Some(b"k"), Some(b"b"))],
-        )
-        .await
+        let sent = [keyed(Some(b"k"), Some(b"a")), keyed(Some(b"k"), Some(b"b"))];
+        come_back(client, &sent).await
     }
 
     /// An empty key and a null key stay different.
     #[case("Message format: Record")]
     async fn empty_key(client: &Client) -> Outcome {
-        come_back(
-            client,
-            &[keyed(Some(b""), Some(b"a")), keyed(None, Some(b"b"))],
-        )
-        .await
+        let sent = [keyed(Some(b""), Some(b"a")), keyed(None, Some(b"b"))];
+        come_back(client, &sent).await
     }
 
     /// An empty value does not become a tombstone.
@@ -133,34 +127,25 @@ cases!(
     #[case("Message format: Record")]
     async fn binary(client: &Client) -> Outcome {
         let all = Vec::from_iter(0..=u8::MAX);
-        come_back(
-            client,
-            &[Record {
-                headers: vec![("h".into(), Some(all.clone()))],
-                ..keyed(Some(&all), Some(&all))
-            }],
-        )
-        .await
+        let sent = [Record {
+            headers: vec![("h".into(), Some(all.clone()))],
+            ..keyed(Some(&all), Some(&all))
+        }];
+        come_back(client, &sent).await
     }
 
     /// Values come back whose lengths are on either side of a longer varint.
     #[case("Message format: Record")]
     async fn varint_lengths(client: &Client) -> Outcome {
-        come_back(
-            client,
-            &[63, 64, 127, 128, 8191, 8192].map(|it| record(&"x".repeat(it))),
-        )
-        .await
+        let sent = [63, 64, 127, 128, 8191, 8192].map(|it| record(&"x".repeat(it)));
+        come_back(client, &sent).await
     }
 
     /// A key may be longer than 65,535 bytes.
     #[case("Message format: Record")]
     async fn large_key(client: &Client) -> Outcome {
-        come_back(
-            client,
-            &[keyed(Some("k".repeat(70_000).as_bytes()), Some(b"a"))],
-        )
-        .await
+        let sent = [keyed(Some("k".repeat(70_000).as_bytes()), Some(b"a"))];
+        come_back(client, &sent).await
     }
 
     /// A value of 900 kB comes back whole.
@@ -172,48 +157,32 @@ cases!(
     /// All of 5,000 records in one batch come back in order.
     #[case("Message format: Record Batch")]
     async fn large_batch(client: &Client) -> Outcome {
-        come_back(
-            client,
-            &Vec::from_iter((0..5_000).map(|it| record(&it.to_string()))),
-        )
-        .await
+        let sent = Vec::from_iter((0..5_000).map(|it| record(&it.to_string())));
+        come_back(client, &sent).await
     }
 
     /// Headers keep their order, and stay with their record.
     #[case("KIP-82")]
     async fn header_order(client: &Client) -> Outcome {
-        come_back(
-            client,
-            &[
-                with_headers(&[("z", Some("1")), ("a", Some("2")), ("é", Some("3"))]),
-                with_headers(&[("b", Some("4"))]),
-            ],
-        )
-        .await
+        let sent = [
+            with_headers(&[("z", Some("1")), ("a", Some("2")), ("é", Some("3"))]),
+            with_headers(&[("b", Some("4"))]),
+        ];
+        come_back(client, &sent).await
     }
 
     /// A header's name may repeat.
     #[case("KIP-82")]
     async fn repeated_header(client: &Client) -> Outcome {
-        come_back(
-            client,
-            &[with_headers(&[
-                ("h", Some("1")),
-                ("h", Some("2")),
-                ("h", Some("1")),
-            ])],
-        )
-        .await
+        let headers = [("h", Some("1")), ("h", Some("2")), ("h", Some("1"))];
+        come_back(client, &[with_headers(&headers)]).await
     }
 
     /// A null and an empty header value stay different.
     #[case("KIP-82")]
     async fn null_header(client: &Client) -> Outcome {
-        come_back(
-            client,
-            &[with_headers(&[("null", None), ("empty", Some(""))])],
-        )
-        .await
+        let sent = [with_headers(&[("null", None), ("empty", Some(""))])];
+        come_back(client, &sent).await
     }
 
     /// A header's name may be empty.
@@ -226,33 +195,22 @@ cases!(
     #[case("KIP-82")]
     async fn many_headers(client: &Client) -> Outcome {
         let names = Vec::from_iter((0..300).map(|it| format!("{it:03}")));
-        come_back(
-            client,
-            &[with_headers(&Vec::from_iter(
-                names.iter().map(|it| (&**it, Some("1"))),
-            ))],
-        )
-        .await
+        let headers = Vec::from_iter(names.iter().map(|it| (&**it, Some("1"))));
+        come_back(client, &[with_headers(&headers)]).await
     }
 
     /// Each record keeps the timestamp that its producer gave it.
     #[case("KIP-32")]
     async fn create_time(client: &Client) -> Outcome {
-        come_back(
-            client,
-            &[-5_001, -5_001, -17].map(|it| record_at("a", now() + it)),
-        )
-        .await
+        let sent = [-5_001, -5_001, -17].map(|it| record_at("a", now() + it));
+        come_back(client, &sent).await
     }
 
     /// A timestamp may be earlier than the first one of its batch.
     #[case("KIP-32")]
     async fn unordered_timestamps(client: &Client) -> Outcome {
-        come_back(
-            client,
-            &[0, -3_000, 2_000, -1].map(|it| record_at("a", now() + it)),
-        )
-        .await
+        let sent = [0, -3_000, 2_000, -1].map(|it| record_at("a", now() + it));
+        come_back(client, &sent).await
     }
 
     /// The timestamps of one batch may be more than 2^32 ms apart.

@@ -39,10 +39,8 @@ async fn expire_one(client: &Client, topic: &Topic) -> Outcome<i64> {
 
 /// Writes the batches, and expects the value `kept` to outlast a whole pass of retention.
 async fn keeps(client: &Client, settings: &[(&str, &str)], batches: &[&[Record]]) -> Outcome {
-    let (topic, clock) = (
-        client.topic_with(1, settings).await?,
-        client.topic_with(1, &[AN_HOUR]).await?,
-    );
+    let topic = client.topic_with(1, settings).await?;
+    let clock = client.topic_with(1, &[AN_HOUR]).await?;
     for records in batches {
         client
             .produce(&topic, batch_of(records, Codec::None))

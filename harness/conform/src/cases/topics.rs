@@ -32,13 +32,8 @@ cases!(
     async fn create_several(client: &Client) -> Outcome {
         let names = [client.topic_name()?, client.topic_name()?];
         let topics = names.each_ref().map(|it| client.creatable(it, json!({})));
-        client
-            .call(
-                To::Controller,
-                CreateTopics,
-                json!({"topics": topics, "timeout_ms": TIMEOUT_MS}),
-            )
-            .await?;
+        let body = json!({"topics": topics, "timeout_ms": TIMEOUT_MS});
+        client.call(To::Controller, CreateTopics, body).await?;
         for name in &names {
             client.ready(name, 1).await?;
         }
@@ -50,13 +45,8 @@ cases!(
     async fn create_with_defaults(client: &Client) -> Outcome {
         client.limit(CreateTopics, 4..);
         let name = client.topic_name()?;
-        client
-            .create(
-                &name,
-                json!({"num_partitions": -1, "replication_factor": -1}),
-            )
-            .await?
-            .supported()?;
+        let changes = json!({"num_partitions": -1, "replication_factor": -1});
+        client.create(&name, changes).await?.supported()?;
         client.ready(&name, 1).await?;
         Ok(())
     }

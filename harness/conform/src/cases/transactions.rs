@@ -174,10 +174,8 @@ cases!(
     /// A commit and an abort each cover all partitions of their transaction.
     #[case("KIP-98")]
     async fn several_partitions(client: &Client) -> Outcome {
-        let (mut producer, topic) = (
-            client.transactional().await?,
-            client.topic_with(3, &[]).await?,
-        );
+        let mut producer = client.transactional().await?;
+        let topic = client.topic_with(3, &[]).await?;
         let partitions = [0, 1, 2].map(|it| topic.partition(it));
         for (value, committed) in [("a", false), ("b", true)] {
             for partition in &partitions {
@@ -249,12 +247,9 @@ cases!(
         producer.append(&topic, &[&"x".repeat(500)]).await?;
         producer.abort().await?;
         committed_are(client, &topic, &[]).await?;
+        let changes = json!({"isolation_level": READ_COMMITTED, "partition_max_bytes": 100});
         let log = client
-            .fetch(
-                &topic,
-                0,
-                json!({"isolation_level": READ_COMMITTED, "partition_max_bytes": 100}),
-            )
+            .fetch(&topic, 0, changes)
             .await?
             .consume(0, READ_COMMITTED)?;
         log.expect(&[])
@@ -434,12 +429,9 @@ cases!(
     #[case("KIP-664", each = DescribeTransactions)]
     async fn describe(client: &Client) -> Outcome {
         let (producer, topic) = begun(client).await?;
+        let body = json!({"transactional_ids": [producer.transactional_id]});
         let response = client
-            .send(
-                producer.coordinator(),
-                DescribeTransactions,
-                json!({"transactional_ids": [producer.transactional_id]}),
-            )
+            .send(producer.coordinator(), DescribeTransactions, body)
             .await?
             .supported()?;
         response.compare(json!({"transaction_states": [{"transaction_state": "Ongoing", "topics": [{"topic": topic.name, "partitions": [0]}]}]}));
@@ -450,12 +442,9 @@ cases!(
     #[case("KIP-664", each = ListTransactions)]
     async fn list(client: &Client) -> Outcome {
         let producer = client.transactional().await?;
+        let body = json!({"producer_id_filters": [producer.id]});
         let response = client
-            .send(
-                producer.coordinator(),
-                ListTransactions,
-                json!({"producer_id_filters": [producer.id]}),
-            )
+            .send(producer.coordinator(), ListTransactions, body)
             .await?
             .supported()?;
         response.compare(

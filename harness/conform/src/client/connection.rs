@@ -176,10 +176,8 @@ impl Pending {
         let (trace, number) = (response.trace.clone(), response.number);
         let record = |value: &Json| trace.borrow().complete(number, value.clone());
         record(&hex::encode(&frame[..frame.len().min(BYTES_KEPT)]).into());
-        let ([_, schema], is_api_versions) = (
-            definition(response.api),
-            response.api == ApiKey::ApiVersions,
-        );
+        let [_, schema] = definition(response.api);
+        let is_api_versions = response.api == ApiKey::ApiVersions;
         let malformed = |why: String| {
             let what = format!("malformed response: {why}");
             let problem = response.unreadable(what, "a response that clients can decode");

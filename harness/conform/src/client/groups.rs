@@ -262,11 +262,8 @@ impl Member<'_> {
     }
 
     pub async fn heartbeat(&self) -> Outcome<Response> {
-        self.send(
-            Heartbeat,
-            self.identified(json!({"generation_id": self.generation})),
-        )
-        .await
+        let body = self.identified(json!({"generation_id": self.generation}));
+        self.send(Heartbeat, body).await
     }
 
     fn leave_request(&self) -> Json {
@@ -329,11 +326,8 @@ impl Member<'_> {
             return Ok(());
         };
         let is_forgotten = partition.number("committed_offset") != offset;
-        let checked = response.ensure(
-            is_forgotten,
-            format!("committed_offset is still {offset}"),
-            -1,
-        );
+        let what = format!("committed_offset is still {offset}");
+        let checked = response.ensure(is_forgotten, what, -1);
         let kept = json!({"partitions": [{"committed_offset": offset}]});
         let pattern = json!({"topics": {"$not": [kept]}});
         checked.map_err(|problem| problem.unless_it_matches(pattern))

@@ -228,17 +228,15 @@ impl Response {
             let problem = of_records.failure(what, "sound batches");
             problem.checked_by(rule.clone())
         };
-        let (mut rest, mut log) = (
-            self.bytes(),
-            Log {
-                records: Vec::new(),
-                end: from,
-                response: of_records.clone(),
-                from,
-                isolation,
-                is_whole: false,
-            },
-        );
+        let mut rest = self.bytes();
+        let mut log = Log {
+            records: Vec::new(),
+            end: from,
+            response: of_records.clone(),
+            from,
+            isolation,
+            is_whole: false,
+        };
         let magic = rest.get(MAGIC_AT).copied().unwrap_or(0);
         self.ensure(
             magic <= newest_magic,
@@ -265,10 +263,8 @@ impl Response {
         while let Some(batch) = Batch::take(&mut rest) {
             let begun = ahead.extract_if(.., |it| it.number("first_offset") <= batch.last_offset());
             aborting.extend(begun.map(|it| it.number("producer_id")));
-            let (producer, records) = (
-                batch.sequence().producer,
-                batch.records().ok_or_else(corrupt)?,
-            );
+            let producer = batch.sequence().producer;
+            let records = batch.records().ok_or_else(corrupt)?;
             if batch.is_control() {
                 let is_abort = records.iter().any(|it| {
                     it.record
@@ -366,13 +362,8 @@ impl Client {
 
     /// One Fetch. Returns the partition's response, whatever its error.
     pub async fn fetch(&self, topic: &Topic, offset: i64, changes: Json) -> Outcome<Response> {
-        self.send(
-            topic.leader(),
-            Fetch,
-            fetch_request(&[topic], offset, changes),
-        )
-        .await?
-        .at(FETCHED)
+        let body = fetch_request(&[topic], offset, changes);
+        self.send(topic.leader(), Fetch, body).await?.at(FETCHED)
     }
 
     /// Reads from `from` to the end, and waits for at least `count` records.

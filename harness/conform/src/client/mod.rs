@@ -187,18 +187,14 @@ impl Client {
     fn choose_version(&self, api: ApiKey) -> Outcome<i16> {
         let (key, last) = (api as i16, definition(api)[0].last_version);
         if let Some(case) = self.suite.broken.borrow().get(&key) {
-            return Err(Problem::new(
-                Status::Skipped,
-                format!("it depends on {case}, which fails"),
-            ));
+            let why = format!("it depends on {case}, which fails");
+            return Err(Problem::new(Status::Skipped, why));
         }
         match self.pinned.filter(|it| it.0 == api) {
             Some((_, version)) if version <= last => return Ok(version),
             Some(_) => {
-                return Err(Problem::new(
-                    Status::Skipped,
-                    "the harness does not know this version",
-                ));
+                let why = "the harness does not know this version";
+                return Err(Problem::new(Status::Skipped, why));
             }
             None => {}
         }
@@ -310,10 +306,8 @@ impl Client {
                     return Ok(response);
                 }
                 if self.patience().pause(&wait).await.is_err() {
-                    let problem = response.failure(
-                        format!("the error {code} persists"),
-                        "that error only for a moment",
-                    );
+                    let what = format!("the error {code} persists");
+                    let problem = response.failure(what, "that error only for a moment");
                     let problem = problem.checked_by(json!({"rule": "error", "code": "NONE"}));
                     let problem = problem.of_failed_request();
                     return Err(match code {

@@ -48,14 +48,12 @@ impl Client {
         self.limit(AddPartitionsToTxn, ..4);
         for (api, oldest, first_of_2) in [(Produce, 3, 12), (EndTxn, 0, 5), (TxnOffsetCommit, 0, 5)]
         {
-            self.limit(
-                api,
-                if is_version_2 {
-                    first_of_2..i16::MAX
-                } else {
-                    oldest..first_of_2
-                },
-            );
+            let versions = if is_version_2 {
+                first_of_2..i16::MAX
+            } else {
+                oldest..first_of_2
+            };
+            self.limit(api, versions);
         }
         self.version(EndTxn)?;
         if is_version_2 {
@@ -73,21 +71,14 @@ impl Client {
         let producer = self.producer(Some(self.name()), is_version_2);
         let producer = producer.initialised().await?;
         // This aborts a transaction that the case leaves open.
-        self.defer(
-            producer.coordinator(),
-            InitProducerId,
-            producer.init_request(),
-        );
+        let body = producer.init_request();
+        self.defer(producer.coordinator(), InitProducerId, body);
         Ok(producer)
     }
 
     pub async fn api_versions(&self) -> Outcome<Response> {
-        self.call(
-            To::Any,
-            ApiVersions,
-            json!({"client_software_name": "harness", "client_software_version": "1"}),
-        )
-        .await
+        let body = json!({"client_software_name": "harness", "client_software_version": "1"});
+        self.call(To::Any, ApiVersions, body).await
     }
 
     fn producer(&self, transactional_id: Option<String>, is_version_2: bool) -> Producer<'_> {
@@ -116,13 +107,10 @@ impl Producer<'_> {
 
     /// Sends InitProducerId, and adopts the id and the epoch that it returns.
     pub async fn init(&mut self, changes: Json) -> Outcome<Response> {
+        let body = with(self.init_request(), changes);
         let response = self
             .client
-            .send(
-                self.coordinator(),
-                InitProducerId,
-                with(self.init_request(), changes),
-            )
+            .send(self.coordinator(), InitProducerId, body)
             .await?;
         self.adopt(&response);
         Ok(response)
@@ -162,16 +150,10 @@ impl Producer<'_> {
             epoch: self.epoch as i16,
             first,
         };
-        let batch = Batch::encode(
-            &records(values),
-            (sequence, self.transactional_id.is_some()),
-            Codec::None,
-            now(),
-        );
-        with(
-            produce_request(&[(topic, batch)]),
-            json!({"transactional_id": self.transactional_id}),
-        )
+        let origin = (sequence, self.transactional_id.is_some());
+        let batch = Batch::encode(&records(values), origin, Codec::None, now());
+        let request = produce_request(&[(topic, batch)]);
+        with(request, json!({"transactional_id": self.transactional_id}))
     }
 
     /// Sends it, and returns the partition's response, whatever its error.
@@ -201,10 +183,8 @@ impl Producer<'_> {
     }
 
     fn identified(&self, body: Json) -> Json {
-        with(
-            json!({"transactional_id": self.transactional_id, "producer_id": self.id, "producer_epoch": self.epoch}),
-            body,
-        )
+        let identity = json!({"transactional_id": self.transactional_id, "producer_id": self.id, "producer_epoch": self.epoch});
+        with(identity, body)
     }
 
     pub async fn add_partition(&self, topic: &Topic) -> Outcome<Response> {
@@ -215,12 +195,9 @@ impl Producer<'_> {
             .into_iter()
             .flatten()
             .map(|(name, it)| (format!("v3_and_below_{name}"), it.clone()));
+        let body = with(older.collect(), json!({"transactions": [own]}));
         self.client
-            .send(
-                self.coordinator(),
-                AddPartitionsToTxn,
-                with(older.collect(), json!({"transactions": [own]})),
-            )
+            .send(self.coordinator(), AddPartitionsToTxn, body)
             .await
     }
 
@@ -243,14 +220,8 @@ impl Producer<'_> {
     }
 
     pub async fn end(&mut self, committed: bool) -> Outcome<Response> {
-        let response = self
-            .client
-            .send(
-                self.coordinator(),
-                EndTxn,
-                self.identified(json!({"committed": committed})),
-            )
-            .await?;
+        let body = self.identified(json!({"committed": committed}));
+        let response = self.client.send(self.coordinator(), EndTxn, body).await?;
         if self.is_version_2 {
             self.adopt(&response);
         }

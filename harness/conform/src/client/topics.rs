@@ -121,12 +121,8 @@ impl Client {
                 .map(|(name, value)| json!({"name": name, "value": value})),
         );
         let turn = self.suite.creations.acquire().await;
-        let created = self
-            .create(
-                &name,
-                json!({"num_partitions": partitions, "configs": configs}),
-            )
-            .await?;
+        let changes = json!({"num_partitions": partitions, "configs": configs});
+        let created = self.create(&name, changes).await?;
         drop(turn);
         if settings.is_empty() {
             // Other cases create theirs at the same time.
@@ -278,11 +274,9 @@ impl Client {
 
     /// A partition of each of two new topics, with the same leader.
     pub(crate) async fn neighbouring_topics(&self) -> Outcome<[Topic; 2]> {
-        let (first, second) = (
-            self.topic().await?,
-            self.topic_with(self.every_broker().await?.len(), &[])
-                .await?,
-        );
+        let first = self.topic().await?;
+        let brokers = self.every_broker().await?.len();
+        let second = self.topic_with(brokers, &[]).await?;
         let leader = self
             .describe(&first.name)
             .await?

@@ -124,10 +124,8 @@ impl<'a> Decoder<'a> {
             0
         } {
             self.began = self.position;
-            let (tag, size) = (
-                self.varint().map_err(in_tags)?,
-                self.varint().map_err(in_tags)? as usize,
-            );
+            let tag = self.varint().map_err(in_tags)?;
+            let size = self.varint().map_err(in_tags)? as usize;
             let Some(field) = fields.iter().find(|it| it.tag == Some(tag)) else {
                 self.take(size).map_err(in_tags)?;
                 continue;

@@ -17,13 +17,10 @@ const WITHIN: Duration = Duration::from_secs(5);
 /// Tries each address, and returns the first rejection, in one line with its fix. A broker that is
 /// down or times out does not count as rejecting.
 pub async fn check(addresses: &[&str], connector: Option<&Connector>) -> Result<(), RequestError> {
-    try_join_all(
-        addresses
-            .iter()
-            .map(|address| one(address.trim(), connector)),
-    )
-    .await
-    .map(drop)
+    let checks = addresses
+        .iter()
+        .map(|address| one(address.trim(), connector));
+    try_join_all(checks).await.map(drop)
 }
 
 async fn one(address: &str, connector: Option<&Connector>) -> Result<(), RequestError> {

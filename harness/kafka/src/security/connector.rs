@@ -146,22 +146,14 @@ impl Connector {
         within: Duration,
     ) -> Result<Secured, Failure> {
         if let Some(tls) = &self.tls {
-            let handshake = timeout(
-                within,
-                tls.connect(self.name.as_deref().unwrap_or(host), stream),
-            );
-            stream = Box::new(
-                handshake
-                    .await
-                    .map_err(|_| Failure::Silent("the TLS handshake"))??,
-            );
+            let connecting = tls.connect(self.name.as_deref().unwrap_or(host), stream);
+            let handshake = timeout(within, connecting).await;
+            stream = Box::new(handshake.map_err(|_| Failure::Silent("the TLS handshake"))??);
         }
         // Sent even without SASL: in TLS 1.3, a rejected client certificate only shows now.
         let request = login::frame(&ApiVersionsRequest::default(), 0);
-        let offered: ApiVersionsResponse = login::decode_list(
-            &exchange(&mut stream, "ApiVersions", &request, within).await?,
-            0,
-        )?;
+        let response = exchange(&mut stream, "ApiVersions", &request, within).await?;
+        let offered: ApiVersionsResponse = login::decode_list(&response, 0)?;
         let Some(mechanism) = &self.mechanism else {
             return Ok(Secured {
                 stream,

@@ -93,10 +93,8 @@ impl Session {
                 Failure::Refused(format!("there is no token for it ({place}): {why}"))
             })?,
         };
-        let request = frame(
-            &SaslHandshakeRequest::default().with_mechanism(name.clone().into()),
-            1,
-        );
+        let handshake = SaslHandshakeRequest::default().with_mechanism(name.clone().into());
+        let request = frame(&handshake, 1);
         Ok((
             Login {
                 session: self,
@@ -177,10 +175,8 @@ impl Login<'_> {
     }
 
     fn authenticate(&self, message: String) -> Bytes {
-        frame(
-            &SaslAuthenticateRequest::default().with_auth_bytes(message.into()),
-            self.session.version,
-        )
+        let request = SaslAuthenticateRequest::default().with_auth_bytes(message.into());
+        frame(&request, self.session.version)
     }
 
     fn refused(&self, text: &str) -> Failure {

@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
-use harness_base::java_properties;
-use harness_base::secrets;
+use harness_base::{java_properties, secrets};
 
 /// Names unique to librdkafka. A file with one is parsed as kcat does, without backslash escapes.
 const LIBRDKAFKA_KEYS: [&str; 6] = [

@@ -17,11 +17,8 @@ fn add<T: Default>(list: &mut Vec<T>) -> &mut T {
 
 fn finish<M: Message + Encodable>(head: RequestHead, response: &M) -> Option<Bytes> {
     let known = (M::VERSIONS.min..=M::VERSIONS.max).contains(&head.version);
-    encode(
-        head.version,
-        &response_header(head).filter(|_| known)?,
-        response,
-    )
+    let header = response_header(head).filter(|_| known)?;
+    encode(head.version, &header, response)
 }
 
 /// The response that fails this request with `code`; `None` for an unknown API or version, and for

@@ -18,14 +18,13 @@ use nemesis_core::{ClusterError, NodeId};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::sleep;
 
-use super::Rewriter;
 use super::frame::Frames;
 use super::holds::Route;
 use super::odd::Odd;
 use super::pump::{AddressRewriter, Pump, reset};
 use super::tap::Tap;
 use super::upstream::Upstream;
-use super::{Wire, owner};
+use super::{Rewriter, Wire, owner};
 
 /// Backoff after a failed accept (usually for lack of file descriptors).
 const PAUSE: Duration = Duration::from_millis(100);

@@ -15,14 +15,13 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::Rewriter;
 use super::frame::{FRAME_BYTES_MAX, Frames, RequestHead, push};
 use super::holds::{Passing, Route};
 use super::metadata_cache::{CacheKey, MetadataCache};
 use super::odd::{Delivery, Odd, RequestInfo};
 use super::tap::Tap;
 use super::upstream::{Responses, ToBroker, Upstream};
-use super::{Action, Injection, Wire, errors, response};
+use super::{Action, Injection, Rewriter, Wire, errors, response};
 
 /// Requests in flight on one connection before the client has to wait.
 const EXPECTED_MAX: usize = 1_024;

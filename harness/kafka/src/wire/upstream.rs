@@ -48,12 +48,9 @@ impl Upstream {
         let Some(connector) = connector else {
             return Some(Self::of(stream.into_split(), None));
         };
+        let address = (broker.host.as_str(), broker.port);
         let secured = connector
-            .secure(
-                Box::new(stream),
-                (&broker.host, broker.port),
-                CONNECT_WITHIN,
-            )
+            .secure(Box::new(stream), address, CONNECT_WITHIN)
             .await;
         let secured = secured
             .inspect_err(|why| tracing::debug!("{broker:?}: {why}"))

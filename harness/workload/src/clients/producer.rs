@@ -17,10 +17,9 @@ use rdkafka::types::RDKafkaErrorCode;
 use rdkafka::{ClientConfig, ClientContext, TopicPartitionList};
 use tokio::time::Instant;
 
-use super::native;
 use super::reports::{Listener, Reports};
 use super::{
-    BatchOutcome, ClientSettings, DeliveryOutcome, Outgoing, WriteKind, code_name, conclude,
+    BatchOutcome, ClientSettings, DeliveryOutcome, Outgoing, WriteKind, code_name, conclude, native,
 };
 use harness_base::history::Kind;
 use harness_base::record::{Format, Record};

@@ -218,10 +218,8 @@ impl ClientSettings {
             Some(Client::Consumer { number }) => number * 2 + 2,
             None => 0,
         };
-        Arguments::random(
-            mix(seed ^ now.unsigned_abs() << 20) ^ u64::from(client),
-            report,
-        )
+        let seed = mix(seed ^ now.unsigned_abs() << 20) ^ u64::from(client);
+        Arguments::random(seed, report)
     }
 
     pub(crate) fn use_static_members(&mut self) {

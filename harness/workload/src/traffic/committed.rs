@@ -97,12 +97,8 @@ async fn commit_as_member(
     coordinator
         .join(&mut membership, clients.partitions, REQUEST_TIMEOUT)
         .await?;
-    let committed = change(
-        clients,
-        value(clients, offsets),
-        coordinator.commit(&membership, offsets),
-    )
-    .await;
+    let commit = coordinator.commit(&membership, offsets);
+    let committed = change(clients, value(clients, offsets), commit).await;
     // Otherwise its session expires.
     let _ = coordinator.leave(&membership).await;
     committed

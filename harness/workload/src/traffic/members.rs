@@ -16,10 +16,9 @@ use rand_chacha::ChaCha8Rng;
 use serde_json::{Value as Json, json};
 use tokio::time::Instant;
 
-use super::committed;
 pub use super::committed::group_of;
 use super::consumers::{POLL, polled, record_start};
-use super::{Clients, threads};
+use super::{Clients, committed, threads};
 use crate::clients::own::SESSION;
 use crate::clients::{AssignmentChange, Member, ReadProblem, code_name, code_text, expect_ready};
 use checker_history::client_library::UNKNOWN;

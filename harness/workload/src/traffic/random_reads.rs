@@ -256,10 +256,8 @@ impl RandomReader {
         let mut partitions = [vec![first], self.rng.some(&others, 0..=2)].concat();
         partitions.sort_by_key(|it| (it.0 != first.0, it.0));
         let wanted = Vec::from_iter(partitions.into_iter().map(|it| {
-            let (offset, max_bytes) = (
-                self.any_offset(it),
-                self.rng.log_uniform(1, MOST_BYTES) as i32,
-            );
+            let offset = self.any_offset(it);
+            let max_bytes = self.rng.log_uniform(1, MOST_BYTES) as i32;
             let (clients, metadata) = &self.topics[it.0];
             Wanted {
                 clients: clients.clone(),

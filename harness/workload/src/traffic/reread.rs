@@ -26,13 +26,11 @@ pub async fn count(clients: &Clients, partition: i32, offsets: Range<i64>) -> (u
 
 /// [`count`] on the caller's thread, which librdkafka blocks.
 pub(crate) async fn read(clients: &Clients, partition: i32, offsets: Range<i64>) -> (u32, bool) {
-    let (process, from) = (
-        clients.new_process(),
-        offsets
-            .start
-            .max(clients.first_kept(partition))
-            .max(clients.start_of(partition)),
-    );
+    let process = clients.new_process();
+    let from = offsets
+        .start
+        .max(clients.first_kept(partition))
+        .max(clients.start_of(partition));
     let Some(mut reader) = assign(clients, process, &[(partition, from)]) else {
         return (0, false);
     };

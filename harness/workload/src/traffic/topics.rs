@@ -223,10 +223,8 @@ async fn describe(
     let topic = &wanted.topic;
     let mut conn = brokers.open(address, WITHIN).await?;
     let view = kafka::describe_cluster(&mut conn, Some(topic), WITHIN).await?;
-    let (mut settings, usual) = (
-        BTreeMap::new(),
-        wanted.settings.is_empty().then_some(SETTING),
-    );
+    let mut settings = BTreeMap::new();
+    let usual = wanted.settings.is_empty().then_some(SETTING);
     for name in wanted.settings.keys().map(String::as_str).chain(usual) {
         let reported = conn.describe_setting(topic, name, WITHIN).await?;
         settings.extend(reported.map(|it| (name.to_owned(), it.value)));

@@ -180,10 +180,8 @@ impl Administration {
     async fn read_back(&self, context: &Context) -> Option<Proof> {
         let administrator = self.administrator.as_ref()?;
         if context.spec.get(&RANDOM_READS) {
-            let mut reader = RandomReader::new(
-                &self.checked_topics(),
-                activity_stream(context.seed, ADMINISTER.name),
-            );
+            let rng = activity_stream(context.seed, ADMINISTER.name);
+            let mut reader = RandomReader::new(&self.checked_topics(), rng);
             reader
                 .read_healthy_cluster(&|| context.is_interrupted())
                 .await;

@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use harness_base::flag::{Flag, Need, Theme};
-use harness_base::history::Kind;
-use harness_base::history::Proof;
+use harness_base::history::{Kind, Proof};
 use harness_base::note;
 use harness_kafka::kafka::{Coordinator, Dialer, Membership, TransactionCoordinator};
 use harness_kafka::secure::claim::Names;
@@ -139,10 +138,8 @@ impl IdleClients {
         }
         let plans = spec.plan_spec(context.seed, clients.partitions);
         let new = || {
-            Plan::new(
-                &plans,
-                spec.get(&PRODUCERS) + spec.get(&TRICKLES) + spec.processors(),
-            )
+            let producers = spec.get(&PRODUCERS) + spec.get(&TRICKLES) + spec.processors();
+            Plan::new(&plans, producers)
         };
         let (plan, now) = (self.plan.get_or_insert_with(new), Instant::now());
         // The producer must be remembered when compaction has removed its records.

@@ -39,10 +39,8 @@ pub(super) struct RandomReads {
 impl Activity for RandomReads {
     async fn at(&mut self, stage: Stage, context: &Context) -> anyhow::Result<Option<Proof>> {
         if stage == Stage::Start {
-            let (clients, rng) = (
-                context.consumers.own(),
-                activity_stream(context.seed, RANDOM_READS.name),
-            );
+            let clients = context.consumers.own();
+            let rng = activity_stream(context.seed, RANDOM_READS.name);
             let mut reader = RandomReader::new(std::slice::from_ref(&clients), rng);
             self.running = Some(tokio::spawn(async move {
                 while !clients.wait(PAUSE).await {

@@ -182,12 +182,8 @@ impl WorkloadSpec {
         let busy = (partitions - self.get(&super::IDLE_PARTITIONS)).max(1);
         let plan = |number: u32| match number.checked_sub(self.get(&PRODUCERS)) {
             None => {
-                let pace = Pace::new(
-                    self.resolved(&RATE),
-                    large.batch,
-                    self.get(&PRODUCERS),
-                    number,
-                );
+                let rate = self.resolved(&RATE);
+                let pace = Pace::new(rate, large.batch, self.get(&PRODUCERS), number);
                 (Plan::new(&large, number).with_busy_partitions(busy), pace)
             }
             // It shows whether the cluster works where the library does not.

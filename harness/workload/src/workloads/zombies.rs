@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use harness_base::history::Proof;
+use harness_base::history::{Event, Kind, Process, Proof, Value};
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -15,10 +15,8 @@ use tokio::time::sleep;
 use super::{Activity, Context, Stage};
 use crate::clients::Outgoing;
 use crate::clients::own::OwnProducer;
-use crate::traffic::Clients;
 use crate::traffic::plan::Plan;
-use crate::traffic::producers;
-use harness_base::history::{Event, Kind, Process, Value};
+use crate::traffic::{Clients, producers};
 
 const PAUSE: Duration = Duration::from_millis(700);
 

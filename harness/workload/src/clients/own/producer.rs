@@ -325,10 +325,8 @@ pub(crate) fn encode(
     messages: &[Outgoing],
     sequence: (Sequence, bool),
 ) -> Bytes {
-    let (now, format) = (
-        broker_runtime::clock::unix_millis(),
-        settings.record_format(),
-    );
+    let now = broker_runtime::clock::unix_millis();
+    let format = settings.record_format();
     let record = |message: &Outgoing| format.record(message.identity(run), message.bytes, now);
     let turn = messages
         .first()

@@ -3,11 +3,10 @@
 //! completes, while its replacement runs concurrently.
 
 use std::collections::BTreeMap;
-use std::fmt;
-use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
+use std::{fmt, io};
 
 use async_trait::async_trait;
 use nemesis_core::{ApplicationControl, Client, ClientControl, ClientFault, FaultedClient};

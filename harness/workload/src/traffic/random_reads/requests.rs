@@ -74,10 +74,8 @@ impl Requests {
 
     /// From the log start offset to the latest one. The sampler records enough of these.
     pub async fn readable(&mut self) -> Option<Range<i64>> {
-        let (version, of) = (
-            self.list_offsets_version()?,
-            (&*self.clients.topic, self.partition),
-        );
+        let version = self.list_offsets_version()?;
+        let of = (&*self.clients.topic, self.partition);
         let [earliest, latest] = [-2, -1].map(|it| (it, self.is_read_committed));
         let start = self
             .conn
@@ -101,10 +99,8 @@ impl Requests {
         let version = self
             .list_offsets_version()
             .filter(|it| time != MAX_TIMESTAMP || *it >= WITH_MAX_TIMESTAMP)?;
-        let (mut read, op) = (
-            self.read(time, version),
-            (self.clients.new_process(), OFFSET_FOR_TIME),
-        );
+        let mut read = self.read(time, version);
+        let op = (self.clients.new_process(), OFFSET_FOR_TIME);
         read.end = Some(end);
         self.record(op, &read, None);
         let of = (&*self.clients.topic, self.partition);
@@ -125,10 +121,8 @@ impl Requests {
         let (Ok(version), 0..) = (version, epoch) else {
             return;
         };
-        let (mut read, op) = (
-            self.read(epoch.into(), version),
-            (self.clients.new_process(), OFFSET_FOR_EPOCH),
-        );
+        let mut read = self.read(epoch.into(), version);
+        let op = (self.clients.new_process(), OFFSET_FOR_EPOCH);
         (read.epoch, read.read_committed) = (Some(self.leader.epoch.into()), false);
         self.record(op, &read, None);
         let of = (&*self.clients.topic, self.partition);
@@ -217,11 +211,8 @@ impl Fetch {
             .wanted
             .chunk_by(|a, b| a.clients.topic == b.clients.topic);
         let topics = topics.map(|it| {
-            fetching::topic(
-                &it[0].clients.topic,
-                it[0].topic_id,
-                it.iter().map(partition).collect(),
-            )
+            let partitions = it.iter().map(partition).collect();
+            fetching::topic(&it[0].clients.topic, it[0].topic_id, partitions)
         });
         fetching::request(topics.collect(), self.wait)
             .with_max_bytes(self.max_bytes)

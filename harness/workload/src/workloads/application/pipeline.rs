@@ -530,14 +530,8 @@ impl Pipeline {
             named: silence,
             acknowledged: silence,
         };
-        drain_sampled(
-            &input,
-            &sampler.ranges(silence).await,
-            1,
-            waits,
-            Some(&sampler),
-        )
-        .await;
+        let ranges = sampler.ranges(silence).await;
+        drain_sampled(&input, &ranges, 1, waits, Some(&sampler)).await;
         sampler.ranges(silence).await;
     }
 }

@@ -6,14 +6,12 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex};
 
 use harness_base::record::{Described, Record};
-use harness_base::source::Parsed;
-use harness_base::source::SourceError;
+use harness_base::source::{Parsed, SourceError};
 use harness_base::template::Template;
 use harness_base::threads::lock;
 
-use super::ApplicationFile;
-use super::ids;
 use super::rendering::{self, Expected, Lookahead};
+use super::{ApplicationFile, ids};
 
 /// A longer key is recorded as its beginning and a hash.
 const KEY_BYTES_MAX: usize = 64;

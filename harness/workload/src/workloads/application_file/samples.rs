@@ -2,8 +2,7 @@
 
 use std::path::Path;
 
-use harness_base::source::Parsed;
-use harness_base::source::Text;
+use harness_base::source::{Parsed, Text};
 
 use super::ids::{IdPlace, Part};
 use super::json_spans;

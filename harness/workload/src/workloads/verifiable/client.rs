@@ -9,10 +9,9 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use harness_base::limits::{Unmet, Wait};
-use harness_base::note;
 use harness_base::payload::{self, VERIFIABLE};
 use harness_base::program::{Instance, Log};
-use harness_base::signals;
+use harness_base::{note, signals};
 use nemesis_core::{Client, NodeState};
 use nix::sys::signal::Signal;
 use serde::Deserialize;

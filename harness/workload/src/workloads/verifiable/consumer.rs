@@ -84,10 +84,8 @@ fn start(clients: &Clients, launcher: &Launcher) -> io::Result<Reports> {
 }
 
 fn record(report: &Report) -> Option<Polled> {
-    let (partition, text) = (
-        report.partition?,
-        report.value.as_deref().unwrap_or_default(),
-    );
+    let partition = report.partition?;
+    let text = report.value.as_deref().unwrap_or_default();
     let value = payload::decode(text.as_bytes(), VERIFIABLE, partition);
     Some(Polled {
         is_foreign: false,

@@ -169,12 +169,8 @@ impl Producer {
         let kind = if unknown == 0 { Kind::Ok } else { Kind::Info };
         let ended = || json!({"code": "_CLIENT_CRASHED", "message": "the client's process ended"});
         let error = (unknown > 0).then(|| sends.error.unwrap_or_else(ended));
-        let event = Event::new(
-            process,
-            kind,
-            "send",
-            Value::Sent(clients.topic.clone(), all),
-        );
+        let value = Value::Sent(clients.topic.clone(), all);
+        let event = Event::new(process, kind, "send", value);
         clients.recorder.record(event.with_error(error));
         kind
     }

@@ -186,10 +186,8 @@ impl Router {
     }
 
     async fn find_leaders(&mut self) -> Option<()> {
-        let request = Received::own(
-            METADATA_WITH_TOPIC_IDS,
-            &MetadataRequest::default().with_topics(None),
-        )?;
+        let of_all_topics = MetadataRequest::default().with_topics(None);
+        let request = Received::own(METADATA_WITH_TOPIC_IDS, &of_all_topics)?;
         let frame = self.ask_own_broker(&request.frame).await?;
         let response: MetadataResponse = request.decode_response(&frame)?;
         self.odd.state().directory.learn(&response);
