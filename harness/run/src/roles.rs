@@ -9,7 +9,6 @@ use nemesis_core::{Admin, Leadership, NodeId, PartitionState, ReplicaSet, Roles}
 
 use harness_cluster::runtime::driver::Driven;
 use harness_kafka::kafka::{Brokers, CoordinatorKey, PartitionView, most_common, newest};
-use harness_kafka::security::Connector;
 use harness_workload::traffic::{Clients, members, transactions};
 
 use crate::config::Config;
@@ -27,14 +26,15 @@ pub struct MetadataRoles {
     /// The topic's partitions, if they are known.
     partitions: Option<u32>,
     /// The driver of an external cluster, which takes precedence over the metadata.
-    driven: Option<Arc<Driven>>,
+    pub(crate) driven: Option<Arc<Driven>>,
     /// The other topics that hold data, such as the brokers' own.
-    others: BTreeSet<Arc<str>>,
+    pub(crate) others: BTreeSet<Arc<str>>,
     /// What chains watch: the clients, and the brokers over connections that nobody else waits for.
     watched: Option<Arc<(Clients, Brokers)>>,
-    admin: Option<Box<dyn Admin>>,
+    /// Lets faults change the topic.
+    pub(crate) admin: Option<Box<dyn Admin>>,
     /// The generated names of an application's topics, by the variables that schedules use.
-    aliases: BTreeMap<String, String>,
+    pub(crate) aliases: BTreeMap<String, String>,
     is_leaderless: bool,
     has_shared_storage: bool,
     /// The services that the id of a controller must not lead to.
@@ -60,17 +60,24 @@ impl MetadataRoles {
         }
     }
 
-    /// Uses the names and partitions of these clients.
-    pub(crate) fn of(self, clients: &Clients, connector: Option<Arc<Connector>>) -> Self {
-        let addresses = self.brokers.addresses().map(|(id, at)| (id, at.to_owned()));
+    /// The roles in a run with these clients. `watched` reaches the same brokers over connections
+    /// of its own.
+    pub(crate) fn of_run(
+        brokers: Arc<Brokers>,
+        watched: Brokers,
+        clients: &Clients,
+        config: &Config,
+    ) -> Self {
+        let restarts = Restarts::of(config);
         Self {
-            watched: Some(Arc::new((
-                clients.clone(),
-                self.brokers.at(addresses).secured(connector),
-            ))),
+            watched: Some(Arc::new((clients.clone(), watched))),
             stem: clients.stem().clone(),
+            group: config.workload.targeted_group(clients.stem()),
             partitions: u32::try_from(clients.partitions).ok(),
-            ..self
+            is_leaderless: config.is_leaderless(),
+            has_shared_storage: config.has_shared_storage(),
+            spared: restarts.iter().flat_map(Restarts::spared_nodes).collect(),
+            ..Self::new(brokers, clients.topic.clone())
         }
     }
 
@@ -78,36 +85,6 @@ impl MetadataRoles {
     fn existing(&self, partition: u32) -> u32 {
         let wrapped = self.partitions.and_then(|all| partition.checked_rem(all));
         wrapped.unwrap_or(partition)
-    }
-
-    /// Queries this driver before the brokers.
-    pub fn driven(self, driven: Option<Arc<Driven>>) -> Self {
-        Self { driven, ..self }
-    }
-
-    /// Lets faults change the topic.
-    pub(crate) fn administered_by(self, admin: Option<Box<dyn Admin>>) -> Self {
-        Self { admin, ..self }
-    }
-
-    pub(crate) fn with_group(self, group: String) -> Self {
-        Self { group, ..self }
-    }
-
-    pub(crate) fn with_aliases(self, aliases: BTreeMap<String, String>) -> Self {
-        Self { aliases, ..self }
-    }
-
-    pub(crate) fn declared_by(self, config: &Config) -> Self {
-        Self {
-            is_leaderless: config.is_leaderless(),
-            has_shared_storage: config.has_shared_storage(),
-            spared: Restarts::of(config)
-                .iter()
-                .flat_map(Restarts::spared_nodes)
-                .collect(),
-            ..self
-        }
     }
 
     /// Without leaders, every broker counts as an in-sync replica. The leader is then one to which
@@ -137,11 +114,6 @@ impl MetadataRoles {
             spared: self.spared.clone(),
             ..Self::new(self.brokers.clone(), topic.into())
         }
-    }
-
-    /// Includes these topics in the replica sets.
-    pub(crate) fn with_topics(self, others: BTreeSet<Arc<str>>) -> Self {
-        Self { others, ..self }
     }
 
     /// A replica counts as in sync only if every broker that knows the newest leader epoch says so.
@@ -207,9 +179,9 @@ impl Roles for MetadataRoles {
     }
 
     fn of_group(&self, group: &str) -> Option<Arc<dyn Roles>> {
-        Some(Arc::new(
-            self.on_topic(&self.topic).with_group(group.to_owned()),
-        ))
+        let mut roles = self.on_topic(&self.topic);
+        group.clone_into(&mut roles.group);
+        Some(Arc::new(roles))
     }
 
     async fn leader(&self, partition: u32) -> Option<Leadership> {

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use checker_history::conformance::{CASE, CaseResult, PHASE, Status};
 use checker_history::limits::LIMITS;
 use harness_base::history::Proof;
-use harness_base::note::{self, Note};
+use harness_base::note;
 use harness_base::secrets;
 use harness_conform::{Creation, Listener, matches};
 use serde_json::json;
@@ -89,9 +89,7 @@ impl Listener for Run<'_> {
     }
 
     fn note(&mut self, sentence: String) {
-        self.session
-            .recorder
-            .note(Note::new(note::Kind::ClusterDiffers, sentence));
+        self.record_note(note::Kind::ClusterDiffers, sentence);
     }
 
     async fn report_outage(&mut self, proof: Proof) {

@@ -131,9 +131,7 @@ impl Run<'_> {
             let what =
                 format!("the reassignment of partition {partition} (fault {id}) did not finish");
             if let Err(Unmet::Expired(expired)) = wait.check(what) {
-                self.session
-                    .recorder
-                    .note(Note::new(note::Kind::FailureDetail, error));
+                self.record_note(note::Kind::FailureDetail, error);
                 self.not_recovered(expired.into());
                 return true;
             }
@@ -149,9 +147,7 @@ impl Run<'_> {
                 && !replicas.is_empty()
             {
                 let note = format!("Fault {} (reassignment) was skipped: {why}.", fault.id);
-                self.session
-                    .recorder
-                    .note(Note::new(note::Kind::FaultCutShort, note));
+                self.record_note(note::Kind::FaultCutShort, note);
             }
         }
     }
@@ -164,11 +160,14 @@ impl Run<'_> {
             .filter_map(ExecutedFault::why_upgrade_is_unfinished);
         if let Some(why) = reasons.next_back() {
             let note = format!("The upgrade was neither finished nor rolled back: {why}.");
-            notice!("{note}");
-            self.session
-                .recorder
-                .note(Note::new(note::Kind::UpgradeNotShown, note).of_flag_named("nemesis"));
+            self.note_upgrade_not_shown(&note);
         }
+    }
+
+    fn note_upgrade_not_shown(&self, text: &str) {
+        notice!("{text}");
+        let note = Note::new(note::Kind::UpgradeNotShown, text).of_flag_named("nemesis");
+        self.session.recorder.note(note);
     }
 
     /// A verdict claims only what was checked.
@@ -176,10 +175,7 @@ impl Run<'_> {
         if faults.iter().any(ExecutedFault::is_release_unknown) {
             let note = "The upgrade has restarted brokers, but nothing shows that their release \
                         has changed. Give the driver a command `release` that prints it.";
-            notice!("{note}");
-            self.session
-                .recorder
-                .note(Note::new(note::Kind::UpgradeNotShown, note).of_flag_named("nemesis"));
+            self.note_upgrade_not_shown(note);
         }
     }
 
@@ -202,9 +198,7 @@ impl Run<'_> {
             "The upgrade was rolled back: every broker runs the first release again.".to_owned()
         };
         notice!("{note}");
-        self.session
-            .recorder
-            .note(Note::new(note::Kind::FailureDetail, note));
+        self.record_note(note::Kind::FailureDetail, note);
     }
 
     /// Each step is a fault in the history, since the checker must know of every restart.

@@ -22,10 +22,8 @@ impl Run<'_> {
         if !self.config.workload.compacts() {
             return;
         }
-        let (segment, retention) = (
-            self.millis("segment.ms"),
-            self.millis("delete.retention.ms"),
-        );
+        let segment = self.millis("segment.ms");
+        let retention = self.millis("delete.retention.ms");
         for _ in 0..WRITES {
             self.idle(segment + TICK).await;
             for topic in 0..self.topics.len() {

@@ -1,7 +1,7 @@
 //! Keeps the fault-injecting disks from deciding a verdict by themselves: through files that a real
 //! cluster would have synced long ago, by not being used, or by refusing a call.
 
-use harness_base::note::{self, Note};
+use harness_base::note;
 use nemesis_core::NodeId;
 use nemesis_core::agent::disk::{DiskUsage, UsageRequest};
 
@@ -89,7 +89,7 @@ impl Run<'_> {
                 note::Kind::Occurrence
             };
             self.session.config_event.recorded();
-            self.session.recorder.note(Note::new(kind, note));
+            self.record_note(kind, note);
         }
     }
 }

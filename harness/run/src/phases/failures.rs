@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use checker_history::observation::{BROKER_EXIT, TESTBED_FAILURE};
 use harness_base::history::{Proof, Stall};
-use harness_base::note::{self, Note};
+use harness_base::note;
 use harness_cluster::runtime::driver::NodeEvent;
 use nemesis_core::{Cluster, NodeId, NodeState};
 use serde_json::json;
@@ -34,9 +34,7 @@ impl Run<'_> {
     pub(super) fn is_explained_by_a_crash(&mut self, why: &str) -> bool {
         self.record_crashes();
         if !self.crashes.is_empty() {
-            self.session
-                .recorder
-                .note(Note::new(note::Kind::FailureDetail, why));
+            self.record_note(note::Kind::FailureDetail, why);
         }
         !self.crashes.is_empty()
     }
@@ -117,9 +115,7 @@ impl Run<'_> {
         };
         notice!("broker {id}: {tail}");
         if let Some(note) = hints::of_failed_start(id, &tail) {
-            self.session
-                .recorder
-                .note(Note::new(note::Kind::CrashLoopGuard, note));
+            self.record_note(note::Kind::CrashLoopGuard, note);
         }
     }
 
@@ -174,10 +170,7 @@ impl Run<'_> {
         };
         for event in driven.settle().await {
             match event {
-                NodeEvent::Note(sentence) => self
-                    .session
-                    .recorder
-                    .note(Note::new(note::Kind::Occurrence, sentence)),
+                NodeEvent::Note(sentence) => self.record_note(note::Kind::Occurrence, sentence),
                 NodeEvent::TestbedFailure(why) => self.testbed_failed(why),
                 NodeEvent::Exit { node, what } => {
                     self.emit(Event::BrokerFailed(&what));

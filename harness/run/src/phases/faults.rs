@@ -7,9 +7,10 @@ use std::time::Duration;
 use checker_history::observation::GOES_ON_AFTER_FAILED_SYNC;
 use harness_base::history::{self, Kind, Process, Recorder, Stall, Value};
 use harness_base::limits::{Limits, Wait};
-use harness_base::note::{self, Note};
+use harness_base::note;
 use harness_base::threads::lock;
 use harness_cluster::runtime::Driverless;
+use harness_kafka::kafka::Brokers;
 use harness_workload::traffic::Clients;
 use nemesis_core::executor::ExecutedFault;
 use nemesis_core::{ClientControl, Executor, FaultKind, Journal, NemesisError, Step, StepKind};
@@ -33,7 +34,7 @@ use crate::testbed::NotReady;
 pub(super) type Returns = Arc<Mutex<BTreeMap<u32, Wait<'static>>>>;
 
 /// Records each step of a fault as it happens.
-struct StepRecorder {
+pub(super) struct StepRecorder {
     recorder: Recorder,
     observer: Observer,
     failover: Arc<Mutex<FailoverWatch>>,
@@ -140,24 +141,18 @@ impl Run<'_> {
     ) -> Executor {
         let (testbed, backend, spec) = (self.testbed, self.backend, &self.config.workload);
         let of_application = spec.application_topics(clients.stem()).all();
-        let aliases = spec
-            .application_topics_in_schedules()
-            .all()
-            .into_iter()
-            .zip(of_application.clone());
+        let aliases = spec.application_topics_in_schedules().all();
         let topics = BTreeSet::from_iter(of_others.into_iter().chain(self.topics_in_use()));
         let elections = self.elections(clients, topics.clone());
-        let roles = MetadataRoles::new(testbed.direct.clone(), clients.topic.clone())
-            .with_topics(
-                topics
-                    .into_iter()
-                    .chain(of_application.into_iter().map(Arc::from))
-                    .collect(),
-            )
-            .with_group(spec.targeted_group(clients.stem()))
-            .with_aliases(aliases.collect())
-            .declared_by(self.config)
-            .of(clients, testbed.client_access.access.connector.clone());
+        let watched = self.own_connections();
+        let mut roles =
+            MetadataRoles::of_run(testbed.direct.clone(), watched, clients, self.config);
+        roles.aliases = aliases.into_iter().zip(of_application.clone()).collect();
+        roles.others = topics;
+        roles
+            .others
+            .extend(of_application.into_iter().map(Arc::from));
+        roles.driven.clone_from(&testbed.driven);
         let settings = self.session.config_event.recorded();
         let admin = TopicAdmin::new(
             testbed.direct.clone(),
@@ -166,11 +161,9 @@ impl Run<'_> {
             settings,
             self.limits().recovery().time(),
         );
-        let roles = roles.administered_by(
-            spec.existing_topic()
-                .is_none()
-                .then(|| Box::new(admin) as _),
-        );
+        if spec.existing_topic().is_none() {
+            roles.admin = Some(Box::new(admin));
+        }
         let mut slots = clients.slots.clone();
         if let Some(application) = self.activities.iter().find_map(|it| it.application()) {
             slots.get_or_insert_default().add_application(application);
@@ -178,7 +171,7 @@ impl Run<'_> {
         let mut executor = Executor::new(
             (backend.cluster().or(testbed.proxied.clone()))
                 .unwrap_or_else(|| Arc::new(Driverless::default())),
-            Arc::new(roles.driven(testbed.driven.clone())),
+            Arc::new(roles),
             steps,
             // Faults of clients and simulations end with this process.
             (backend.journal()).unwrap_or_else(|| Arc::new(Journal::unwritten())),
@@ -191,26 +184,24 @@ impl Run<'_> {
 
     fn elections(&self, clients: &Clients, mut others: BTreeSet<Arc<str>>) -> Elections {
         others.extend(self.topics.iter().map(|clients| clients.topic.clone()));
+        let brokers = self.own_connections();
+        let has_moves = self.config.moves_replicas();
+        Elections::new(brokers, clients.topic.clone(), others, has_moves)
+    }
+
+    /// The brokers, over connections that nobody else waits for.
+    fn own_connections(&self) -> Brokers {
         let direct = &self.testbed.direct;
-        let addresses = direct
-            .addresses()
-            .map(|(id, address)| (id, address.to_owned()));
+        let addresses = direct.addresses().map(|(id, at)| (id, at.to_owned()));
         let connector = self.testbed.client_access.access.connector.clone();
-        let brokers = direct.at(addresses).secured(connector);
-        Elections::new(
-            brokers,
-            clients.topic.clone(),
-            others,
-            self.config.moves_replicas(),
-        )
+        direct.at(addresses).secured(connector)
     }
 
     /// Records each step of a fault in this run alone.
-    pub(super) fn step_recorder(&self) -> Arc<dyn nemesis_core::Observer> {
-        let (recorder, observer) = (self.session.recorder.clone(), self.session.observer.clone());
-        Arc::new(StepRecorder {
-            recorder,
-            observer,
+    pub(super) fn step_recorder(&self) -> StepRecorder {
+        StepRecorder {
+            recorder: self.session.recorder.clone(),
+            observer: self.session.observer.clone(),
             failover: Arc::default(),
             secondaries: Vec::new(),
             upgrades: self.upgrades.clone(),
@@ -218,7 +209,7 @@ impl Run<'_> {
             returns: self.returns.clone(),
             exits: self.exits.clone(),
             limits: self.limits().clone(),
-        })
+        }
     }
 
     /// The time that the schedule allows for a reaction of the cluster, such as an election.
@@ -245,17 +236,10 @@ impl Run<'_> {
             .filter(|_| session.sharing.is_primary());
         let failover = FailoverWatch::new(limit, self.config, session.config_event.recorded());
         let failover = Arc::new(Mutex::new(failover));
-        let (recorder, observer) = (session.recorder.clone(), session.observer.clone());
         let steps = StepRecorder {
-            recorder,
-            observer,
             failover: failover.clone(),
             secondaries,
-            upgrades: self.upgrades.clone(),
-            moves: MoveWatch::default(),
-            returns: self.returns.clone(),
-            exits: self.exits.clone(),
-            limits: self.limits().clone(),
+            ..self.step_recorder()
         };
         let mut executor = self.executor(clients, of_others, Arc::new(steps));
         if self.config.ends_at_stall {
@@ -265,10 +249,8 @@ impl Run<'_> {
         }
         let (stop, stopped) = watch::channel(false);
         let (schedule, stopping) = (session.schedule.clone(), stopped.clone());
-        let (chains, foreign) = (
-            self.config.chains.clone(),
-            !self.config.is_reference_broker(),
-        );
+        let chains = self.config.chains.clone();
+        let foreign = !self.config.is_reference_broker();
         let sharing = session.sharing.clone();
         let execution = async move {
             if !sharing.is_primary() {
@@ -352,10 +334,7 @@ impl Run<'_> {
                         one.fault.id == *id && one.fault.action.kind().is_of_clients()
                     }) =>
             {
-                return self
-                    .session
-                    .recorder
-                    .note(Note::new(note::Kind::FailureDetail, error));
+                return self.record_note(note::Kind::FailureDetail, error);
             }
             NemesisError::NotHealed { id, why, .. } => {
                 if let Some(failed) = faults.iter().find(|one| one.fault.id == *id)
@@ -395,9 +374,7 @@ impl Run<'_> {
         let was_restarted =
             matches!(error, NemesisError::NoEffect { id, .. } if self.exits.has_exit_since(*id));
         if (an_exit_explains_it || found_down) && (self.restart_exited().await || was_restarted) {
-            self.session
-                .recorder
-                .note(Note::new(note::Kind::FailureDetail, error));
+            self.record_note(note::Kind::FailureDetail, error);
         } else {
             self.nemesis_failed(error.to_string());
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::{OptionFuture, join};
 use harness_base::limits::{Unmet, Wait};
-use harness_base::note::{self, Note};
+use harness_base::note;
 use harness_base::threads::on_thread;
 use harness_workload::clients::expect_ready;
 use harness_workload::traffic::plan::{Plan, PlanSpec};
@@ -187,9 +187,7 @@ impl<'a> Run<'a> {
                 self.emit(Event::Irregular(&what));
                 if let Err(Unmet::Expired(expired)) = wait.check(what) {
                     let note = format!("Before the first fault, {expired}.");
-                    self.session
-                        .recorder
-                        .note(Note::new(note::Kind::FailureDetail, note));
+                    self.record_note(note::Kind::FailureDetail, note);
                 }
                 break;
             }
@@ -271,9 +269,7 @@ impl<'a> Run<'a> {
                 let note = format!(
                     "The faults ended early, because nothing was acknowledged for {seconds} s."
                 );
-                self.session
-                    .recorder
-                    .note(Note::new(note::Kind::FailureDetail, note));
+                self.record_note(note::Kind::FailureDetail, note);
                 nemesis.stop();
             }
             if acknowledged > known || !healed {

@@ -52,10 +52,8 @@ impl Order {
     pub fn send(&self, socket: &Path) -> io::Result<Reply> {
         use std::io::{Read as _, Write as _};
         let (_folder, short) = short_path(socket)?;
-        let (mut stream, mut reply) = (
-            std::os::unix::net::UnixStream::connect(short)?,
-            String::new(),
-        );
+        let mut stream = std::os::unix::net::UnixStream::connect(short)?;
+        let mut reply = String::new();
         stream.write_all(format!("{}\n", serde_json::to_string(self)?).as_bytes())?;
         stream.read_to_string(&mut reply)?;
         serde_json::from_str(&reply).map_err(|_| io::ErrorKind::ConnectionAborted.into())
@@ -124,10 +122,8 @@ impl Orders {
     }
 
     async fn respond(&mut self, mut stream: UnixStream) -> io::Result<()> {
-        let (mut reader, mut line) = (
-            BufReader::new((&mut stream).take(ORDER_BYTES_MAX)),
-            String::new(),
-        );
+        let mut reader = BufReader::new((&mut stream).take(ORDER_BYTES_MAX));
+        let mut line = String::new();
         timeout(ORDER_WITHIN, reader.read_line(&mut line)).await??;
         let reply = match serde_json::from_str(&line) {
             Ok(order) => self.carry_out(order).await,
@@ -252,14 +248,12 @@ impl Run<'_> {
         start: Instant,
     ) -> Option<Serving> {
         let (socket, stays_up) = (self.socket.take()?, self.config.workload.stays_up());
-        let steps = match stays_up {
+        let steps: Arc<dyn nemesis_core::Observer> = match stays_up {
             true => Arc::new(Notes(self.session.recorder.clone())),
-            false => self.step_recorder(),
+            false => Arc::new(self.step_recorder()),
         };
-        let (executor, is_foreign) = (
-            self.executor(clients, Vec::new(), steps),
-            !self.config.is_reference_broker(),
-        );
+        let executor = self.executor(clients, Vec::new(), steps);
+        let is_foreign = !self.config.is_reference_broker();
         let restarts = Restarts::of(self.config);
         let refusal = |kind| Some((kind, restarts.as_ref()?.check_kind(kind).err()?));
         let orders = Orders {

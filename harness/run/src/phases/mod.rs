@@ -31,6 +31,7 @@ use checker_history::application::{DESTINATIONS, INPUT_TOPIC};
 use checker_history::limits::LIMITS;
 use harness_base::history::Recorder;
 use harness_base::limits::{InterruptCheck, Limit, Limits, Wait};
+use harness_base::note::{self, Note};
 use harness_kafka::kafka::requests::RequestLog;
 use harness_workload::clients::ProtocolViolations;
 use harness_workload::sampler::{Ends, Sampler};
@@ -444,6 +445,10 @@ impl<'a> Run<'a> {
 
     fn emit(&self, event: Event<'_>) {
         (self.session.observer)(event);
+    }
+
+    fn record_note(&self, kind: note::Kind, text: impl ToString) {
+        self.session.recorder.note(Note::new(kind, text));
     }
 
     fn limits(&self) -> &'a Limits {

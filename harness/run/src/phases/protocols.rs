@@ -61,25 +61,15 @@ impl Run<'_> {
         else {
             return Ok(notes);
         };
-        let (spec, has) = (&mut config.workload, |api| {
-            conn.advertised(api as i16).is_some()
-        });
+        let spec = &mut config.workload;
+        let has = |api: ApiKey| conn.advertised(api as i16).is_some();
+        let has_transactions = spec.get(&flags::TRANSACTIONS);
+        let has_classic_group = spec.has_group() && !spec.uses_consumer_protocol();
+        let of_groups = "--members and --sub-via";
         for (is_needed, api, flags) in [
-            (
-                spec.get(&flags::TRANSACTIONS),
-                ApiKey::EndTxn,
-                "--transactions",
-            ),
-            (
-                spec.has_group(),
-                ApiKey::OffsetCommit,
-                "--members and --sub-via",
-            ),
-            (
-                spec.has_group() && !spec.uses_consumer_protocol(),
-                ApiKey::JoinGroup,
-                "--members and --sub-via",
-            ),
+            (has_transactions, ApiKey::EndTxn, "--transactions"),
+            (spec.has_group(), ApiKey::OffsetCommit, of_groups),
+            (has_classic_group, ApiKey::JoinGroup, of_groups),
         ] {
             ensure!(
                 !is_needed || has(api),
