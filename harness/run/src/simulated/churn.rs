@@ -5,7 +5,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bytes::Bytes;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -63,7 +62,8 @@ async fn churn(brokers: &Brokers, addresses: &[(i32, String)]) {
             };
             let sent = match line {
                 Ok(mut line) => {
-                    let sent = produce(&mut line, TOPIC, partition, records.clone()).await;
+                    let sent = kafka::produce(&mut line, TOPIC, partition, records.clone(), WITHIN);
+                    let sent = sent.await.is_ok();
                     lines.insert(leader, line);
                     sent
                 }
@@ -75,15 +75,4 @@ async fn churn(brokers: &Brokers, addresses: &[(i32, String)]) {
         }
         sleep(PAUSE).await;
     }
-}
-
-/// Returns whether the leader accepted the batch.
-pub(super) async fn produce(
-    line: &mut Conn,
-    topic: &'static str,
-    partition: i32,
-    records: Bytes,
-) -> bool {
-    let sent = kafka::produce(line, topic, partition, records, WITHIN);
-    sent.await.is_ok()
 }

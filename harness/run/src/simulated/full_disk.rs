@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_base::types::TopicPartition;
-use harness_base::history::{Event, Kind, Process, Recorder, Stall, Value};
+use harness_base::history::{Recorder, Stall};
 use harness_base::limits::{Limit, Unmet, Wait};
 use harness_cluster::runtime::sim::SimCluster;
-use harness_kafka::kafka::{Alteration, Brokers, Conn, CreateTopic, batch_of};
+use harness_kafka::kafka::{Alteration, Brokers, Conn, CreateTopic, batch_of, produce};
 use nemesis_core::NodeId;
 use rand::Rng as _;
 use rand::seq::IndexedRandom as _;
@@ -19,7 +19,6 @@ use rand_chacha::ChaCha8Rng;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
-use super::churn::produce;
 use super::disks::{Offsets, offsets_on};
 use crate::backend::Stop;
 
@@ -117,9 +116,7 @@ impl FullDisk {
     }
 
     fn record(&self, what: &str) {
-        let value = Value::Json(json!({"ambush": what}));
-        let event = Event::new(Process::Nemesis, Kind::Info, "ambush", value);
-        self.recorder.record(event);
+        super::ambush::record(&self.recorder, what);
     }
 
     async fn pause_up_to(&mut self, longest: Duration) {
@@ -173,7 +170,8 @@ impl FullDisk {
         };
         let batch = batch_of(Some(vec![b'f'; BATCH_BYTES].into()));
         for _ in 0..BATCHES {
-            if !produce(&mut leader, TOPIC, 0, batch.clone()).await {
+            let sent = produce(&mut leader, TOPIC, 0, batch.clone(), REQUEST_TIMEOUT);
+            if sent.await.is_err() {
                 return;
             }
         }

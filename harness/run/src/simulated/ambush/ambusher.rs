@@ -55,9 +55,7 @@ impl Ambusher {
 
     /// Records a step of the ambush in the history.
     pub fn record(&self, what: &str) {
-        let value = Value::Json(json!({"ambush": what}));
-        let event = Event::new(Process::Nemesis, Kind::Info, "ambush", value);
-        self.recorder.record(event);
+        record(&self.recorder, what);
     }
 
     /// Sleeps for a random number of milliseconds in this range.
@@ -108,15 +106,19 @@ impl Ambusher {
     }
 
     /// Removes every cut and delay of a node.
-    pub(crate) fn heal_node(&self, node: NodeId) {
-        heal_node(self.world(), node);
+    pub(crate) fn heal_nodes(&self, nodes: &[NodeId]) {
+        for node in nodes {
+            for tag in [TAG.to_owned(), tag_of(REPLICATION), tag_of(CONTROLLER)] {
+                self.world().heal(address_of(*node), Some(&tag));
+            }
+        }
     }
 
     /// Heals all faults, and restarts the brokers that are down.
     pub fn heal(&self) {
         self.world().unwatch();
         for node in self.cluster.nodes() {
-            self.heal_node(node);
+            self.heal_nodes(&[node]);
             self.slow(node, Duration::ZERO);
             self.cluster.go_on(node);
         }
@@ -132,8 +134,11 @@ impl Ambusher {
         self.cluster.crash(node, how);
     }
 
-    pub(crate) fn heal_port(&self, node: NodeId, port: Listener) {
-        self.world().heal(address_of(node), Some(&tag_of(port)));
+    /// Heals the cuts of this port on all nodes.
+    pub(crate) fn heal_port(&self, port: Listener) {
+        for node in self.cluster.nodes() {
+            self.world().heal(address_of(node), Some(&tag_of(port)));
+        }
     }
 
     pub fn start(&self, node: NodeId) {
@@ -170,6 +175,12 @@ impl Ambusher {
     }
 }
 
+/// Writes a step of an ambush into the history.
+pub fn record(recorder: &Recorder, what: &str) {
+    let value = Value::Json(json!({"ambush": what}));
+    recorder.record(Event::new(Process::Nemesis, Kind::Info, "ambush", value));
+}
+
 fn tag_of(port: Listener) -> String {
     format!("{TAG}-{}", port.name())
 }
@@ -197,11 +208,5 @@ pub fn cut(world: &World, node: NodeId, others: &[NodeId], port: Listener) {
     deafen(world, node, others, port);
     for other in others {
         deafen(world, *other, &[node], port);
-    }
-}
-
-pub fn heal_node(world: &World, node: NodeId) {
-    for tag in [TAG.to_owned(), tag_of(REPLICATION), tag_of(CONTROLLER)] {
-        world.heal(address_of(node), Some(&tag));
     }
 }

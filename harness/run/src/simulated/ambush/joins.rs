@@ -5,7 +5,6 @@ use std::time::Duration;
 use broker_runtime::moments::Moment;
 use nemesis_core::NodeId;
 use rand::Rng as _;
-use tokio::time::sleep;
 
 use super::ambusher::{self, Ambusher, CONTROLLER, REPLICATION, Scene};
 use harness_cluster::runtime::sim::Crash;
@@ -31,10 +30,8 @@ impl Ambusher {
             "{joiner:#} may join the ISR of partition {}",
             scene.partition
         ));
-        for node in others {
-            self.heal_node(node);
-        }
-        self.heal_node(joiner);
+        self.heal_nodes(&others);
+        self.heal_nodes(&[joiner]);
     }
 
     /// See [`super::Ambush::Joiner`].
@@ -57,11 +54,8 @@ impl Ambusher {
                 },
                 move |cluster, _| {
                     let world = cluster.world();
-                    let others: Vec<NodeId> = cluster
-                        .all()
-                        .into_iter()
-                        .filter(|node| *node != leader)
-                        .collect();
+                    let mut others = cluster.all();
+                    others.retain(|node| *node != leader);
                     ambusher::deafen(world, leader, &others, CONTROLLER);
                     ambusher::cut(world, joiner, &rest, REPLICATION);
                 },
@@ -74,14 +68,10 @@ impl Ambusher {
         self.record(&format!("{leader:#} is killed"));
         self.crash(leader, Crash::Kill);
         self.pause(20, 300).await;
-        for node in self.all_but(&[]) {
-            self.heal_port(node, CONTROLLER);
-        }
+        self.heal_port(CONTROLLER);
         // The joiner is elected before it can fetch the records that it lacks.
         self.pause(800, 1_500).await;
-        for node in self.all_but(&[]) {
-            self.heal_node(node);
-        }
+        self.heal_nodes(&self.all_but(&[]));
         self.pause(400, 1_200).await;
         self.start(leader);
     }
@@ -101,9 +91,7 @@ impl Ambusher {
         self.record(&format!("{leader:#} is killed, {next:#} is to lead"));
         self.crash(leader, Crash::Kill);
         // Two of three nodes can elect a leader. The joiner still receives no records.
-        for node in self.all_but(&[]) {
-            self.heal_port(node, CONTROLLER);
-        }
+        self.heal_port(CONTROLLER);
         let number = scene.partition;
         let led = self
             .when(
@@ -119,9 +107,7 @@ impl Ambusher {
         if !led {
             return;
         }
-        for node in [joiner, leader, next] {
-            self.heal_node(node);
-        }
+        self.heal_nodes(&[joiner, leader, next]);
         self.hold_back(next, late);
         let joined = self
             .when(
@@ -132,7 +118,7 @@ impl Ambusher {
             .await;
         if joined {
             // The controller commits the expansion, and nothing more arrives.
-            sleep(Duration::from_millis(self.rng.random_range(15..=150))).await;
+            self.pause(15, 150).await;
             self.record(&format!(
                 "{next:#} is killed, {joiner:#} has joined the ISR"
             ));
@@ -155,11 +141,8 @@ impl Ambusher {
                 move |_, moment| joins(moment, number, joiner),
                 move |cluster, leader| {
                     let world = cluster.world();
-                    let others: Vec<NodeId> = cluster
-                        .all()
-                        .into_iter()
-                        .filter(|node| *node != leader)
-                        .collect();
+                    let mut others = cluster.all();
+                    others.retain(|node| *node != leader);
                     ambusher::cut(world, leader, &others, CONTROLLER);
                     cluster.crash(joiner, Crash::PowerLoss);
                     ambusher::cut(world, joiner, &rest, REPLICATION);
@@ -175,18 +158,14 @@ impl Ambusher {
         self.pause(350, 700).await;
         // The leader's proposal arrives now, while the joiner is still cut off from the leader.
         let others = self.all_but(&[joiner]);
-        for node in &others {
-            self.heal_node(*node);
-        }
-        self.heal_node(joiner);
+        self.heal_nodes(&others);
+        self.heal_nodes(&[joiner]);
         self.cut(joiner, &others, REPLICATION);
         self.pause(150, 700).await;
         self.record(&format!("{leader:#} is killed"));
         self.crash(leader, Crash::Kill);
         self.pause(50, 200).await;
-        for node in self.all_but(&[]) {
-            self.heal_node(node);
-        }
+        self.heal_nodes(&self.all_but(&[]));
         self.pause(1_200, 2_200).await;
         self.start(leader);
     }

@@ -13,7 +13,7 @@ mod joins;
 
 use tokio::sync::watch;
 
-pub use ambusher::Ambusher;
+pub use ambusher::{Ambusher, record};
 use harness_base::note::{self, Note};
 use harness_cluster::runtime::sim::Ambush;
 
