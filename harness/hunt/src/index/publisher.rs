@@ -17,8 +17,8 @@ use harness_base::exit::{Exit, exit_of};
 use harness_base::invocation::program_name;
 use harness_base::output;
 use harness_base::threads::lock;
+use harness_run::results::ci::FailOn;
 use harness_run::results::ci::github::{self, Annotation};
-use harness_run::results::ci::{FailOn, Shard};
 use harness_run::results::stored::Run;
 use harness_run::results::stored::series::{self, Ending, Plan};
 use serde_json::json;
@@ -200,14 +200,7 @@ impl Publisher {
             let _ = fs::remove_file(path);
             return;
         }
-        let plan = Plan {
-            schema: series::SCHEMA,
-            first: 0,
-            seeds: 0,
-            shard: Shard::WHOLE,
-            flags: vec![self.name.clone()],
-            command: format!("{} index", program_name()),
-        };
+        let plan = Plan::open_ended(self.name.clone(), format!("{} index", program_name()));
         // Writing the file reports a missing folder.
         let _ = fs::create_dir_all(&folder);
         if let Err(error) = replace(&path, &format!("{}\n{}\n", json!(plan), json!(ending))) {

@@ -6,7 +6,6 @@ use anyhow::Context as _;
 use checker_report::digest::{self, Digest};
 use checker_verdict::Conclusion;
 use harness_base::folder::Folder;
-use harness_run::results::ci::Shard;
 use harness_run::results::stored::series::{self, Ending, Writer};
 use harness_run::results::stored::{Run, Setup, Setups};
 use serde_json::json;
@@ -29,14 +28,7 @@ pub struct Record {
 impl Record {
     /// `command` runs the tests again.
     pub fn begin(out: &Path, command: &str, label: Option<String>) -> anyhow::Result<Self> {
-        let plan = series::Plan {
-            schema: series::SCHEMA,
-            first: 0,
-            seeds: 0,
-            shard: Shard::WHOLE,
-            flags: vec![command.to_owned()],
-            command: command.to_owned(),
-        };
+        let plan = series::Plan::open_ended(command.to_owned(), command.to_owned());
         let writer = Writer::create(out, &plan)
             .with_context(|| format!("{} cannot be written; give another --out", out.display()))?;
         Ok(Self {

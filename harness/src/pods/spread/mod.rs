@@ -24,7 +24,6 @@ use harness_hunt::index::{Publisher, Results};
 use harness_hunt::ledger::Ledger;
 use harness_options::flags;
 use harness_options::settings::Origins;
-use harness_run::results::ci::Shard;
 use harness_run::results::stored::Run;
 use harness_run::results::stored::series::{self, Writer};
 
@@ -136,14 +135,8 @@ fn results_of(
 
 /// A second launcher writes the record again, from the journal of the first.
 fn begin(job: &Job, hunt: &DividedHunt, record: &Path) -> anyhow::Result<Merger> {
-    let plan = series::Plan {
-        schema: series::SCHEMA,
-        first: hunt.first_seed,
-        seeds: 0,
-        shard: Shard::WHOLE,
-        flags: vec![job.name.clone()],
-        command: hunt.command.clone(),
-    };
+    let mut plan = series::Plan::open_ended(job.name.clone(), hunt.command.clone());
+    plan.first = hunt.first_seed;
     let writer = fs::create_dir_all(job.out.join(series::FOLDER))
         .and_then(|()| Writer::begin(File::create(record)?, &plan))
         .with_context(|| format!("{} cannot be written", record.display()))?;

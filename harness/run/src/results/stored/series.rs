@@ -41,6 +41,20 @@ pub struct Plan {
     pub command: String,
 }
 
+impl Plan {
+    /// The plan of a command that has no fixed number of seeds. `name` stands for its flags.
+    pub fn open_ended(name: String, command: String) -> Self {
+        Self {
+            schema: SCHEMA,
+            first: 0,
+            seeds: 0,
+            shard: Shard::WHOLE,
+            flags: vec![name],
+            command,
+        }
+    }
+}
+
 #[derive(Serialize, Deserialize)]
 struct Line {
     run: Digest,
