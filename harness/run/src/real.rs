@@ -70,15 +70,11 @@ pub fn run(config: &Config, schedule: &Schedule, observer: Observer) -> anyhow::
     concealed::wipe_command_line()?;
     let tokio = runtime()?;
     let outcome = tokio.block_on(async {
-        let shutdown = listen(observer.clone())?;
-        run_on(
-            config,
-            schedule,
-            (&source, None),
-            observer,
-            (shutdown, Sharing::default()),
-        )
-        .await
+        let of_signals = observer.clone();
+        let shutdown = ShutdownSignal::listen(move |level| of_signals(Event::Interrupted(level)));
+        let shutdown = shutdown.context("cannot install signal handlers")?;
+        let signals = (shutdown, Sharing::default());
+        run_on(config, schedule, (&source, None), observer, signals).await
     });
     // A request to a broker that never responds must not keep the process alive.
     tokio.shutdown_background();
@@ -89,11 +85,6 @@ pub fn runtime() -> anyhow::Result<tokio::runtime::Runtime> {
     let mut tokio = tokio::runtime::Builder::new_multi_thread();
     let tokio = tokio.worker_threads(2).enable_all().build();
     tokio.context("cannot start the async runtime")
-}
-
-fn listen(observer: Observer) -> anyhow::Result<ShutdownSignal> {
-    let shutdown = ShutdownSignal::listen(move |level| observer(Event::Interrupted(level)));
-    shutdown.context("cannot install signal handlers")
 }
 
 /// Runs on the `reused` cluster, or else on a cluster of its own.
@@ -176,10 +167,8 @@ pub async fn run_on(
     {
         cluster.testbed.limits().begin_faults();
         (session.observer)(Event::StaysUp(&cluster.testbed.bootstrap));
-        let (orders, end) = (
-            lock(&session.after_the_run).take(),
-            session.shutdown.reached(Shutdown::Graceful),
-        );
+        let orders = lock(&session.after_the_run).take();
+        let end = session.shutdown.reached(Shutdown::Graceful);
         match orders {
             Some(orders) => _ = orders.serve(end).await,
             None => end.await,

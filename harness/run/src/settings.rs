@@ -115,33 +115,26 @@ pub fn planned(config: &Config, source: Option<&ClusterSource>, faults: usize) -
         && bugs.is_empty()
         && config.get(&flags::BROKER_BINARY).is_none()
         && config.oddities().is_empty();
-    let optional = [
-        (
-            TRUSTED_BROKERS,
-            is_unchanged_reference && spec.has_client_library(),
-            json!(true),
-        ),
-        ("pipeline", pipeline > 1 && !simulated, json!(pipeline)),
-        (
-            "members",
-            spec.resolved(&flags::MEMBERS) > 0,
-            json!(spec.resolved(&flags::MEMBERS)),
-        ),
-        (
-            LATE_INVOCATIONS,
-            spec.text(&VERIFIABLE_PRODUCER).is_some(),
-            json!(true),
-        ),
-        ("secure", config.get(&flags::SECURE), json!(true)),
-        ("client-config-file", file.is_some(), json!(file)),
-        (
-            "client-config",
-            !clients.settings.is_empty(),
-            masked(&clients.settings),
-        ),
-    ];
-    for (name, _, value) in optional.into_iter().filter(|(_, is_set, _)| *is_set) {
-        all[name] = value;
+    if is_unchanged_reference && spec.has_client_library() {
+        all[TRUSTED_BROKERS] = json!(true);
+    }
+    if pipeline > 1 && !simulated {
+        all["pipeline"] = json!(pipeline);
+    }
+    if spec.resolved(&flags::MEMBERS) > 0 {
+        all["members"] = json!(spec.resolved(&flags::MEMBERS));
+    }
+    if spec.text(&VERIFIABLE_PRODUCER).is_some() {
+        all[LATE_INVOCATIONS] = json!(true);
+    }
+    if config.get(&flags::SECURE) {
+        all["secure"] = json!(true);
+    }
+    if file.is_some() {
+        all["client-config-file"] = json!(file);
+    }
+    if !clients.settings.is_empty() {
+        all["client-config"] = masked(&clients.settings);
     }
     for (name, value) in spec.flags.recorded() {
         all[name] = value.clone();
@@ -258,10 +251,8 @@ fn set_aside_unreported(settings: &mut Json, reported: &BTreeMap<String, String>
     };
     let warnings = Vec::from_iter(others.keys().map(warning));
     if !others.is_empty() {
-        (
-            settings["broker-config"],
-            settings["declared-broker-config"],
-        ) = (in_force.into(), others.into());
+        settings["broker-config"] = in_force.into();
+        settings["declared-broker-config"] = others.into();
     }
     warnings
 }
@@ -299,23 +290,13 @@ fn in_force(
         let text = format!("--{flag} {key}{asked} was not applied: the cluster {why}.");
         ignored.push(Note::new(note::Kind::TopicSettingNotApplied, text).of_flag_named(flag));
     };
-    let partitions = Some(topic.partitions.into());
+    let partitions = config.resolved(&flags::PARTITIONS);
+    let replicas = config.resolved(&flags::REPLICATION_FACTOR);
+    let minimum = config.resolved(&flags::MIN_INSYNC_REPLICAS);
     let numbers: [(_, i32, _); 3] = [
-        (
-            "partitions",
-            config.resolved(&flags::PARTITIONS),
-            partitions,
-        ),
-        (
-            "replication-factor",
-            config.resolved(&flags::REPLICATION_FACTOR).into(),
-            topic.replicas,
-        ),
-        (
-            "min-insync-replicas",
-            config.resolved(&flags::MIN_INSYNC_REPLICAS),
-            min_isr,
-        ),
+        ("partitions", partitions, Some(topic.partitions.into())),
+        ("replication-factor", replicas.into(), topic.replicas),
+        ("min-insync-replicas", minimum, min_isr),
     ];
     for (flag, asked, actual) in numbers {
         if config.explicit.contains(flag) {

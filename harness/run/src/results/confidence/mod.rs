@@ -63,15 +63,10 @@ impl Tally {
             tally
                 .runs
                 .extend(run.folder.as_ref().map(|_| run.digest.name.clone()));
-            match seeds.entry(run.digest.seed) {
-                std::collections::btree_map::Entry::Vacant(seed) => {
-                    seed.insert(clean);
-                }
-                std::collections::btree_map::Entry::Occupied(mut seed) => {
-                    *tally.left_out.entry(REPEATED).or_default() += 1;
-                    *seed.get_mut() &= clean;
-                }
+            if seeds.contains_key(&run.digest.seed) {
+                *tally.left_out.entry(REPEATED).or_default() += 1;
             }
+            *seeds.entry(run.digest.seed).or_insert(true) &= clean;
         }
         tally.clean = seeds.values().filter(|clean| **clean).count() as u64;
         tally.failed = seeds.len() as u64 - tally.clean;

@@ -70,14 +70,10 @@ fn name(sort: &Json) -> String {
     if let Some(bug) = settings["seeded-bug"].as_str() {
         words.push(format!("seeded bug {bug}"));
     }
-    if sort["faults"].is_string() {
-        words.push(format!("schedule {}", text_of(&sort["faults"])));
+    if let Some(schedule) = sort["faults"].as_str() {
+        words.push(format!("schedule {schedule}"));
     }
     words.join(", ")
-}
-
-fn text_of(json: &Json) -> &str {
-    json.as_str().unwrap_or_default()
 }
 
 #[cfg(test)]
