@@ -105,7 +105,7 @@ impl Ambusher {
         self.world().delay(address_of(node), delay);
     }
 
-    /// Removes every cut and delay of a node.
+    /// Removes every cut and delay of these nodes.
     pub(crate) fn heal_nodes(&self, nodes: &[NodeId]) {
         for node in nodes {
             for tag in [TAG.to_owned(), tag_of(REPLICATION), tag_of(CONTROLLER)] {
