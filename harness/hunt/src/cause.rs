@@ -1,6 +1,7 @@
 //! What causes the failure of a shrunk plan: which faults and settings matter, and when a simulated
 //! failure became certain. The types are the parts of `cause.json`.
 
+use harness_run::Branch;
 use rand::SeedableRng as _;
 use rand::seq::SliceRandom as _;
 use rand_chacha::ChaCha8Rng;
@@ -215,11 +216,13 @@ impl Brancher<'_> {
     fn at(&mut self, ms: u64, later_faults: LaterFaults) -> Option<Point> {
         let mut trials = Vec::new();
         for _ in 0..BRANCHES {
-            trials.push(Trial {
-                branch: Some((ms, self.experiments.fresh_seed())),
-                heals_at_branch: later_faults == LaterFaults::Healed,
-                ..self.failing.clone()
+            let mut trial = self.failing.clone();
+            trial.branch = Some(Branch {
+                at_ms: ms,
+                seed: self.experiments.fresh_seed(),
+                heals: later_faults == LaterFaults::Healed,
             });
+            trials.push(trial);
         }
         let attempts = self.experiments.run(&trials);
         let rate = Rate::of(attempts.iter().map(|attempt| attempt.shows));
@@ -338,7 +341,7 @@ mod tests {
 
     #[test]
     fn the_moment_is_where_healing_comes_too_late() {
-        let fails = |trial: &Trial| trial.branch.is_some_and(|(ms, _)| ms >= 3_333);
+        let fails = |trial: &Trial| trial.branch.is_some_and(|branch| branch.at_ms >= 3_333);
         let found = timeline(&Trial::new(plan(), 1), 8_000, &mut model(fails));
         let moment = found.moment.expect("a moment");
         assert!((moment.from_ms + 1..=moment.to_ms).contains(&3_333));
@@ -352,7 +355,7 @@ mod tests {
 
     #[test]
     fn a_constant_probability_has_no_moment() {
-        let fails = |trial: &Trial| trial.branch.is_some_and(|(_, seed)| seed % 7 < 3);
+        let fails = |trial: &Trial| trial.branch.is_some_and(|branch| branch.seed % 7 < 3);
         let found = timeline(&Trial::new(plan(), 1), 8_000, &mut model(fails));
         assert_eq!(found.moment, None);
     }

@@ -29,8 +29,8 @@ use nemesis_core::{FaultKind, Schedule};
 
 use crate::runner::pool_for;
 use crate::{Event, Observer, Plan, Ran, Subject, Trial};
-pub(crate) use cluster::kinds_for;
-use cluster::{Lease, Terms};
+use cluster::Terms;
+pub(crate) use cluster::{Lease, kinds_for};
 use job::JobProcess;
 
 pub(crate) struct Executor {
@@ -83,7 +83,10 @@ impl Executor {
         Ok(Self {
             site,
             pool: pool_for(&subject.args),
-            terms: Mutex::new(Terms::for_faults(kinds)),
+            terms: Mutex::new(Terms {
+                kinds,
+                ..Terms::default()
+            }),
             stop: Mutex::new(None),
             _notices: notices,
         })
@@ -114,21 +117,8 @@ impl Executor {
         lock(&self.terms).min_isr = min_isr;
     }
 
-    /// Lets no trial have the cluster of an earlier one, if the harness starts the clusters.
-    pub fn renew_cluster_for_each_run(&self) {
-        self.set_lease(Lease::Renewed);
-    }
-
-    /// The same, and each cluster has only what its trial needs, as in a run of `--schedule`.
-    pub fn isolate_runs(&self) {
-        self.set_lease(Lease::Isolated);
-    }
-
-    pub fn reuse_clusters(&self) {
-        self.set_lease(Lease::Reused);
-    }
-
-    fn set_lease(&self, lease: Lease) {
+    /// Says whether later trials share a cluster, if the harness starts the clusters.
+    pub fn set_lease(&self, lease: Lease) {
         if let Site::Clusters(_) = self.site {
             lock(&self.terms).lease = lease;
         }
@@ -293,7 +283,7 @@ pub(crate) struct Errand<T> {
     /// Tells it from the others.
     pub tag: T,
     pub runs: Vec<(Subject, Trial)>,
-    /// See [`Executor::isolate_runs`].
+    /// See [`Lease::Isolated`].
     pub is_isolated: bool,
 }
 

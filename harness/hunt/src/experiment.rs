@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use harness_run::Branch;
 use serde::{Deserialize, Serialize};
 
 use crate::Plan;
@@ -14,10 +15,8 @@ pub struct Trial {
     pub plan: Plan,
     /// The seed of the workload, and of a simulation's network and disks.
     pub seed: u64,
-    /// A simulation follows `seed` up to this time of its main phase, and then this other seed.
-    pub branch: Option<(u64, u64)>,
-    /// Whether all faults end where it branches.
-    pub heals_at_branch: bool,
+    /// A simulation follows `seed` up to this point, and then another seed.
+    pub branch: Option<Branch>,
     /// How long its main phase took, if it has been run. Chains make that longer than planned.
     pub lasted_ms: u64,
     /// Runs with other settings and topics, which share its faults on a real cluster.
@@ -34,7 +33,6 @@ impl Trial {
             plan,
             seed,
             branch: None,
-            heals_at_branch: false,
             lasted_ms: 0,
             secondaries: Vec::new(),
             rounds: 1,

@@ -26,7 +26,6 @@ use crate::investigation::{
 };
 use crate::statistics::Rate;
 use crate::{Accepted, Observer, Plan, Ran, Refusal, Subject, Trial, bad_input};
-pub use file::Unusable;
 pub use record::Record;
 
 /// A test without a measured rate is taken to fail always, and passes after so many clean runs.

@@ -12,7 +12,7 @@ use harness_options::schedules::{self, ScheduleFile};
 use harness_options::store::{self, Start, Stored};
 use harness_options::{Choice, RunOptions, RuntimeName, driven, flags, schedule_of};
 use harness_run::safety::Restarts;
-use harness_run::{Branch, Config, OpenDriver, Outcome, RunsFolder};
+use harness_run::{Config, OpenDriver, Outcome, RunsFolder};
 use nemesis_core::wire::Request;
 use nemesis_core::{Fault, FaultKind, Schedule};
 
@@ -247,14 +247,7 @@ impl Subject {
     pub(crate) fn config_of(&self, args: &RunOptions, trial: &Trial) -> Config {
         let mut config = args.resolve(trial.seed);
         config.open_driver.clone_from(&self.driver);
-        if let Some((at_ms, seed)) = trial.branch {
-            let branch = Branch {
-                at_ms,
-                seed,
-                heals: trial.heals_at_branch,
-            };
-            config.branch = Some(branch);
-        }
+        config.branch = trial.branch;
         config
     }
 }

@@ -13,7 +13,7 @@ use harness_base::interrupt;
 use harness_base::invocation::program_name;
 use harness_base::program::quoted;
 use harness_hunt::index::{Publisher, Results};
-use harness_hunt::regression::{self, Record, Status, Test, TestResult, Unusable};
+use harness_hunt::regression::{self, Record, Status, Test, TestResult};
 use harness_hunt::{Refusal, Subject};
 use harness_kafka::secure::concealed;
 use harness_options::settings::{Origin, Origins};
@@ -95,15 +95,10 @@ pub(crate) fn main(args: &TestArgs, origins: &Origins) -> Result<Exit, Refusal> 
         let mut unusable = Vec::new();
         for path in files_in(&args.paths)? {
             let name = path.file_stem().unwrap_or_default().to_string_lossy();
-            let (status, why) = match Test::read(&path, &name, &current) {
-                Ok(test) => {
-                    tests.push(test);
-                    continue;
-                }
-                Err(Unusable::Malformed(why)) => (Status::Malformed, why),
-                Err(Unusable::Unsupported(why)) => (Status::Unsupported, why),
-            };
-            unusable.push(TestResult::without_runs(&name, status, &why));
+            match Test::read(&path, &name, &current) {
+                Ok(test) => tests.push(test),
+                Err((status, why)) => unusable.push(TestResult::without_runs(&name, status, &why)),
+            }
         }
         let subject = subject_of(&current)?;
         match given.get(&flags::DRY_RUN) {

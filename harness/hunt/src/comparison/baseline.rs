@@ -7,7 +7,7 @@ use harness_options::flags;
 use harness_run::Features;
 use serde::{Deserialize, Serialize};
 
-use crate::executor::Executor;
+use crate::executor::{Executor, Lease};
 use crate::{Plan, Ran, Refusal, Subject, Trial, usage};
 
 pub const LAST_GREEN: &str = "last-green";
@@ -210,9 +210,9 @@ pub(super) fn start(
     let features = executor.features(&subject, &Settings::default());
     let features = features.with_context(fails)?;
     // The run gets the cluster that has just been started, and is its last.
-    executor.renew_cluster_for_each_run();
+    executor.set_lease(Lease::Renewed);
     let ran = executor.run_one(&subject, Trial::new(subject.fitted(&plan), 0));
-    executor.reuse_clusters();
+    executor.set_lease(Lease::Reused);
 
     let ran = ran.with_context(fails)?.context("it was interrupted")?;
     let verdict = &ran.outcome.verdict;

@@ -9,7 +9,7 @@
 
 use harness_base::rng::Rng;
 use nemesis_core::wire::Request;
-use nemesis_core::{Action, Chain, FaultKind, Shape, Target, Trigger};
+use nemesis_core::{Action, Chain, FaultKind, Listener, Shape, Target, Trigger};
 use rand::Rng as _;
 
 use super::chains::{pause_of_all_brokers, refusal_of};
@@ -164,11 +164,12 @@ pub(super) fn draw(
     episodes.plan
 }
 
-fn isolation(target: Target) -> Action {
+/// Cuts a broker off from the others: on these listeners only, or else on all.
+pub(crate) fn isolation(target: Target, only: Vec<Listener>) -> Action {
     Action::Partition {
         shape: Shape::Isolate { target },
         spares: Vec::new(),
-        only: Vec::new(),
+        only,
         clients: false,
     }
 }
@@ -204,7 +205,7 @@ impl Episodes<'_> {
             FaultKind::Kill => Action::Kill { target },
             FaultKind::Stop => Action::Stop { target },
             FaultKind::Pause => Action::Pause { target },
-            _ => isolation(target),
+            _ => isolation(target, Vec::new()),
         };
         let at_ms = self.next_ms();
         let for_ms = self.rng.log_uniform(2_000, 8_000);
@@ -311,7 +312,7 @@ impl Episodes<'_> {
     /// The leader of an output partition takes writes that no follower gets, and is replaced.
     fn lose_a_leader(&mut self) {
         let partition = self.rng.0.random_range(0..self.facts.partitions.max(1));
-        let action = isolation(Target::Leader { partition });
+        let action = isolation(Target::Leader { partition }, Vec::new());
         let step = Step::new(action, self.rng.log_uniform(500, 3_000)).until(Trigger::NewLeader);
         let first = self.plan.faults.len();
         let at_ms = self.next_ms();

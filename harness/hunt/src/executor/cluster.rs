@@ -14,12 +14,13 @@ use crate::{Plan, Subject, Trial, is_failure};
 
 /// Whether trials share a cluster.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Lease {
+pub(crate) enum Lease {
     #[default]
     Reused,
     /// Each gets a new one, which is equipped like the others.
     Renewed,
-    /// Each gets a new one, which is equipped for its own faults and settings.
+    /// Each gets a new one, which is equipped only for its own faults and settings, as in a run of
+    /// `--schedule`.
     Isolated,
 }
 
@@ -47,15 +48,6 @@ pub(super) struct Terms {
     pub time_until_stop: Option<Duration>,
     /// Where the folders of its runs go.
     pub folder: PathBuf,
-}
-
-impl Terms {
-    pub fn for_faults(kinds: Vec<FaultKind>) -> Self {
-        Self {
-            kinds,
-            ..Self::default()
-        }
-    }
 }
 
 pub(super) fn features(

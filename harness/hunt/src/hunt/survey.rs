@@ -8,11 +8,11 @@ use harness_options::{Choice, RunOptions, RuntimeName, availability, flags};
 use harness_run::Features;
 use nemesis_core::executor::ExecutedFault;
 use nemesis_core::{
-    Action, Capability, Chain, FaultKind, HuntedCluster, Listener, Replica, Shape, Target, Trigger,
+    Action, Capability, Chain, FaultKind, HuntedCluster, Listener, Replica, Target, Trigger,
 };
 
 use super::client_library;
-use crate::draw::application::Application;
+use crate::draw::application::{Application, isolation};
 use crate::draw::{Capabilities, Exclusion};
 use crate::ledger::Ledger;
 use crate::{Plan, Ran, Refusal, Service, Step, Subject, Trial};
@@ -357,16 +357,6 @@ pub fn calibration(cluster: &Capabilities, brokers: u32, seed: u64) -> Trial {
         plan.push(1_500, 300, kind.draw_action(seed, brokers, 1));
     }
     Trial::new(plan, seed)
-}
-
-/// Cuts a broker off from the others: on these listeners only, or else on all.
-fn isolation(target: Target, only: Vec<Listener>) -> Action {
-    Action::Partition {
-        shape: Shape::Isolate { target },
-        spares: Vec::new(),
-        only,
-        clients: false,
-    }
 }
 
 /// Adopts the speed that a [`calibration`] has shown, and returns it if it has shown any.

@@ -17,6 +17,7 @@ use super::finding::{Finding, Recurrence};
 use super::reproduction::Reproduction;
 use super::{first_fresh_seed, is_time_for_another_run};
 use crate::circumstances::{Circumstances, Workload};
+use crate::executor::Lease;
 use crate::testbed::Testbed;
 use crate::{
     Event, Observer, Plan, Ran, Refusal, Subject, Trial, bad_input, infrastructure, usage,
@@ -144,7 +145,7 @@ impl Replay {
         let executor = self.failure.executor(observer)?;
         // The finding had a new cluster.
         if self.failure.warm_up().is_none() {
-            executor.renew_cluster_for_each_run();
+            executor.set_lease(Lease::Renewed);
         }
         let rounds = |runs: u64| runs.div_ceil(executor.jobs() as u64);
         let trials = (0..)

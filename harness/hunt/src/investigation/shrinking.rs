@@ -16,7 +16,7 @@ use super::files::{CAUSE_FILE, SHRINK_FILE, SHRUNK, ShrinkFile, publish, shrunk_
 use super::finding::Finding;
 use super::test_file::Draft;
 use super::{Failure, Investigation, usual_time};
-use crate::executor::Executor;
+use crate::executor::{Executor, Lease};
 use crate::shrink::story::Story;
 use crate::shrink::{self, Effort, rounds};
 use crate::statistics::Rate;
@@ -80,7 +80,7 @@ pub(crate) fn shrink_with(
     };
 
     // The test will have such clusters, so its rate must hold on them.
-    executor.isolate_runs();
+    executor.set_lease(Lease::Isolated);
     let mut investigation = Investigation::new(executor, failure, time, observer);
     investigation.finding = results.finding.clone();
     investigation.is_punctual = !failure.subject.is_simulated();
@@ -99,7 +99,7 @@ pub(crate) fn shrink_with(
         runs, began, error, ..
     } = investigation;
     let seconds = began.elapsed().as_secs_f64();
-    executor.reuse_clusters();
+    executor.set_lease(Lease::Reused);
 
     if let Some(ran) = unstored {
         results.store(ran)?;

@@ -7,26 +7,19 @@ use harness_options::schedules::ScheduleFile;
 use harness_options::{Plan, RunOptions, flags, settings};
 use toml::Spanned;
 
-use super::{Purpose, Test};
+use super::{Purpose, Status, Test};
 use crate::investigation::test_file::{File, Table};
 use crate::shrink::rounds;
 use crate::statistics::Rate;
 
-/// Why a file gives no test.
-pub enum Unusable {
-    Malformed(String),
-    /// The command lacks a flag that names a program.
-    Unsupported(String),
-}
-
 impl Test {
     /// `current` are the flags of the command, which override the file's.
-    pub fn read(path: &Path, name: &str, current: &Settings) -> Result<Self, Unusable> {
-        let malformed = |error: anyhow::Error| Unusable::Malformed(format!("{error:#}"));
+    pub fn read(path: &Path, name: &str, current: &Settings) -> Result<Self, (Status, String)> {
+        let malformed = |error: anyhow::Error| (Status::Malformed, format!("{error:#}"));
         let (table, file, run) = parse(path).map_err(malformed)?;
         let is_missing = |flag: &&String| current.iter().all(|given| given.flag.name != *flag);
         if let Some(flag) = table.needs.iter().find(is_missing) {
-            return Err(Unusable::Unsupported(format!("it needs --{flag}")));
+            return Err((Status::Unsupported, format!("it needs --{flag}")));
         }
 
         for given in current.iter() {
@@ -39,9 +32,8 @@ impl Test {
                 continue;
             }
             if spares(given) {
-                return Err(Unusable::Unsupported(format!(
-                    "{given} leaves out one of its steps"
-                )));
+                let why = format!("{given} leaves out one of its steps");
+                return Err((Status::Unsupported, why));
             }
             if let Some(own) = own.filter(|own| !own.is(&flags::SEED)) {
                 warning!(

@@ -31,8 +31,12 @@ impl Chains<'_> {
     pub(super) fn burst_of_elections(&mut self) -> Option<Step> {
         let rounds = self.rng.0.random_range(1..=3);
         let every_ms = self.rng.log_uniform(10, 600);
+        self.burst(Some(self.partition), rounds, every_ms)
+    }
+
+    fn burst(&self, partition: Option<u32>, rounds: u32, every_ms: u64) -> Option<Step> {
         let action = Action::ElectLeaders {
-            partition: Some(self.partition),
+            partition,
             except_partition: None,
             coordinators: self.facts.is_started_here,
             rounds,
@@ -46,16 +50,7 @@ impl Chains<'_> {
     /// Three rounds of elections, so that former followers serve what they have.
     pub fn elections_in_all_partitions(&mut self) -> Vec<Step> {
         let every_ms = self.rng.log_uniform(10, 400);
-        let action = Action::ElectLeaders {
-            partition: None,
-            except_partition: None,
-            coordinators: self.facts.is_started_here,
-            rounds: 3,
-            every_ms: every_ms as u32,
-            rest_ms: 60_000,
-        };
-        let step = Step::new(action, (every_ms + ELECTION_MS) * 3);
-        Vec::from_iter(self.can_elect().then_some(step))
+        Vec::from_iter(self.burst(None, 3, every_ms))
     }
 
     pub fn only_elections(&mut self) -> Vec<Step> {
