@@ -9,7 +9,6 @@ use nemesis_core::journal::Owner;
 use tokio::time::Instant;
 
 use super::args::BenchArgs;
-use super::plan::Case;
 use harness_base::folder::Folder;
 use harness_base::threads::on_thread;
 use harness_cluster::runtime::ClusterSpec;
@@ -210,11 +209,7 @@ impl BenchCluster {
         }
     }
 
-    pub fn settings(&self, case: &Case) -> ClientSettings {
-        self.settings_with(case.acks())
-    }
-
-    pub fn settings_with(&self, acks: Acks) -> ClientSettings {
+    pub fn settings(&self, acks: Acks) -> ClientSettings {
         ClientSettings {
             bootstrap: self.testbed.bootstrap.clone(),
             acks,

@@ -20,10 +20,8 @@ pub fn run(
 ) -> io::Result<Vec<Duration>> {
     std::fs::create_dir(dir)?;
     let ticks = seconds.div_duration_f64(TICK).ceil() as u32;
-    let (bytes, began) = (
-        (bytes_per_second * TICK.as_secs_f64()) as usize,
-        Instant::now(),
-    );
+    let bytes = (bytes_per_second * TICK.as_secs_f64()) as usize;
+    let began = Instant::now();
     let slowest = std::thread::scope(|scope| {
         let start =
             |it: i16| scope.spawn(move || append(&dir.join(it.to_string()), bytes, began, ticks));

@@ -14,7 +14,6 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use super::cluster::BenchCluster;
-use super::plan::{Case, Load};
 use harness_base::threads::on_thread;
 use harness_run::roles::MetadataRoles;
 use harness_workload::clients::{Acks, BatchProducer, Outgoing};
@@ -70,16 +69,7 @@ async fn one(bed: &BenchCluster, controller_too: bool) -> anyhow::Result<Failove
     let topic = bed.topic(PARTITIONS).await?;
     let roles = MetadataRoles::new(bed.testbed.brokers.clone(), Arc::from(topic.as_str()));
     let (partition, node) = chosen(&roles, controller_too).await?;
-    let case = Case {
-        name: "failover".to_owned(),
-        acks: Acks::All.to_string(),
-        size: 100,
-        partitions: PARTITIONS,
-        producers: 1,
-        consumers: 0,
-        load: Load::Full,
-    };
-    let settings = bed.settings(&case);
+    let settings = bed.settings(Acks::All);
     let stop = Arc::new(AtomicBool::new(false));
     let (stopped, to) = (stop.clone(), topic.clone());
     let producing = tokio::spawn(on_thread("failover", move || {

@@ -8,7 +8,6 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::Mutex;
 use std::sync::OnceLock;
-use std::sync::PoisonError;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
@@ -28,7 +27,7 @@ use serde::Serialize;
 use super::cluster::BenchCluster;
 use super::plan::{Case, Load, WARM_UP};
 use super::usage;
-use harness_base::threads::on_thread;
+use harness_base::threads::{lock, on_thread};
 use harness_workload::clients::ClientSettings;
 
 /// Queue limits of one producer: enough to fill the pipeline, since anything more only waits.
@@ -120,11 +119,7 @@ impl ProducerContext<NoCustomPartitioner> for Reports {
         }
         self.meter.acknowledged.fetch_add(1, Ordering::Relaxed);
         let micros = now.saturating_sub(handed_over as u64) / 1_000;
-        let mut latencies = self
-            .latencies
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        latencies.saturating_record(micros.clamp(1, LATENCY_MAX_US));
+        lock(&self.latencies).saturating_record(micros.clamp(1, LATENCY_MAX_US));
     }
 }
 
@@ -141,7 +136,7 @@ pub async fn run(bed: &BenchCluster, case: &Case, seconds: Duration) -> anyhow::
         read: AtomicU64::new(0),
         stop: AtomicBool::new(false),
     });
-    let settings = bed.settings(case);
+    let settings = bed.settings(case.acks());
     let mut producing = Vec::new();
     for _ in 0..case.producers {
         let (meter, settings) = (meter.clone(), settings.clone());
@@ -312,10 +307,7 @@ fn produce(
     producer.purge(rdkafka::producer::PurgeConfig::default().queue().inflight());
     let _ = producer.flush(LAST_REPORTS);
     let reports = producer.client().context();
-    let latencies = reports
-        .latencies
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner);
+    let latencies = lock(&reports.latencies);
     Ok(latencies.clone())
 }
 

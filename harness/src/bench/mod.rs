@@ -38,7 +38,6 @@ use results::Report;
 
 pub use args::BenchArgs;
 pub(crate) use args::CASE_DURATIONS;
-pub use results::Results;
 
 pub fn main(args: &BenchArgs) -> Exit {
     let mut args = args.clone();
@@ -299,7 +298,7 @@ async fn measure(
         Some(_) => failover::all(bed, args.deaths).await?,
         None => Vec::new(),
     };
-    let results = Results {
+    Ok(Report {
         started,
         durability: durability.map(|d| format!("{d:?}").to_lowercase()),
         cluster: bed.named.clone(),
@@ -311,9 +310,6 @@ async fn measure(
         cases,
         groups,
         failovers,
-    };
-    Ok(Report {
-        results,
         transactions,
         floor,
         disk,
@@ -335,11 +331,9 @@ async fn measure_disk(
     case: &Case,
     rate: f64,
 ) -> anyhow::Result<groups::Timed> {
-    let (dir, replicas, seconds) = (
-        bed.folder.file("disk"),
-        bed.replication_factor(),
-        args.seconds,
-    );
+    let dir = bed.folder.file("disk");
+    let replicas = bed.replication_factor();
+    let seconds = args.seconds;
     let bytes = rate * case.size as f64;
     let times = on_thread("disk", move || disk::run(&dir, replicas, bytes, seconds)).await;
     let times = times.context("the disk alone cannot be measured")?;

@@ -3,10 +3,11 @@
 use super::load::Measured;
 use super::{failover, floor, groups};
 
-/// All results for one cluster configuration. Its cases run one after the other.
+/// What `bench.json` holds: all results for one cluster configuration, whose cases run one after
+/// the other.
 #[derive(Debug, serde::Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub struct Results {
+pub(super) struct Report {
     /// In UTC.
     pub started: String,
     /// `fsync` or `replicated`; `None` if unknown.
@@ -21,13 +22,6 @@ pub struct Results {
     pub cases: Vec<Measured>,
     pub groups: Vec<groups::Timed>,
     pub failovers: Vec<failover::Failover>,
-}
-
-/// What `bench.json` holds.
-#[derive(Debug, serde::Serialize)]
-pub(super) struct Report {
-    #[serde(flatten)]
-    pub results: Results,
     pub transactions: Vec<groups::Timed>,
     /// The plain relay, measured beside the idle reference broker.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -35,12 +29,4 @@ pub(super) struct Report {
     /// The disk alone, right after each case with fsync at a fixed rate.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub disk: Vec<groups::Timed>,
-}
-
-impl std::ops::Deref for Report {
-    type Target = Results;
-
-    fn deref(&self) -> &Results {
-        &self.results
-    }
 }

@@ -63,7 +63,7 @@ pub async fn run(
     case: TransactionCase,
     seconds: Duration,
 ) -> anyhow::Result<Option<Timed>> {
-    let mut settings = bed.settings_with(Acks::All);
+    let mut settings = bed.settings(Acks::All);
     if case.version == TransactionVersion::V1 {
         // The workload's producers log their requests, which a benchmark must not pay for. The
         // setting cannot be empty, and this context logs next to nothing.
