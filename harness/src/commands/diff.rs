@@ -25,27 +25,20 @@ pub struct DiffArgs {
 }
 
 /// Exits with 0 regardless of the runs' verdicts.
-pub fn diff(args: &DiffArgs) -> Exit {
+pub fn diff(args: &DiffArgs) -> Result<Exit, (Exit, String)> {
     let page = args
         .output
         .clone()
         .unwrap_or_else(|| args.b.join("diff.html"));
-    if let Err(error) = overwrite::refuse(&page, &[&args.a, &args.b]) {
-        to_stderr!("error: {error}");
-        return Exit::Usage;
-    }
-    let found = match diff::render(&args.a, &args.b, &page) {
-        Ok(found) => found,
-        Err(error) => {
-            to_stderr!("error: {error}");
-            return Exit::BadInput;
-        }
-    };
+    let refused = overwrite::refuse(&page, &[&args.a, &args.b]);
+    refused.map_err(|error| (Exit::Usage, error.to_string()))?;
+    let found = diff::render(&args.a, &args.b, &page);
+    let found = found.map_err(|error| (Exit::BadInput, error.to_string()))?;
     if args.json {
         let mut object = json!(found);
         object["page"] = json!(page.to_string_lossy());
         to_stdout!("{object}");
-        return Exit::Valid;
+        return Ok(Exit::Valid);
     }
     to_stdout!("A: {}", visible(&found.a.sentence));
     to_stdout!("B: {}", visible(&found.b.sentence));
@@ -56,5 +49,5 @@ pub fn diff(args: &DiffArgs) -> Exit {
         to_stdout!("{}", visible(line.trim_end()));
     }
     to_stdout!("page: {}", page.display());
-    Exit::Valid
+    Ok(Exit::Valid)
 }

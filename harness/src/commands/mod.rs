@@ -148,11 +148,11 @@ fn dispatch(command: Command, origins: &Origins) -> Result<Exit, (Exit, String)>
         Command::Image(args) => pods::build_image(&args)?,
         Command::Collect(args) => pods::collect(&args)?,
         Command::Pod(command) => pods::inside::main(command)?,
-        Command::Diff(args) => diff::diff(&args),
+        Command::Diff(args) => diff::diff(&args)?,
         Command::Completions { shell } => completions(shell),
         Command::Heal { out, json, dry_run } => match dry_run.form {
             Some(form) => described(&dry_runs::heal(&out)?, form, json),
-            None => runs::heal_after(pods::heal(&out), &out, json),
+            None => runs::heal_after(pods::heal(&out), &out, json)?,
         },
         Command::Doctor {
             json,
@@ -160,8 +160,8 @@ fn dispatch(command: Command, origins: &Origins) -> Result<Exit, (Exit, String)>
             cluster,
         } => match dry_run.form {
             Some(form) => described(&dry_runs::doctor(cluster.0)?, form, json),
-            None if is_given(&cluster) => runs::doctor_with(&examine(cluster.0, true)?, json),
-            None => runs::doctor(json),
+            None if is_given(&cluster) => runs::doctor(&examine(cluster.0, true)?, json)?,
+            None => runs::doctor(&[], json)?,
         },
         Command::Check(args) => check::check(&args)?,
         Command::Report(args) => check::report(&args)?,

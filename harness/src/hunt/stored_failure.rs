@@ -1,7 +1,7 @@
 //! `harness shrink` and `harness cause`, which investigate a stored run that failed.
 
 use std::iter::successors;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use harness_base::exit::Exit;
 use harness_base::folder::Folder;
@@ -18,7 +18,7 @@ use super::args::OnRunArgs;
 use super::{dry_run, progress};
 use crate::dry_run::Footprint;
 use crate::runs::replay::Again;
-use crate::runs::{OtherCluster, ReplayArgs, ReplayTargets, ReplayTimes, replay};
+use crate::runs::{ReplayArgs, replay};
 
 /// The most elections and ISR changes that are printed.
 const CHANGES_SHOWN: usize = 20;
@@ -112,17 +112,7 @@ fn refresh_index_above(run: &Path) {
 pub(crate) fn stored_options(run: &Path) -> Result<Again, Refusal> {
     let options = replay::again(&ReplayArgs {
         dir: run.to_owned(),
-        runtime: None,
-        targets: ReplayTargets::Role,
-        times: ReplayTimes::Scheduled,
-        seed: None,
-        client_config_file: None,
-        dry_run: None,
-        fail_on: None,
-        accepted: None,
-        json: false,
-        out: PathBuf::new(),
-        cluster: OtherCluster::default(),
+        ..ReplayArgs::default()
     });
     options.map_err(|error| (Exit::Usage, format!("{error:#}")))
 }

@@ -11,20 +11,16 @@ use harness_run::{journal_dir, report_leftovers_in};
 
 use harness_options::availability::Availability;
 
-/// The same, and it also reports what has been done about Jobs in Kubernetes.
-pub(crate) fn heal_after(of_jobs: Result<runtime::Healed, String>, out: &Path, json: bool) -> Exit {
+/// Removes what killed runs left behind, and also reports what has been done about Jobs in
+/// Kubernetes.
+pub(crate) fn heal_after(
+    of_jobs: Result<runtime::Healed, String>,
+    out: &Path,
+    json: bool,
+) -> Result<Exit, (Exit, String)> {
     report_leftovers_in(out);
-    let (mut healed, mut left) = match block_on(heal_all(&journal_dir(out))) {
-        Ok(Ok(done)) => done,
-        Ok(Err(error)) => {
-            to_stderr!("error: {error}");
-            return Exit::Infrastructure;
-        }
-        Err(error) => {
-            to_stderr!("error: {error:#}");
-            return Exit::Internal;
-        }
-    };
+    let done = block_on(heal_all(&journal_dir(out))).map_err(internal)?;
+    let (mut healed, mut left) = done.map_err(|error| (Exit::Infrastructure, error.to_string()))?;
     match of_jobs {
         Ok(of_jobs) => {
             healed.removed.extend(of_jobs.removed);
@@ -48,11 +44,14 @@ pub(crate) fn heal_after(of_jobs: Result<runtime::Healed, String>, out: &Path, j
         }
     }
     left.iter().for_each(|line| to_stderr!("error: {line}"));
-    if left.is_empty() {
-        Exit::Valid
-    } else {
-        Exit::Infrastructure
+    match left.is_empty() {
+        true => Ok(Exit::Valid),
+        false => Ok(Exit::Infrastructure),
     }
+}
+
+fn internal(error: anyhow::Error) -> (Exit, String) {
+    (Exit::Internal, format!("{error:#}"))
 }
 
 /// Returns what was cleaned up, and what remains on an external cluster. Topics are tried before
@@ -65,20 +64,10 @@ async fn heal_all(dir: &Path) -> Result<(runtime::Healed, Vec<String>), runtime:
     Ok((healed, left))
 }
 
-/// Reports what this machine supports. Exits with 0 if a run is possible.
-pub fn doctor(json: bool) -> Exit {
-    doctor_with(&[], json)
-}
-
-/// [`doctor`], followed by a finding for each of a cluster's `faults`.
-pub(crate) fn doctor_with(faults: &[Availability], json: bool) -> Exit {
-    let mut findings = match block_on(runtime::doctor::examine()) {
-        Ok(findings) => findings,
-        Err(error) => {
-            to_stderr!("error: {error:#}");
-            return Exit::Internal;
-        }
-    };
+/// Reports what this machine supports, and then each of a cluster's `faults`. Exits with 0 if a run
+/// is possible.
+pub(crate) fn doctor(faults: &[Availability], json: bool) -> Result<Exit, (Exit, String)> {
+    let mut findings = block_on(runtime::doctor::examine()).map_err(internal)?;
     if crate::in_pod::is_in_pod() {
         // These findings describe the pod, and the user would take them for their own machine's.
         findings.clear();
@@ -125,7 +114,7 @@ pub(crate) fn doctor_with(faults: &[Availability], json: bool) -> Exit {
         .iter()
         .any(|finding| finding.health == Health::Needed)
     {
-        return Exit::Infrastructure;
+        return Ok(Exit::Infrastructure);
     }
-    Exit::Valid
+    Ok(Exit::Valid)
 }

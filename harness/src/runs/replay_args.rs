@@ -11,25 +11,27 @@ use harness_run::results::ci::FailOn;
 use super::edits::flag_of;
 
 /// Whom the faults of a replay hit.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum ReplayTargets {
     /// The broker that has the role now.
+    #[default]
     Role,
     /// The broker that had the role in the stored run.
     Recorded,
 }
 
 /// When the faults of a replay are due.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum ReplayTimes {
     /// As scheduled.
+    #[default]
     Scheduled,
     /// When they were injected and healed in the stored run, which is later on a slow machine.
     Executed,
 }
 
 /// Which run, and what is to be different.
-#[derive(Clone, Debug, Args)]
+#[derive(Clone, Debug, Default, Args)]
 pub struct ReplayArgs {
     /// A run's folder (`results/latest`). The faults and settings in its schedule.toml may have
     /// been edited.
