@@ -1,5 +1,7 @@
 //! Decides whether a command must run in a pod, because only pods reach its cluster.
 
+use std::path::Path;
+
 use harness_base::exit::Exit;
 use harness_cluster::runtime::driver::pods::Reach;
 use harness_hunt::Refusal;
@@ -32,6 +34,7 @@ pub fn run_if_needed(command: &Command, origins: &Origins) -> Result<Option<Exit
 
 /// A command whose stored run is unreadable is left to say so itself.
 fn forwardable(command: &Command) -> Option<Forwarded<'_>> {
+    let of_run = |dir: &Path| hunt::stored_options(dir).ok().map(|run| run.options);
     let (name, options, stored_run) = match command {
         Command::Run(options) => ("run", options.as_ref().clone(), None),
         Command::Conform(args) => ("conform", RunOptions::new(args.cluster()?.clone()), None),
@@ -43,16 +46,8 @@ fn forwardable(command: &Command) -> Option<Forwarded<'_>> {
             runs::replay::again(args).ok()?.options,
             Some(&args.dir),
         ),
-        Command::Shrink(args) => (
-            "shrink",
-            hunt::stored_options(&args.dir).ok()?.options,
-            Some(&args.dir),
-        ),
-        Command::Cause(args) => (
-            "cause",
-            hunt::stored_options(&args.dir).ok()?.options,
-            Some(&args.dir),
-        ),
+        Command::Shrink(args) => ("shrink", of_run(&args.dir)?, Some(&args.dir)),
+        Command::Cause(args) => ("cause", of_run(&args.dir)?, Some(&args.dir)),
         Command::Doctor { cluster, .. } => ("doctor", RunOptions::new(cluster.0.clone()), None),
         _ => return None,
     };

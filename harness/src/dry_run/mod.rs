@@ -17,7 +17,7 @@ use harness_options::Form;
 pub(crate) const HELP: &str = "Say what this command may do to which cluster, and do nothing";
 
 /// The flag of those commands.
-#[derive(Clone, Copy, Debug, Args)]
+#[derive(Clone, Copy, Debug, Default, Args)]
 pub struct DryRun {
     #[arg(id = "dry-run", long = "dry-run", help = HELP, value_enum, value_name = "FORM",
         num_args = 0..=1, require_equals = true, default_missing_value = "text")]

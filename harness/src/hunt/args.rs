@@ -109,7 +109,7 @@ flags::clap_args!(
 );
 
 /// The flags of `shrink` and `cause`.
-#[derive(Clone, Debug, Args)]
+#[derive(Clone, Debug, Default, Args)]
 pub struct OnRunArgs {
     /// The folder of a run that failed (`results/latest`).
     #[arg(value_name = "RUN")]
@@ -140,12 +140,7 @@ impl OnRunArgs {
         Self {
             dir: dir.to_owned(),
             time: Some(time),
-            anomaly: None,
-            json: false,
-            jobs: Jobs::default(),
-            moved: MovedFiles::default(),
-            dry_run: DryRun { form: None },
-            sparing: Sparing::default(),
+            ..Self::default()
         }
     }
 }

@@ -201,11 +201,9 @@ impl Console {
         let (seed, nemesis) = (self.schedule.seed, self.args.nemesis());
         let title = format!("seed {seed}, {runtime}, nemesis {nemesis}");
         self.board.begin(title);
-        let (board, tui, (stop, stopped)) = (
-            self.board.clone(),
-            self.args.get(&flags::TUI),
-            watch::channel(false),
-        );
+        let board = self.board.clone();
+        let tui = self.args.get(&flags::TUI);
+        let (stop, stopped) = watch::channel(false);
         let thread = std::thread::spawn(move || _ = block_on(board.show(stopped, tui)));
         self.state().drawing = Some((stop, thread));
     }

@@ -139,11 +139,7 @@ impl Progress {
 
     pub fn view(&self) -> View {
         let shown = self.lock();
-        let ends = shown
-            .high_watermarks
-            .lock()
-            .unwrap_or_else(std::sync::PoisonError::into_inner)
-            .clone();
+        let ends = harness_base::threads::lock(&shown.high_watermarks).clone();
         let status = shown.status(Instant::now());
         let mut view = View {
             title: shown.title.clone(),

@@ -17,7 +17,7 @@ use harness_hunt::Refusal;
 
 use super::source::Reading;
 use super::startup::Startup;
-use super::status::{JobState, Phase, Pod};
+use super::status::{Phase, Pod};
 use super::{Entry, Job};
 use crate::pods::protocol::{Ending, Message, RESULTS};
 
@@ -154,7 +154,7 @@ impl Rounds<'_> {
     fn run(&mut self) -> anyhow::Result<Option<Refusal>> {
         let job = self.job;
         job.folder.replay(|entry| self.take_in(entry, false))?;
-        let mut state = job.state().unwrap_or(JobState::Active);
+        let mut is_over = job.is_over().unwrap_or(false);
         loop {
             self.endings.was_interrupted |= interrupt::is_interrupted();
             let pods = self.list_pods()?;
@@ -164,7 +164,7 @@ impl Rounds<'_> {
             if let Some(refusal) = refusal.or_else(|| self.follower.refusal()) {
                 return Ok(Some(refusal));
             }
-            if self.is_complete(&pods, state) {
+            if self.is_complete(&pods, is_over) {
                 self.endings.has_unread_pod = pods.iter().any(|pod| self.is_unread(pod));
                 return Ok(None);
             }
@@ -174,7 +174,7 @@ impl Rounds<'_> {
             }
             if working.is_empty() {
                 // The pods are listed once more after the Job is over.
-                state = job.state().unwrap_or(state);
+                is_over = job.is_over().unwrap_or(is_over);
             }
             let is_hunting = job.assignment.hunt.is_some() && !working.is_empty();
             let is_in_a_hurry = !is_hunting || self.endings.was_interrupted;
@@ -214,7 +214,7 @@ impl Rounds<'_> {
         has_results && !pod.is_terminating && !known.has_exited && known.failed_reads > 0
     }
 
-    fn is_complete(&self, pods: &[Pod], state: JobState) -> bool {
+    fn is_complete(&self, pods: &[Pod], is_job_over: bool) -> bool {
         let assignment = &self.job.assignment;
         let is_late = assignment.elapsed() > assignment.time + LATEST_START;
         let has_more = |pod: &Pod| {
@@ -235,7 +235,7 @@ impl Rounds<'_> {
             }
         }
         done.len() as u64 == assignment.pods()
-            || state == JobState::Over
+            || is_job_over
             || is_late
             || self.endings.was_interrupted
             || self.follower.dismisses(None)

@@ -35,14 +35,6 @@ pub enum Obstacle {
     Failed(String),
 }
 
-/// What the Job's controller will still do.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum JobState {
-    Active,
-    /// It has finished, or has been deleted.
-    Over,
-}
-
 fn text(value: &Json) -> &str {
     value.as_str().unwrap_or_default().trim()
 }
@@ -91,10 +83,8 @@ fn obstacle_of_pod(status: &Json) -> Option<Obstacle> {
 }
 
 fn obstacle_of_container(container: &Json) -> Option<Obstacle> {
-    let (waiting, terminated) = (
-        &container["state"]["waiting"],
-        &container["state"]["terminated"],
-    );
+    let waiting = &container["state"]["waiting"];
+    let terminated = &container["state"]["terminated"];
     let message = [text(&waiting["message"]), text(&terminated["message"])].concat();
     if let Some(sentence) = wrong_architecture(text(&container["image"]), &message) {
         return Some(Obstacle::WrongArchitecture(sentence));
@@ -137,20 +127,17 @@ impl Job {
         Ok(pods.into_iter().filter_map(Pod::of).collect())
     }
 
-    pub(super) fn state(&self) -> anyhow::Result<JobState> {
+    /// Whether the Job has finished, or has been deleted.
+    pub(super) fn is_over(&self) -> anyhow::Result<bool> {
         let job = match self.get(&["job", &self.name]) {
-            Err(error) if is_not_found(&error) => return Ok(JobState::Over),
+            Err(error) if is_not_found(&error) => return Ok(true),
             job => job?,
         };
         let has_finished = items(&job["status"]["conditions"]).any(|condition| {
             matches!(text(&condition["type"]), "Complete" | "Failed")
                 && condition["status"] == "True"
         });
-        Ok(if has_finished {
-            JobState::Over
-        } else {
-            JobState::Active
-        })
+        Ok(has_finished)
     }
 
     /// Why the API server has refused to create a pod, as for a quota or for Pod Security.
