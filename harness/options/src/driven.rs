@@ -112,10 +112,8 @@ pub fn keep_container_logs(
     args: &RunOptions,
     folder: impl FnOnce() -> Option<Folder>,
 ) -> Option<Folder> {
-    let (file, name) = (
-        args.get(&flags::COMPOSE)?,
-        args.get(&flags::COMPOSE_PROJECT),
-    );
+    let file = args.get(&flags::COMPOSE)?;
+    let name = args.get(&flags::COMPOSE_PROJECT);
     let logs = block_on(ComposeDriver::project_logs(&file, name.as_deref())).ok()?;
     let logs = logs.ok().filter(|logs| !logs.is_empty())?;
     let folder = folder()?;

@@ -162,7 +162,11 @@ impl RunOptions {
 
     /// When the broker considers a write durable.
     pub fn durability(&self) -> DurabilityName {
-        let usual = Self::usual_durability(self.target());
+        // The default is the one that the target ships with.
+        let usual = match self.target() {
+            Target::Broker => DurabilityName::Fsync,
+            Target::Kafka => DurabilityName::Replicated,
+        };
         self.configured_durability()
             .or(self.get(&flags::DURABILITY))
             .or_else(|| self.target_file()?.durability())
@@ -186,14 +190,6 @@ impl RunOptions {
         let mut settings = self.get(&flags::BROKER_CONFIG).into_iter().rev();
         let (_, value) = settings.find(|(name, _)| name == "durability" && self.is_our_broker())?;
         DurabilityName::from_str(&value, true).ok()
-    }
-
-    /// The default durability: the one the target ships with.
-    pub(crate) fn usual_durability(target: Target) -> DurabilityName {
-        match target {
-            Target::Broker => DurabilityName::Fsync,
-            Target::Kafka => DurabilityName::Replicated,
-        }
     }
 
     /// Number of messages to be acknowledged.

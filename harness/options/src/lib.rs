@@ -56,4 +56,4 @@ pub use promise::Facts;
 pub use run_options::RunOptions;
 pub use schedule::chains_of;
 pub use schedule::{schedule_of, schedule_spec};
-pub use validate::{check_bootstrap, check_image};
+pub use validate::check_bootstrap;

@@ -33,7 +33,6 @@ impl RunOptions {
         Limits {
             no_group,
             no_transactions,
-            nodes: self.get(&flags::BROKERS),
             partitions: u32::try_from(self.partitions()).unwrap_or(1),
             main_ms: u64::try_from(self.get(&flags::TIME).as_millis()).unwrap_or(u64::MAX),
             platform: self.platform(),

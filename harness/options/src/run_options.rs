@@ -115,10 +115,8 @@ impl RunOptions {
             );
         }
         let of_reference = self.is_our_broker();
-        let (mut of_brokers, mut of_topics) = (
-            self.get(&flags::BROKER_CONFIG),
-            self.get(&flags::TOPIC_CONFIG),
-        );
+        let mut of_brokers = self.get(&flags::BROKER_CONFIG);
+        let mut of_topics = self.get(&flags::TOPIC_CONFIG);
         read_broker_config(&mut of_brokers, of_reference)?;
         concealed::recover(&mut of_topics)?;
         self.derive(&flags::BROKER_CONFIG, of_brokers);

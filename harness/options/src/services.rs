@@ -96,7 +96,7 @@ impl RunOptions {
         }
         let mut layout = self.layout();
         layout.services = self.services();
-        file.check_in(&self.limits(), &layout)
+        file.check(&self.limits(), &layout)
     }
 
     /// Rejects fault kinds that make no sense in this cluster.

@@ -1,7 +1,6 @@
 //! `--target FILE`: the defaults that a target file sets, and the flags that it cannot honour.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 
 use harness_base::source::SourceError;
 use harness_base::threads::block_on;
@@ -13,11 +12,6 @@ use super::{RunOptions, RuntimeName, Target, flags};
 use crate::flags::Broker;
 
 impl RunOptions {
-    /// The path in `--target FILE`.
-    pub(crate) fn target_path(&self) -> Option<PathBuf> {
-        self.get(&flags::TARGET).file()
-    }
-
     /// Reads the file that describes the broker, if one does.
     pub fn read_target(&self) -> Result<Option<TargetFile>, SourceError> {
         match self.get(&flags::TARGET) {
@@ -35,7 +29,7 @@ impl RunOptions {
 
     /// `--target NAME`, for messages.
     pub(super) fn target_flag(&self) -> String {
-        match self.target_path() {
+        match self.get(&flags::TARGET).file() {
             Some(path) => format!("--target {}", path.display()),
             None => format!("--target {}", self.target().name()),
         }

@@ -26,17 +26,6 @@ pub fn check_bootstrap(addresses: &str) -> Result<(), String> {
     }
 }
 
-pub fn check_image(target: Target, has_image: bool) -> Result<(), String> {
-    if has_image && target == Target::Broker {
-        return Err(
-            "--image needs --target kafka or a target file: the reference broker's image is \
-                 built from this repository"
-                .to_owned(),
-        );
-    }
-    Ok(())
-}
-
 /// Rejects a clock fault in `wanted` if the target's clock cannot be skewed on `platform`.
 pub(crate) fn check_clock(
     target: Target,
@@ -121,11 +110,9 @@ impl RunOptions {
             };
             return Err(format!("--nemesis {kind} needs {needs}"));
         }
-        if self.get(&flags::SLOW_CONSUMERS) > self.get(&flags::CONSUMERS) {
-            let (slow, all) = (
-                self.get(&flags::SLOW_CONSUMERS),
-                self.get(&flags::CONSUMERS),
-            );
+        let slow = self.get(&flags::SLOW_CONSUMERS);
+        let all = self.get(&flags::CONSUMERS);
+        if slow > all {
             return Err(format!("--slow-consumers {slow} exceeds --consumers {all}"));
         }
         Ok(())
@@ -225,7 +212,11 @@ impl RunOptions {
 
     /// Rejects conflicting or unsupported flags. The error names them and the fix.
     pub fn validate(&self) -> Result<(), String> {
-        check_image(self.target(), self.get(&flags::IMAGE).is_some())?;
+        if self.get(&flags::IMAGE).is_some() && self.target() == Target::Broker {
+            let why = "--image needs --target kafka or a target file: the reference broker's image \
+                       is built from this repository";
+            return Err(why.to_owned());
+        }
         self.validate_kubernetes()?;
         self.validate_adapter()?;
         self.validate_target_file()?;

@@ -61,8 +61,6 @@ struct Entry {
 /// The properties of a run that a schedule must fit.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// The number of brokers. They are numbered from 1.
-    pub nodes: u32,
     /// The number of partitions. They are numbered from 0.
     pub partitions: u32,
     pub main_ms: u64,
@@ -122,12 +120,7 @@ impl ScheduleFile {
 
     /// Checks that a run with these limits can execute the schedule. The error names the first
     /// fault that does not fit, its line, and a fix.
-    pub fn check(&self, limits: &Limits) -> Result<(), SourceError> {
-        self.check_in(limits, &Layout::new(limits.nodes))
-    }
-
-    /// Like [`ScheduleFile::check`], for a cluster of which more is known than its size.
-    pub(crate) fn check_in(&self, limits: &Limits, layout: &Layout) -> Result<(), SourceError> {
+    pub(crate) fn check(&self, limits: &Limits, layout: &Layout) -> Result<(), SourceError> {
         chain::check(self.source(), &self.entries, &self.chains, limits)?;
         check::check(self.source(), &self.entries, limits, layout)
     }

@@ -4,8 +4,8 @@ use nemesis_core::{FaultKind, Platform, Schedule, ScheduleSpec};
 
 use super::*;
 
+const NODES: u32 = 3;
 const LIMITS: Limits = Limits {
-    nodes: 3,
     partitions: 6,
     main_ms: 90_000,
     platform: Platform::Sim,
@@ -14,7 +14,7 @@ const LIMITS: Limits = Limits {
 };
 
 fn spec(kinds: Vec<FaultKind>) -> ScheduleSpec {
-    let mut spec = ScheduleSpec::new(kinds, LIMITS.nodes, LIMITS.partitions, LIMITS.main_ms);
+    let mut spec = ScheduleSpec::new(kinds, NODES, LIMITS.partitions, LIMITS.main_ms);
     if spec.kinds.iter().any(|kind| kind.is_of_http()) {
         let (name, instance) = ("store".to_owned(), None);
         spec.coordinators
@@ -31,7 +31,9 @@ fn parse(text: &str) -> Result<ScheduleFile, SourceError> {
 fn message(text: &str) -> (usize, String) {
     let mistake = match parse(text) {
         Err(mistake) => mistake,
-        Ok(file) => file.check(&LIMITS).expect_err("there is a mistake"),
+        Ok(file) => file
+            .check(&LIMITS, &Layout::new(NODES))
+            .expect_err("there is a mistake"),
     };
     (mistake.line, mistake.what)
 }
@@ -68,7 +70,7 @@ fn every_schedule_that_is_drawn_is_read_back_as_it_was() {
             let read = parse(&to_toml(&schedule, &[], &[])).expect("read");
             assert_eq!(read.faults(), schedule.faults);
             let limits = Limits { platform, ..LIMITS };
-            assert_eq!(read.check(&limits), Ok(()));
+            assert_eq!(read.check(&limits, &Layout::new(NODES)), Ok(()));
         }
     }
 }
@@ -178,12 +180,14 @@ fn faults_are_counted_in_order_of_time_and_need_their_runtime() {
     let full = "[[fault]]\nat-ms = 1\nfor-ms = 5\nkind = \"disk-full\"\n\
                 target = { role = \"controller\" }\n";
     let file = parse(full).expect("read");
-    assert_eq!(file.check(&LIMITS), Ok(()));
+    assert_eq!(file.check(&LIMITS, &Layout::new(NODES)), Ok(()));
     let local = Limits {
         platform: Platform::Local,
         ..LIMITS
     };
-    let mistake = file.check(&local).expect_err("plain processes have none");
+    let mistake = file
+        .check(&local, &Layout::new(NODES))
+        .expect_err("plain processes have none");
     assert!(mistake.what.contains("--runtime"), "{mistake}");
 }
 
@@ -197,7 +201,7 @@ fn a_service_must_exist_and_suit_the_fault() {
     };
     let checked = |kind: &str, fields: &str| {
         let file = parse(&fault(kind, fields)).expect("read");
-        let checked = file.check_in(&LIMITS, &layout);
+        let checked = file.check(&LIMITS, &layout);
         checked.map_err(|error| (error.line, error.what))
     };
     assert_eq!(checked("kill", "name = 'zookeeper', instance = 2"), Ok(()));
@@ -218,7 +222,12 @@ fn two_new_disks_inside_one_fault_are_refused() {
         format!("[[fault]]\nat-ms = {at_ms}\nfor-ms = {for_ms}\nkind = '{kind}'\n{target}\n")
     };
     let two = fault(10, 5, "new-disk") + &fault(20, 5, "new-disk");
-    assert_eq!(parse(&two).expect("read").check(&LIMITS), Ok(()));
+    assert_eq!(
+        parse(&two)
+            .expect("read")
+            .check(&LIMITS, &Layout::new(NODES)),
+        Ok(())
+    );
     assert_error(message(&(two + &fault(1, 50, "pause"))), 5, "every copy");
 }
 
@@ -230,7 +239,12 @@ fn a_chain_may_have_one_new_disk() {
     };
     let chain = "[[chain]]\nat-ms = 10\n".to_owned() + &fault("new-disk") + &fault("kill");
     let two_chains = chain.clone() + &chain;
-    assert_eq!(parse(&two_chains).expect("read").check(&LIMITS), Ok(()));
+    assert_eq!(
+        parse(&two_chains)
+            .expect("read")
+            .check(&LIMITS, &Layout::new(NODES)),
+        Ok(())
+    );
     assert_error(message(&(chain + &fault("new-disk"))), 6, "every copy");
 }
 

@@ -218,11 +218,6 @@ pub fn schedule_layer(clap: &Command, path: &str) -> Result<Layer, SettingError>
     Ok(file::run_layer(clap, file.source())?)
 }
 
-/// Returns a workload's own defaults, the layer with the lowest precedence.
-pub(crate) fn workload_layer(workload: Workload) -> Layer {
-    defaults_layer(workload.defaults(), workload.name())
-}
-
 /// Of two defaults for one flag, the later applies.
 pub(crate) fn defaults_layer(defaults: &[(&str, &str)], name: &'static str) -> Layer {
     let setting = |(flag, value): &(&str, &str)| {
@@ -246,7 +241,7 @@ pub fn of_run(layer: Layer) -> BTreeMap<String, Setting> {
 pub fn workload_of(settings: &BTreeMap<String, Setting>) -> Option<Layer> {
     let name = settings.get("workload")?.values.first()?;
     let workload = Workload::every().find(|workload| workload.name() == name)?;
-    Some(workload_layer(workload))
+    Some(defaults_layer(workload.defaults(), workload.name()))
 }
 
 /// Returns every flag of `command` that is set, with its origin: the command line, or else the
