@@ -21,7 +21,7 @@ use kafka_protocol::messages::{
 };
 
 use crate::api::proposal::{Refusal, refuse};
-use crate::api::{Context, Pending, encode, proposal, resource};
+use crate::api::{Context, Reply, encode, proposal, resource};
 
 const SET: i8 = 0;
 const DELETE: i8 = 1;
@@ -39,21 +39,18 @@ enum Others {
 }
 
 /// Handles IncrementalAlterConfigs.
-pub(crate) fn handle_incremental(
-    ctx: &Arc<Context>,
+pub(crate) async fn handle_incremental(
+    ctx: Arc<Context>,
     version: i16,
     request: IncrementalAlterConfigsRequest,
-) -> Pending {
-    let ctx = Arc::clone(ctx);
-    Box::pin(async move {
-        let results = alter(&ctx, request.resources, Others::Kept, request.validate_only).await;
-        let response = IncrementalAlterConfigsResponse::default().with_responses(results);
-        encode(&response, version)
-    })
+) -> Reply {
+    let results = alter(&ctx, request.resources, Others::Kept, request.validate_only).await;
+    let response = IncrementalAlterConfigsResponse::default().with_responses(results);
+    encode(&response, version)
 }
 
 /// Handles AlterConfigs.
-pub fn handle(ctx: &Arc<Context>, version: i16, request: AlterConfigsRequest) -> Pending {
+pub async fn handle(ctx: Arc<Context>, version: i16, request: AlterConfigsRequest) -> Reply {
     let resources = request.resources.into_iter().map(|resource| {
         let configs = resource.configs.into_iter().map(|config| {
             AlterableConfig::default()
@@ -66,19 +63,17 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: AlterConfigsRequest) ->
             .with_resource_name(resource.resource_name)
             .with_configs(configs.collect())
     });
-    let (ctx, resources) = (Arc::clone(ctx), resources.collect());
-    Box::pin(async move {
-        let results = alter(&ctx, resources, Others::Deleted, request.validate_only).await;
-        let results = results.into_iter().map(|result| {
-            alter_configs_response::AlterConfigsResourceResponse::default()
-                .with_resource_type(result.resource_type)
-                .with_resource_name(result.resource_name)
-                .with_error_code(result.error_code)
-                .with_error_message(result.error_message)
-        });
-        let response = AlterConfigsResponse::default().with_responses(results.collect());
-        encode(&response, version)
-    })
+    let resources = resources.collect();
+    let results = alter(&ctx, resources, Others::Deleted, request.validate_only).await;
+    let results = results.into_iter().map(|result| {
+        alter_configs_response::AlterConfigsResourceResponse::default()
+            .with_resource_type(result.resource_type)
+            .with_resource_name(result.resource_name)
+            .with_error_code(result.error_code)
+            .with_error_message(result.error_message)
+    });
+    let response = AlterConfigsResponse::default().with_responses(results.collect());
+    encode(&response, version)
 }
 
 async fn alter(

@@ -20,45 +20,42 @@ use kafka_protocol::messages::{
 use tokio::time::Instant;
 
 use crate::api::proposal::{Refusal, refuse};
-use crate::api::{Context, Pending, encode, proposal};
+use crate::api::{Context, Reply, encode, proposal};
 
 /// Proposals in flight. They share the metadata log's syncs, and every broker applies them in one
 /// pass over the topic's partitions.
 const AT_A_TIME: usize = 64;
 
 /// Handles AlterPartitionReassignments.
-pub fn handle(
-    ctx: &Arc<Context>,
+pub async fn handle(
+    ctx: Arc<Context>,
     version: i16,
     request: AlterPartitionReassignmentsRequest,
-) -> Pending {
-    let ctx = Arc::clone(ctx);
-    Box::pin(async move {
-        let deadline = proposal::deadline(request.timeout_ms);
-        let (code, message) = proposal::code_and_message(proposal::catch_up(&ctx, deadline).await);
-        let mut response = AlterPartitionReassignmentsResponse::default()
-            .with_allow_replication_factor_change(request.allow_replication_factor_change)
-            .with_error_code(code)
-            .with_error_message(message);
-        if code != 0 {
-            return encode(&response, version);
+) -> Reply {
+    let deadline = proposal::deadline(request.timeout_ms);
+    let (code, message) = proposal::code_and_message(proposal::catch_up(&ctx, deadline).await);
+    let mut response = AlterPartitionReassignmentsResponse::default()
+        .with_allow_replication_factor_change(request.allow_replication_factor_change)
+        .with_error_code(code)
+        .with_error_message(message);
+    if code != 0 {
+        return encode(&response, version);
+    }
+    let mut outcomes = reassign_all(&ctx, &request, deadline).await.into_iter();
+    for topic in request.topics {
+        let mut result = ReassignableTopicResponse::default();
+        for (requested, outcome) in topic.partitions.iter().zip(&mut outcomes) {
+            let (code, message) = proposal::code_and_message(outcome);
+            result.partitions.push(
+                ReassignablePartitionResponse::default()
+                    .with_partition_index(requested.partition_index)
+                    .with_error_code(code)
+                    .with_error_message(message),
+            );
         }
-        let mut outcomes = reassign_all(&ctx, &request, deadline).await.into_iter();
-        for topic in request.topics {
-            let mut result = ReassignableTopicResponse::default();
-            for (requested, outcome) in topic.partitions.iter().zip(&mut outcomes) {
-                let (code, message) = proposal::code_and_message(outcome);
-                result.partitions.push(
-                    ReassignablePartitionResponse::default()
-                        .with_partition_index(requested.partition_index)
-                        .with_error_code(code)
-                        .with_error_message(message),
-                );
-            }
-            response.responses.push(result.with_name(topic.name));
-        }
-        encode(&response, version)
-    })
+        response.responses.push(result.with_name(topic.name));
+    }
+    encode(&response, version)
 }
 
 /// Returns the outcome for each partition of the request, in its order.

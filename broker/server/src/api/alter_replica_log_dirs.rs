@@ -14,33 +14,30 @@ use kafka_protocol::messages::alter_replica_log_dirs_response::{
 use kafka_protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
 
 use crate::api::describe_log_dirs::log_dir;
-use crate::api::{Context, Pending, deferred, encode};
+use crate::api::{Context, Reply, encode};
 
 /// Reports for each replica whether it is in the requested directory.
-pub fn handle(ctx: &Arc<Context>, version: i16, request: AlterReplicaLogDirsRequest) -> Pending {
-    let ctx = Arc::clone(ctx);
-    deferred(move || {
-        let (routing, ours) = (ctx.replicas.routing(), log_dir(&ctx.config));
-        let mut response = AlterReplicaLogDirsResponse::default();
-        for dir in request.dirs {
-            let exists = Path::new(dir.path.as_str()) == ours;
-            for topic in dir.topics {
-                let partitions = topic.partitions.iter().map(|index| {
-                    let code = match routing.by_name(&topic.name, *index) {
-                        _ if !exists => ResponseError::LogDirNotFound.code(),
-                        Found::Here(_) => 0,
-                        Found::Elsewhere => ResponseError::ReplicaNotAvailable.code(),
-                        Found::Unknown => ResponseError::UnknownTopicOrPartition.code(),
-                    };
-                    AlterReplicaLogDirPartitionResult::default()
-                        .with_partition_index(*index)
-                        .with_error_code(code)
-                });
-                let result =
-                    AlterReplicaLogDirTopicResult::default().with_partitions(partitions.collect());
-                response.results.push(result.with_topic_name(topic.name));
-            }
+pub async fn handle(ctx: Arc<Context>, version: i16, request: AlterReplicaLogDirsRequest) -> Reply {
+    let (routing, ours) = (ctx.replicas.routing(), log_dir(&ctx.config));
+    let mut response = AlterReplicaLogDirsResponse::default();
+    for dir in request.dirs {
+        let exists = Path::new(dir.path.as_str()) == ours;
+        for topic in dir.topics {
+            let partitions = topic.partitions.iter().map(|index| {
+                let code = match routing.by_name(&topic.name, *index) {
+                    _ if !exists => ResponseError::LogDirNotFound.code(),
+                    Found::Here(_) => 0,
+                    Found::Elsewhere => ResponseError::ReplicaNotAvailable.code(),
+                    Found::Unknown => ResponseError::UnknownTopicOrPartition.code(),
+                };
+                AlterReplicaLogDirPartitionResult::default()
+                    .with_partition_index(*index)
+                    .with_error_code(code)
+            });
+            let result =
+                AlterReplicaLogDirTopicResult::default().with_partitions(partitions.collect());
+            response.results.push(result.with_topic_name(topic.name));
         }
-        encode(&response, version)
-    })
+    }
+    encode(&response, version)
 }

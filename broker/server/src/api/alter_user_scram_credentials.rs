@@ -17,7 +17,7 @@ use kafka_protocol::messages::{
 use tokio::time::Instant;
 
 use crate::api::proposal::{self, Refusal, refuse};
-use crate::api::{Context, Pending, encode};
+use crate::api::{Context, Reply, encode};
 
 const MAX_SALT_BYTES: usize = 256;
 
@@ -25,11 +25,11 @@ const MAX_SALT_BYTES: usize = 256;
 type Change = (i8, Option<ScramCredentialUpsertion>);
 
 /// Returns one result per user.
-pub fn handle(
-    ctx: &Arc<Context>,
+pub async fn handle(
+    ctx: Arc<Context>,
     version: i16,
     request: AlterUserScramCredentialsRequest,
-) -> Pending {
+) -> Reply {
     let mut by_user = BTreeMap::<String, Vec<Change>>::new();
     for deletion in request.deletions {
         let changes = by_user.entry(deletion.name.to_string()).or_default();
@@ -39,25 +39,22 @@ pub fn handle(
         let changes = by_user.entry(upsertion.name.to_string()).or_default();
         changes.push((upsertion.mechanism, Some(upsertion)));
     }
-    let ctx = ctx.clone();
-    Box::pin(async move {
-        let deadline = proposal::deadline(0);
-        let mut results = Vec::new();
-        for (name, changes) in by_user {
-            let (code, message) =
-                proposal::code_and_message(alter(&ctx, &name, changes, deadline).await);
-            results.push(
-                AlterUserScramCredentialsResult::default()
-                    .with_user(name.into())
-                    .with_error_code(code)
-                    .with_error_message(message),
-            );
-        }
-        encode(
-            &AlterUserScramCredentialsResponse::default().with_results(results),
-            version,
-        )
-    })
+    let deadline = proposal::deadline(0);
+    let mut results = Vec::new();
+    for (name, changes) in by_user {
+        let (code, message) =
+            proposal::code_and_message(alter(&ctx, &name, changes, deadline).await);
+        results.push(
+            AlterUserScramCredentialsResult::default()
+                .with_user(name.into())
+                .with_error_code(code)
+                .with_error_message(message),
+        );
+    }
+    encode(
+        &AlterUserScramCredentialsResponse::default().with_results(results),
+        version,
+    )
 }
 
 async fn alter(

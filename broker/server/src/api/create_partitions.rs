@@ -10,31 +10,28 @@ use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicR
 use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 
 use crate::api::proposal::Refusal;
-use crate::api::{Context, Pending, encode, proposal};
+use crate::api::{Context, Reply, encode, proposal};
 
 /// Handles CreatePartitions.
-pub fn handle(ctx: &Arc<Context>, version: i16, request: CreatePartitionsRequest) -> Pending {
-    let ctx = Arc::clone(ctx);
-    Box::pin(async move {
-        let deadline = proposal::deadline(request.timeout_ms);
-        let current = proposal::catch_up(&ctx, deadline).await;
-        let mut response = CreatePartitionsResponse::default();
-        for (topic, once) in proposal::deduplicate(request.topics, |topic| topic.name.clone()) {
-            let command = once
-                .and(current.clone())
-                .and_then(|()| command(&ctx, &topic));
-            let (code, message) = proposal::code_and_message(match command {
-                Ok(command) if request.validate_only => proposal::dry_run(&ctx, command).await,
-                Ok(command) => proposal::decide(&ctx, command, deadline).await,
-                Err(refusal) => Err(refusal),
-            });
-            let result = CreatePartitionsTopicResult::default().with_name(topic.name);
-            response
-                .results
-                .push(result.with_error_code(code).with_error_message(message));
-        }
-        encode(&response, version)
-    })
+pub async fn handle(ctx: Arc<Context>, version: i16, request: CreatePartitionsRequest) -> Reply {
+    let deadline = proposal::deadline(request.timeout_ms);
+    let current = proposal::catch_up(&ctx, deadline).await;
+    let mut response = CreatePartitionsResponse::default();
+    for (topic, once) in proposal::deduplicate(request.topics, |topic| topic.name.clone()) {
+        let command = once
+            .and(current.clone())
+            .and_then(|()| command(&ctx, &topic));
+        let (code, message) = proposal::code_and_message(match command {
+            Ok(command) if request.validate_only => proposal::dry_run(&ctx, command).await,
+            Ok(command) => proposal::decide(&ctx, command, deadline).await,
+            Err(refusal) => Err(refusal),
+        });
+        let result = CreatePartitionsTopicResult::default().with_name(topic.name);
+        response
+            .results
+            .push(result.with_error_code(code).with_error_message(message));
+    }
+    encode(&response, version)
 }
 
 fn command(ctx: &Context, requested: &CreatePartitionsTopic) -> Result<Command, Refusal> {

@@ -28,7 +28,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::api::proposal::{Refusal, refuse};
-use crate::api::{Context, Pending, encode, proposal};
+use crate::api::{Context, Reply, encode, proposal};
 
 /// Timeout for refreshing metadata, to check whether a name is still taken.
 const CATCH_UP: Duration = Duration::from_secs(1);
@@ -72,43 +72,40 @@ impl Plan {
 }
 
 /// Handles CreateTopics.
-pub fn handle(ctx: &Arc<Context>, version: i16, request: CreateTopicsRequest) -> Pending {
-    let ctx = ctx.clone();
-    Box::pin(async move {
-        let deadline = proposal::deadline(request.timeout_ms);
-        let image = ctx.meta.image();
-        let taken = |topic: &CreatableTopic| image.topic_by_name(&topic.name).is_some();
-        if image.all_upgraded() && request.topics.iter().any(taken) {
-            // Another broker may have just deleted it. Without a controller, use local metadata.
-            let _ = proposal::catch_up(&ctx, deadline.min(Instant::now() + CATCH_UP)).await;
+pub async fn handle(ctx: Arc<Context>, version: i16, request: CreateTopicsRequest) -> Reply {
+    let deadline = proposal::deadline(request.timeout_ms);
+    let image = ctx.meta.image();
+    let taken = |topic: &CreatableTopic| image.topic_by_name(&topic.name).is_some();
+    if image.all_upgraded() && request.topics.iter().any(taken) {
+        // Another broker may have just deleted it. Without a controller, use local metadata.
+        let _ = proposal::catch_up(&ctx, deadline.min(Instant::now() + CATCH_UP)).await;
+    }
+    let mut plans = Vec::new();
+    for (topic, once) in proposal::deduplicate(request.topics, |topic| topic.name.clone()) {
+        tokio::task::consume_budget().await;
+        plans.push((
+            topic.name.clone(),
+            once.and_then(|()| plan(&ctx, version, topic)),
+        ));
+    }
+    let plans = refuse_excess(plans);
+    let validate_only = request.validate_only;
+    let created = plans.into_iter().map(|(name, planned)| {
+        let ctx = ctx.clone();
+        async move {
+            let outcome = match planned {
+                Ok(plan) if validate_only => dry_run(&ctx, plan).await,
+                Ok(plan) => create(&ctx, plan, deadline).await,
+                Err(refusal) => Err(refusal),
+            };
+            topic_result(&ctx, version, name, outcome)
         }
-        let mut plans = Vec::new();
-        for (topic, once) in proposal::deduplicate(request.topics, |topic| topic.name.clone()) {
-            tokio::task::consume_budget().await;
-            plans.push((
-                topic.name.clone(),
-                once.and_then(|()| plan(&ctx, version, topic)),
-            ));
-        }
-        let plans = refuse_excess(plans);
-        let validate_only = request.validate_only;
-        let created = plans.into_iter().map(|(name, planned)| {
-            let ctx = ctx.clone();
-            async move {
-                let outcome = match planned {
-                    Ok(plan) if validate_only => dry_run(&ctx, plan).await,
-                    Ok(plan) => create(&ctx, plan, deadline).await,
-                    Err(refusal) => Err(refusal),
-                };
-                topic_result(&ctx, version, name, outcome)
-            }
-        });
-        let topics = proposal::run_bounded(created.collect()).await;
-        encode(
-            &CreateTopicsResponse::default().with_topics(topics),
-            version,
-        )
-    })
+    });
+    let topics = proposal::run_bounded(created.collect()).await;
+    encode(
+        &CreateTopicsResponse::default().with_topics(topics),
+        version,
+    )
 }
 
 /// Auto-creates topics with the broker's defaults. Topics that cannot be created are skipped, and

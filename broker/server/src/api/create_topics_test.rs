@@ -107,7 +107,7 @@ fn created(request: CreateTopicsRequest, version: i16) -> CreateTopicsResponse {
         .build();
     let reply = runtime
         .unwrap()
-        .block_on(async { handle(&context(MetadataImage::default()), version, request).await });
+        .block_on(async { handle(context(MetadataImage::default()), version, request).await });
     let crate::api::Reply::Body(body) = reply else {
         panic!("{reply:?}");
     };

@@ -16,37 +16,33 @@ use kafka_protocol::protocol::StrBytes;
 use tokio::time::Instant;
 
 use crate::api::proposal::{Refusal, refuse};
-use crate::api::{Context, Pending, encode, proposal};
+use crate::api::{Context, Reply, encode, proposal};
 
 /// Handles DeleteTopics.
-pub fn handle(ctx: &Arc<Context>, version: i16, request: DeleteTopicsRequest) -> Pending {
-    let ctx = Arc::clone(ctx);
-    Box::pin(async move {
-        let deadline = proposal::deadline(request.timeout_ms);
-        let by_name = |name| DeleteTopicState::default().with_name(Some(name));
-        let mut requested = request.topics;
-        requested.extend(request.topic_names.into_iter().map(by_name));
-        let requested =
-            proposal::deduplicate(requested, |topic| (topic.name.clone(), topic.topic_id));
-        let current = proposal::catch_up(&ctx, deadline).await;
-        let each = requested.into_iter().map(|(mut topic, once)| {
-            let (ctx, allowed) = (&ctx, once.and(current.clone()));
-            async move {
-                let (code, message) = proposal::code_and_message(match allowed {
-                    Ok(()) => delete(ctx, &mut topic, deadline).await,
-                    Err(refusal) => Err(refusal),
-                });
-                DeletableTopicResult::default()
-                    .with_name(topic.name)
-                    .with_topic_id(topic.topic_id)
-                    .with_error_code(code)
-                    .with_error_message(message)
-            }
-        });
-        let results = proposal::run_bounded(each.collect()).await;
-        let response = DeleteTopicsResponse::default().with_responses(results);
-        encode(&response, version)
-    })
+pub async fn handle(ctx: Arc<Context>, version: i16, request: DeleteTopicsRequest) -> Reply {
+    let deadline = proposal::deadline(request.timeout_ms);
+    let by_name = |name| DeleteTopicState::default().with_name(Some(name));
+    let mut requested = request.topics;
+    requested.extend(request.topic_names.into_iter().map(by_name));
+    let requested = proposal::deduplicate(requested, |topic| (topic.name.clone(), topic.topic_id));
+    let current = proposal::catch_up(&ctx, deadline).await;
+    let each = requested.into_iter().map(|(mut topic, once)| {
+        let (ctx, allowed) = (&ctx, once.and(current.clone()));
+        async move {
+            let (code, message) = proposal::code_and_message(match allowed {
+                Ok(()) => delete(ctx, &mut topic, deadline).await,
+                Err(refusal) => Err(refusal),
+            });
+            DeletableTopicResult::default()
+                .with_name(topic.name)
+                .with_topic_id(topic.topic_id)
+                .with_error_code(code)
+                .with_error_message(message)
+        }
+    });
+    let results = proposal::run_bounded(each.collect()).await;
+    let response = DeleteTopicsResponse::default().with_responses(results);
+    encode(&response, version)
 }
 
 /// Deletes one topic, and fills in whichever of name and id the request omitted.

@@ -25,7 +25,7 @@ use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::api::proposal::{Refusal, refuse};
-use crate::api::{Context, Pending, deferred, encode, resource};
+use crate::api::{Context, Reply, encode, resource};
 
 /// Maximum resources per response. Each takes tens of kilobytes with documentation.
 const RESOURCES_MAX: usize = 2_000;
@@ -82,19 +82,16 @@ struct Detail {
 }
 
 /// Handles DescribeConfigs.
-pub fn handle(ctx: &Arc<Context>, version: i16, request: DescribeConfigsRequest) -> Pending {
+pub async fn handle(ctx: Arc<Context>, version: i16, request: DescribeConfigsRequest) -> Reply {
     let detail = Detail {
         version,
         synonyms: request.include_synonyms,
         documentation: request.include_documentation,
     };
-    let ctx = Arc::clone(ctx);
-    deferred(move || {
-        let resources = merged(request.resources).into_iter().enumerate();
-        let results = resources.map(|(number, resource)| describe(&ctx, detail, number, resource));
-        let response = DescribeConfigsResponse::default().with_results(results.collect());
-        encode(&response, version)
-    })
+    let resources = merged(request.resources).into_iter().enumerate();
+    let results = resources.map(|(number, resource)| describe(&ctx, detail, number, resource));
+    let response = DescribeConfigsResponse::default().with_results(results.collect());
+    encode(&response, version)
 }
 
 /// Merges duplicate resources into the first occurrence, with the union of their keys.

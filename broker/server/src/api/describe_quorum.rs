@@ -13,53 +13,50 @@ use kafka_protocol::messages::describe_quorum_response::{
 use kafka_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::api::{Context, Pending, encode};
+use crate::api::{Context, Reply, encode};
 
 /// Kafka's name for the metadata log, which has one partition.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
 /// Queries the active controller.
-pub fn handle(ctx: &Arc<Context>, version: i16, request: DescribeQuorumRequest) -> Pending {
-    let ctx = Arc::clone(ctx);
-    Box::pin(async move {
-        let quorum = ctx.meta.quorum().await;
-        let topics = request.topics.into_iter().map(|topic| {
-            let partitions = topic.partitions.iter().map(|requested| {
-                let known =
-                    topic.topic_name.as_str() == METADATA_TOPIC && requested.partition_index == 0;
-                let entry = match &quorum {
-                    _ if !known => refused(ResponseError::UnknownTopicOrPartition),
-                    None => refused(ResponseError::NotLeaderOrFollower),
-                    Some(quorum) => described(quorum),
-                };
-                entry
-                    .with_partition_index(requested.partition_index)
-                    .with_error_message(None)
-            });
-            TopicData::default()
-                .with_partitions(partitions.collect())
-                .with_topic_name(topic.topic_name)
+pub async fn handle(ctx: Arc<Context>, version: i16, request: DescribeQuorumRequest) -> Reply {
+    let quorum = ctx.meta.quorum().await;
+    let topics = request.topics.into_iter().map(|topic| {
+        let partitions = topic.partitions.iter().map(|requested| {
+            let known =
+                topic.topic_name.as_str() == METADATA_TOPIC && requested.partition_index == 0;
+            let entry = match &quorum {
+                _ if !known => refused(ResponseError::UnknownTopicOrPartition),
+                None => refused(ResponseError::NotLeaderOrFollower),
+                Some(quorum) => described(quorum),
+            };
+            entry
+                .with_partition_index(requested.partition_index)
+                .with_error_message(None)
         });
-        let nodes = ctx
-            .config
-            .voters
-            .iter()
-            .filter(|_| version >= 2)
-            .map(|voter| {
-                let listener = Listener::default()
-                    .with_name(StrBytes::from_static_str("CONTROLLER"))
-                    .with_host(StrBytes::from_string(voter.controller.host.clone()))
-                    .with_port(voter.controller.port);
-                Node::default()
-                    .with_node_id(voter.id.get().into())
-                    .with_listeners(vec![listener])
-            });
-        let response = DescribeQuorumResponse::default()
-            .with_error_message(None)
-            .with_topics(topics.collect())
-            .with_nodes(nodes.collect());
-        encode(&response, version)
-    })
+        TopicData::default()
+            .with_partitions(partitions.collect())
+            .with_topic_name(topic.topic_name)
+    });
+    let nodes = ctx
+        .config
+        .voters
+        .iter()
+        .filter(|_| version >= 2)
+        .map(|voter| {
+            let listener = Listener::default()
+                .with_name(StrBytes::from_static_str("CONTROLLER"))
+                .with_host(StrBytes::from_string(voter.controller.host.clone()))
+                .with_port(voter.controller.port);
+            Node::default()
+                .with_node_id(voter.id.get().into())
+                .with_listeners(vec![listener])
+        });
+    let response = DescribeQuorumResponse::default()
+        .with_error_message(None)
+        .with_topics(topics.collect())
+        .with_nodes(nodes.collect());
+    encode(&response, version)
 }
 
 fn refused(error: ResponseError) -> PartitionData {

@@ -12,19 +12,18 @@ use kafka_protocol::messages::describe_topic_partitions_response::{
 use kafka_protocol::messages::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use crate::api::{Context, Pending, deferred, encode, metadata, operations};
+use crate::api::{Context, Reply, encode, metadata, operations};
 
 /// Maximum partitions per response (`max.request.partition.size.limit`).
 const PAGE_MAX: usize = 2_000;
 
 /// Responds from the latest metadata image.
-pub fn handle(
-    ctx: &Arc<Context>,
+pub async fn handle(
+    ctx: Arc<Context>,
     version: i16,
     request: DescribeTopicPartitionsRequest,
-) -> Pending {
-    let ctx = Arc::clone(ctx);
-    deferred(move || encode(&page(&ctx.meta.image(), &request), version))
+) -> Reply {
+    encode(&page(&ctx.meta.image(), &request), version)
 }
 
 fn page(

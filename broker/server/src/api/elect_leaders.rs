@@ -19,7 +19,7 @@ use kafka_protocol::protocol::StrBytes;
 use tokio::time::Instant;
 
 use crate::api::proposal::{Refusal, refuse};
-use crate::api::{Context, Pending, encode, proposal};
+use crate::api::{Context, Reply, encode, proposal};
 
 #[derive(Clone, Copy)]
 enum Election {
@@ -50,61 +50,58 @@ impl Election {
 }
 
 /// Runs the elections, and derives each partition's result from the metadata afterwards.
-pub fn handle(ctx: &Arc<Context>, version: i16, request: ElectLeadersRequest) -> Pending {
-    let ctx = Arc::clone(ctx);
-    Box::pin(async move {
-        let deadline = proposal::deadline(request.timeout_ms);
-        let mut response = ElectLeadersResponse::default();
-        let election = match request.election_type {
-            0 => Election::Preferred,
-            1 => Election::Unclean,
-            _ => {
-                return encode(
-                    &response.with_error_code(ResponseError::InvalidRequest.code()),
-                    version,
-                );
-            }
-        };
-        let current = proposal::catch_up(&ctx, deadline).await;
-        if let (Err((error, _)), 1..) = (&current, version) {
-            response.error_code = error.code();
+pub async fn handle(ctx: Arc<Context>, version: i16, request: ElectLeadersRequest) -> Reply {
+    let deadline = proposal::deadline(request.timeout_ms);
+    let mut response = ElectLeadersResponse::default();
+    let election = match request.election_type {
+        0 => Election::Preferred,
+        1 => Election::Unclean,
+        _ => {
+            return encode(
+                &response.with_error_code(ResponseError::InvalidRequest.code()),
+                version,
+            );
         }
-        let before = ctx.meta.image();
-        let requested = request
-            .topic_partitions
-            .unwrap_or_else(|| all_in_need(&before, election));
-        let decided = match current {
-            Ok(()) => elect(&ctx, &before, election, &requested, deadline).await,
-            Err(refusal) => Err(refusal),
-        };
-        let after = ctx.meta.image();
-        let outcome = |topic: &str, index| {
-            if !election.is_needed(proposal::partition(&before, topic, index)?.1) {
-                return Err(refuse(
-                    ResponseError::ElectionNotNeeded,
-                    "it has such a leader",
-                ));
-            }
-            match election.is_needed(proposal::partition(&after, topic, index)?.1) {
-                true => decided.clone().and(Err(election.impossible())),
-                false => Ok(()),
-            }
-        };
-        for topic in requested {
-            let results = topic.partitions.iter().map(|index| {
-                let (code, message) = proposal::code_and_message(outcome(&topic.topic, *index));
-                PartitionResult::default()
-                    .with_partition_id(*index)
-                    .with_error_code(code)
-                    .with_error_message(message)
-            });
-            let result = ReplicaElectionResult::default().with_partition_result(results.collect());
-            response
-                .replica_election_results
-                .push(result.with_topic(topic.topic));
+    };
+    let current = proposal::catch_up(&ctx, deadline).await;
+    if let (Err((error, _)), 1..) = (&current, version) {
+        response.error_code = error.code();
+    }
+    let before = ctx.meta.image();
+    let requested = request
+        .topic_partitions
+        .unwrap_or_else(|| all_in_need(&before, election));
+    let decided = match current {
+        Ok(()) => elect(&ctx, &before, election, &requested, deadline).await,
+        Err(refusal) => Err(refusal),
+    };
+    let after = ctx.meta.image();
+    let outcome = |topic: &str, index| {
+        if !election.is_needed(proposal::partition(&before, topic, index)?.1) {
+            return Err(refuse(
+                ResponseError::ElectionNotNeeded,
+                "it has such a leader",
+            ));
         }
-        encode(&response, version)
-    })
+        match election.is_needed(proposal::partition(&after, topic, index)?.1) {
+            true => decided.clone().and(Err(election.impossible())),
+            false => Ok(()),
+        }
+    };
+    for topic in requested {
+        let results = topic.partitions.iter().map(|index| {
+            let (code, message) = proposal::code_and_message(outcome(&topic.topic, *index));
+            PartitionResult::default()
+                .with_partition_id(*index)
+                .with_error_code(code)
+                .with_error_message(message)
+        });
+        let result = ReplicaElectionResult::default().with_partition_result(results.collect());
+        response
+            .replica_election_results
+            .push(result.with_topic(topic.topic));
+    }
+    encode(&response, version)
 }
 
 fn all_in_need(image: &MetadataImage, election: Election) -> Vec<TopicPartitions> {

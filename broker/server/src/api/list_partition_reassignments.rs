@@ -15,31 +15,28 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 
-use crate::api::{Context, Pending, encode, proposal};
+use crate::api::{Context, Reply, encode, proposal};
 
 /// Handles ListPartitionReassignments.
-pub fn handle(
-    ctx: &Arc<Context>,
+pub async fn handle(
+    ctx: Arc<Context>,
     version: i16,
     request: ListPartitionReassignmentsRequest,
-) -> Pending {
-    let ctx = Arc::clone(ctx);
-    Box::pin(async move {
-        // A stale image would show a reassignment that has just begun as complete.
-        let current = match proposal::catch_up(&ctx, proposal::deadline(request.timeout_ms)).await {
-            // A cluster that is not yet upgraded has none.
-            Err((ResponseError::UnsupportedVersion, _)) => Ok(()),
-            current => current,
-        };
-        let (code, message) = proposal::code_and_message(current);
-        let mut response = ListPartitionReassignmentsResponse::default()
-            .with_error_code(code)
-            .with_error_message(message);
-        if code == 0 {
-            response.topics = ongoing(&ctx.meta.image(), &request);
-        }
-        encode(&response, version)
-    })
+) -> Reply {
+    // A stale image would show a reassignment that has just begun as complete.
+    let current = match proposal::catch_up(&ctx, proposal::deadline(request.timeout_ms)).await {
+        // A cluster that is not yet upgraded has none.
+        Err((ResponseError::UnsupportedVersion, _)) => Ok(()),
+        current => current,
+    };
+    let (code, message) = proposal::code_and_message(current);
+    let mut response = ListPartitionReassignmentsResponse::default()
+        .with_error_code(code)
+        .with_error_message(message);
+    if code == 0 {
+        response.topics = ongoing(&ctx.meta.image(), &request);
+    }
+    encode(&response, version)
 }
 
 fn ongoing(

@@ -2,7 +2,8 @@
 //! at the top.
 //!
 //! A handler has two phases. The first runs synchronously on the connection's task. It returns the
-//! second: a future that waits (for the high watermark, for more bytes) and yields a [`Reply`].
+//! second: a future that waits (for the high watermark, for more bytes) and yields a [`Reply`]. A
+//! handler that needs only the second is an `async fn`.
 //!
 //! A connection's next request starts only after both, so a handler may do its work in either. The
 //! exceptions are consecutive Produce requests and consecutive OffsetCommit requests, which overlap
@@ -101,115 +102,100 @@ fn route(
         key: key as i16,
         listener,
     })?;
-    Ok(match api {
-        Api::Produce => produce::handle(ctx, version, decode(key, version, body)?),
-        Api::Fetch => {
-            let request = decode(key, version, body)?;
-            match listener {
-                ListenerKind::Client => fetch::handle(ctx, version, request),
-                ListenerKind::Replication => replica_fetch::handle(ctx, version, request),
-            }
-        }
-        Api::ListOffsets => list_offsets::handle(ctx, version, decode(key, version, body)?),
-        Api::OffsetForLeaderEpoch => {
-            offset_for_leader_epoch::handle(ctx, version, decode(key, version, body)?)
-        }
-        Api::Metadata => metadata::handle(ctx, version, decode(key, version, body)?),
-        Api::ApiVersions => {
-            let request = decode(key, version, body)?;
-            api_versions::handle(ctx, listener, version, request)
-        }
-        Api::FindCoordinator => find_coordinator::handle(ctx, version, decode(key, version, body)?),
-        Api::OffsetCommit => offsets::commit(ctx, version, decode(key, version, body)?),
-        Api::OffsetFetch => offsets::fetch(ctx, version, decode(key, version, body)?),
-        Api::JoinGroup => members::join(ctx, client(), version, decode(key, version, body)?),
-        Api::Heartbeat => members::heartbeat(ctx, version, decode(key, version, body)?),
-        Api::LeaveGroup => members::leave(ctx, version, decode(key, version, body)?),
-        Api::SyncGroup => members::sync(ctx, version, decode(key, version, body)?),
-        Api::DescribeGroups => admin::describe(ctx, version, decode(key, version, body)?),
-        Api::ListGroups => admin::list(ctx, version, decode(key, version, body)?),
-        Api::DeleteGroups => admin::delete(ctx, version, decode(key, version, body)?),
-        Api::OffsetDelete => offsets::delete(ctx, version, decode(key, version, body)?),
+    let is_client = listener == ListenerKind::Client;
+    let call = Call { ctx, head, body };
+    match api {
+        Api::Produce => call.start(produce::handle),
+        Api::Fetch if is_client => call.start(fetch::handle),
+        Api::Fetch => call.start(replica_fetch::handle),
+        Api::ListOffsets => call.start(list_offsets::handle),
+        Api::OffsetForLeaderEpoch => call.start(offset_for_leader_epoch::handle),
+        Api::Metadata => call.start(metadata::handle),
+        Api::ApiVersions => Ok(api_versions::handle(ctx, listener, version, call.decode()?)),
+        Api::FindCoordinator => call.defer(find_coordinator::handle),
+        Api::OffsetCommit => call.start(offsets::commit),
+        Api::OffsetFetch => call.defer(offsets::fetch),
+        Api::JoinGroup => Ok(members::join(ctx, client(), version, call.decode()?)),
+        Api::Heartbeat => call.start(members::heartbeat),
+        Api::LeaveGroup => call.start(members::leave),
+        Api::SyncGroup => call.start(members::sync),
+        Api::DescribeGroups => call.defer(admin::describe),
+        Api::ListGroups => call.defer(admin::list),
+        Api::DeleteGroups => call.defer(admin::delete),
+        Api::OffsetDelete => call.start(offsets::delete),
         Api::ConsumerGroupHeartbeat => {
-            members::consumer_heartbeat(ctx, client(), version, decode(key, version, body)?)
+            let request = call.decode()?;
+            Ok(members::consumer_heartbeat(ctx, client(), version, request))
         }
-        Api::ConsumerGroupDescribe => {
-            admin::describe_consumer(ctx, version, decode(key, version, body)?)
-        }
-        Api::CreateTopics => create_topics::handle(ctx, version, decode(key, version, body)?),
-        Api::DeleteRecords => delete_records::handle(ctx, version, decode(key, version, body)?),
-        Api::InitProducerId => init_producer_id::handle(ctx, version, decode(key, version, body)?),
-        Api::DescribeConfigs => describe_configs::handle(ctx, version, decode(key, version, body)?),
-        Api::DescribeCluster => describe_cluster::handle(ctx, version, decode(key, version, body)?),
-        Api::DeleteTopics => delete_topics::handle(ctx, version, decode(key, version, body)?),
-        Api::AlterConfigs => alter_configs::handle(ctx, version, decode(key, version, body)?),
-        Api::AlterReplicaLogDirs => {
-            alter_replica_log_dirs::handle(ctx, version, decode(key, version, body)?)
-        }
-        Api::DescribeLogDirs => {
-            describe_log_dirs::handle(ctx, version, decode(key, version, body)?)
-        }
-        Api::CreatePartitions => {
-            create_partitions::handle(ctx, version, decode(key, version, body)?)
-        }
-        Api::ElectLeaders => elect_leaders::handle(ctx, version, decode(key, version, body)?),
-        Api::IncrementalAlterConfigs => {
-            alter_configs::handle_incremental(ctx, version, decode(key, version, body)?)
-        }
-        Api::AlterPartitionReassignments => {
-            alter_partition_reassignments::handle(ctx, version, decode(key, version, body)?)
-        }
-        Api::ListPartitionReassignments => {
-            list_partition_reassignments::handle(ctx, version, decode(key, version, body)?)
-        }
-        Api::DescribeQuorum => describe_quorum::handle(ctx, version, decode(key, version, body)?),
-        Api::ListConfigResources => {
-            list_config_resources::handle(ctx, version, decode(key, version, body)?)
-        }
-        Api::DescribeTopicPartitions => {
-            describe_topic_partitions::handle(ctx, version, decode(key, version, body)?)
-        }
-        Api::SaslHandshake => sasl::unexpected_handshake(version),
-        Api::SaslAuthenticate => sasl::unexpected_authenticate(version),
-        Api::DescribeUserScramCredentials => {
-            describe_user_scram_credentials::handle(ctx, version, decode(key, version, body)?)
-        }
-        Api::AlterUserScramCredentials => {
-            alter_user_scram_credentials::handle(ctx, version, decode(key, version, body)?)
-        }
-        Api::DescribeAcls => acls::describe(version),
-        Api::CreateAcls => acls::create(version, &decode(key, version, body)?),
-        Api::DeleteAcls => acls::delete(version, &decode(key, version, body)?),
-        Api::DescribeClientQuotas => describe_client_quotas::handle(version),
-        Api::AddPartitionsToTxn => {
-            let request = decode(key, version, body)?;
-            match listener {
-                ListenerKind::Client => producer::add_partitions(ctx, version, request),
-                ListenerKind::Replication => between_brokers::verify(ctx, version, request),
-            }
-        }
-        Api::AddOffsetsToTxn => producer::add_offsets(ctx, version, decode(key, version, body)?),
-        Api::EndTxn => producer::end(ctx, version, decode(key, version, body)?),
-        Api::WriteTxnMarkers => {
-            let request = decode(key, version, body)?;
-            match listener {
-                ListenerKind::Client => transaction::admin::abort(ctx, version, request),
-                ListenerKind::Replication => between_brokers::write_markers(ctx, version, request),
-            }
-        }
-        Api::TxnOffsetCommit => {
-            transaction::offsets::commit(ctx, version, decode(key, version, body)?)
-        }
-        Api::DescribeProducers => {
-            transaction::admin::describe_producers(ctx, version, decode(key, version, body)?)
-        }
-        Api::DescribeTransactions => {
-            transaction::admin::describe(ctx, version, decode(key, version, body)?)
-        }
-        Api::ListTransactions => {
-            transaction::admin::list(ctx, version, decode(key, version, body)?)
-        }
-    })
+        Api::ConsumerGroupDescribe => call.defer(admin::describe_consumer),
+        Api::CreateTopics => call.defer(create_topics::handle),
+        Api::DeleteRecords => call.start(delete_records::handle),
+        Api::InitProducerId => call.defer(init_producer_id::handle),
+        Api::DescribeConfigs => call.defer(describe_configs::handle),
+        Api::DescribeCluster => call.start(describe_cluster::handle),
+        Api::DeleteTopics => call.defer(delete_topics::handle),
+        Api::AlterConfigs => call.defer(alter_configs::handle),
+        Api::AlterReplicaLogDirs => call.defer(alter_replica_log_dirs::handle),
+        Api::DescribeLogDirs => call.defer(describe_log_dirs::handle),
+        Api::CreatePartitions => call.defer(create_partitions::handle),
+        Api::ElectLeaders => call.defer(elect_leaders::handle),
+        Api::IncrementalAlterConfigs => call.defer(alter_configs::handle_incremental),
+        Api::AlterPartitionReassignments => call.defer(alter_partition_reassignments::handle),
+        Api::ListPartitionReassignments => call.defer(list_partition_reassignments::handle),
+        Api::DescribeQuorum => call.defer(describe_quorum::handle),
+        Api::ListConfigResources => call.defer(list_config_resources::handle),
+        Api::DescribeTopicPartitions => call.defer(describe_topic_partitions::handle),
+        Api::SaslHandshake => Ok(sasl::unexpected_handshake(version)),
+        Api::SaslAuthenticate => Ok(sasl::unexpected_authenticate(version)),
+        Api::DescribeUserScramCredentials => call.defer(describe_user_scram_credentials::handle),
+        Api::AlterUserScramCredentials => call.defer(alter_user_scram_credentials::handle),
+        Api::DescribeAcls => Ok(acls::describe(version)),
+        Api::CreateAcls => Ok(acls::create(version, &call.decode()?)),
+        Api::DeleteAcls => Ok(acls::delete(version, &call.decode()?)),
+        Api::DescribeClientQuotas => Ok(describe_client_quotas::handle(version)),
+        Api::AddPartitionsToTxn if is_client => call.start(producer::add_partitions),
+        Api::AddPartitionsToTxn => call.start(between_brokers::verify),
+        Api::AddOffsetsToTxn => call.start(producer::add_offsets),
+        Api::EndTxn => call.start(producer::end),
+        Api::WriteTxnMarkers if is_client => call.defer(transaction::admin::abort),
+        Api::WriteTxnMarkers => call.start(between_brokers::write_markers),
+        Api::TxnOffsetCommit => call.start(transaction::offsets::commit),
+        Api::DescribeProducers => call.defer(transaction::admin::describe_producers),
+        Api::DescribeTransactions => call.defer(transaction::admin::describe),
+        Api::ListTransactions => call.start(transaction::admin::list),
+    }
+}
+
+/// A request whose body is not decoded yet.
+struct Call<'a> {
+    ctx: &'a Arc<Context>,
+    head: &'a RequestHead,
+    body: Bytes,
+}
+
+impl Call<'_> {
+    fn decode<R: Decodable>(self) -> Result<R, RequestError> {
+        decode(self.head.key, self.head.version, self.body)
+    }
+
+    /// Runs the first phase of `handler`.
+    fn start<R: Decodable>(
+        self,
+        handler: impl FnOnce(&Arc<Context>, i16, R) -> Pending,
+    ) -> Result<Pending, RequestError> {
+        let (ctx, version) = (self.ctx, self.head.version);
+        Ok(handler(ctx, version, self.decode()?))
+    }
+
+    /// For a handler without a first phase. It runs when its response is next to be written, so
+    /// that responses do not pile up for a client that does not read.
+    fn defer<R: Decodable, F: Future<Output = Reply> + Send + 'static>(
+        self,
+        handler: impl FnOnce(Arc<Context>, i16, R) -> F,
+    ) -> Result<Pending, RequestError> {
+        let (ctx, version) = (Arc::clone(self.ctx), self.head.version);
+        Ok(Box::pin(handler(ctx, version, self.decode()?)))
+    }
 }
 
 fn decode<R: Decodable>(key: ApiKey, version: i16, mut body: Bytes) -> Result<R, RequestError> {
@@ -317,12 +303,6 @@ pub type Pending = Pin<Box<dyn Future<Output = Reply> + Send>>;
 /// Wraps a response that is already complete.
 pub fn ready(reply: Reply) -> Pending {
     Box::pin(std::future::ready(reply))
-}
-
-/// Defers `work` until its response is next to be written, so that responses do not pile up for a
-/// client that does not read.
-pub fn deferred(work: impl FnOnce() -> Reply + Send + 'static) -> Pending {
-    Box::pin(async move { work() })
 }
 
 /// Encodes a response of `version`. A failure is a broker bug: it is logged and closes the

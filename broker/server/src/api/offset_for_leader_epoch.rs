@@ -16,7 +16,7 @@ use kafka_protocol::messages::offset_for_leader_epoch_response::{
     EpochEndOffset, OffsetForLeaderEpochResponse, OffsetForLeaderTopicResult,
 };
 
-use crate::api::{Context, Pending, Reply, deferred, encode, ready};
+use crate::api::{Context, Pending, Reply, encode, ready};
 
 /// A consumer's replica id: "consumer" is -1, "debugging consumer" -2.
 const CONSUMERS: std::ops::RangeInclusive<i32> = -2..=-1;
@@ -28,7 +28,7 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: OffsetForLeaderEpochReq
         return ready(Reply::Close(why.to_owned()));
     }
     let ctx = Arc::clone(ctx);
-    deferred(move || respond(&ctx, version, request))
+    Box::pin(async move { respond(&ctx, version, request) })
 }
 
 fn respond(ctx: &Context, version: i16, request: OffsetForLeaderEpochRequest) -> Reply {

@@ -17,7 +17,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::{MAX_CONCURRENT, code, distinct};
-use crate::api::{Context, Pending, encode, operations};
+use crate::api::{Context, Reply, encode, operations};
 
 /// Runs `decide` on the coordinator of each group.
 async fn each<T: Send + 'static>(
@@ -42,103 +42,94 @@ async fn each<T: Send + 'static>(
 }
 
 /// ListGroups: the groups that this broker coordinates. v4 filters by state, v5 by type.
-pub fn list(ctx: &Arc<Context>, version: i16, request: ListGroupsRequest) -> Pending {
-    let ctx = ctx.clone();
-    Box::pin(async move {
-        let of_partition = |group_partition| {
-            ctx.groups.submit(group_partition, |groups, _| {
-                groups.list().collect::<Vec<_>>()
-            })
-        };
-        let listed = try_join_all(ctx.groups.led_partitions().into_iter().map(of_partition)).await;
-        // A partial list would look complete. Clients retry after this error.
-        let listed = listed.map_err(|_| ResponseError::CoordinatorLoadInProgress);
-        let filter = |wanted: &[StrBytes]| {
-            let wanted: std::collections::BTreeSet<_> = wanted
-                .iter()
-                .map(|word| word.trim().to_lowercase())
-                .collect();
-            move |word: &str| wanted.is_empty() || wanted.contains(&word.to_lowercase())
-        };
-        let (state, kind) = (
-            filter(&request.states_filter),
-            filter(&request.types_filter),
-        );
-        let response = ListGroupsResponse::default().with_error_code(code(&listed));
-        let groups = listed.into_iter().flatten().flatten();
-        let groups = groups.filter(|group| state(&group.group_state) && kind(&group.group_type));
-        encode(&response.with_groups(groups.collect()), version)
-    })
+pub async fn list(ctx: Arc<Context>, version: i16, request: ListGroupsRequest) -> Reply {
+    let of_partition = |group_partition| {
+        ctx.groups.submit(group_partition, |groups, _| {
+            groups.list().collect::<Vec<_>>()
+        })
+    };
+    let listed = try_join_all(ctx.groups.led_partitions().into_iter().map(of_partition)).await;
+    // A partial list would look complete. Clients retry after this error.
+    let listed = listed.map_err(|_| ResponseError::CoordinatorLoadInProgress);
+    let filter = |wanted: &[StrBytes]| {
+        let wanted: std::collections::BTreeSet<_> = wanted
+            .iter()
+            .map(|word| word.trim().to_lowercase())
+            .collect();
+        move |word: &str| wanted.is_empty() || wanted.contains(&word.to_lowercase())
+    };
+    let (state, kind) = (
+        filter(&request.states_filter),
+        filter(&request.types_filter),
+    );
+    let response = ListGroupsResponse::default().with_error_code(code(&listed));
+    let groups = listed.into_iter().flatten().flatten();
+    let groups = groups.filter(|group| state(&group.group_state) && kind(&group.group_type));
+    encode(&response.with_groups(groups.collect()), version)
 }
 
 /// DescribeGroups: classic groups. Any other is `Dead`, which is an error from v6 (KIP-1043).
-pub fn describe(ctx: &Arc<Context>, version: i16, request: DescribeGroupsRequest) -> Pending {
-    let found = each(ctx.clone(), request.groups, |groups, id, _| {
+pub async fn describe(ctx: Arc<Context>, version: i16, request: DescribeGroupsRequest) -> Reply {
+    let found = each(ctx, request.groups, |groups, id, _| {
         groups.describe_classic(id)
     });
-    Box::pin(async move {
-        let groups = found.await.into_iter().map(|(id, outcome)| {
-            let error_code = code(&outcome);
-            let mut group = outcome.unwrap_or_default().with_error_code(error_code);
-            if error_code == ResponseError::GroupIdNotFound.code() {
-                group.group_state = text("Dead");
-                match version {
-                    ..6 => group.error_code = 0,
-                    6.. => group.error_message = Some(format!("Group {} not found.", *id).into()),
-                }
+    let groups = found.await.into_iter().map(|(id, outcome)| {
+        let error_code = code(&outcome);
+        let mut group = outcome.unwrap_or_default().with_error_code(error_code);
+        if error_code == ResponseError::GroupIdNotFound.code() {
+            group.group_state = text("Dead");
+            match version {
+                ..6 => group.error_code = 0,
+                6.. => group.error_message = Some(format!("Group {} not found.", *id).into()),
             }
-            if request.include_authorized_operations && group.error_code == 0 {
-                group.authorized_operations = operations::GROUP;
-            }
-            group.with_group_id(id)
-        });
-        encode(
-            &DescribeGroupsResponse::default().with_groups(groups.collect()),
-            version,
-        )
-    })
+        }
+        if request.include_authorized_operations && group.error_code == 0 {
+            group.authorized_operations = operations::GROUP;
+        }
+        group.with_group_id(id)
+    });
+    encode(
+        &DescribeGroupsResponse::default().with_groups(groups.collect()),
+        version,
+    )
 }
 
 /// ConsumerGroupDescribe: groups of the consumer protocol. v1 marks classic members.
-pub fn describe_consumer(
-    ctx: &Arc<Context>,
+pub async fn describe_consumer(
+    ctx: Arc<Context>,
     version: i16,
     request: ConsumerGroupDescribeRequest,
-) -> Pending {
-    let found = each(ctx.clone(), request.group_ids, |groups, id, turn| {
+) -> Reply {
+    let found = each(ctx, request.group_ids, |groups, id, turn| {
         groups.describe_consumer(id, turn)
     });
-    Box::pin(async move {
-        let groups = found.await.into_iter().map(|(id, outcome)| {
-            let error_code = code(&outcome);
-            let mut group = outcome.unwrap_or_default().with_error_code(error_code);
-            if error_code == ResponseError::GroupIdNotFound.code() {
-                group.error_message = Some(format!("Group {} not found.", *id).into());
-            }
-            if request.include_authorized_operations && error_code == 0 {
-                group.authorized_operations = operations::GROUP;
-            }
-            group.with_group_id(id)
-        });
-        encode(
-            &ConsumerGroupDescribeResponse::default().with_groups(groups.collect()),
-            version,
-        )
-    })
+    let groups = found.await.into_iter().map(|(id, outcome)| {
+        let error_code = code(&outcome);
+        let mut group = outcome.unwrap_or_default().with_error_code(error_code);
+        if error_code == ResponseError::GroupIdNotFound.code() {
+            group.error_message = Some(format!("Group {} not found.", *id).into());
+        }
+        if request.include_authorized_operations && error_code == 0 {
+            group.authorized_operations = operations::GROUP;
+        }
+        group.with_group_id(id)
+    });
+    encode(
+        &ConsumerGroupDescribeResponse::default().with_groups(groups.collect()),
+        version,
+    )
 }
 
 /// DeleteGroups: deletes empty groups and their offsets.
-pub fn delete(ctx: &Arc<Context>, version: i16, request: DeleteGroupsRequest) -> Pending {
-    let deleted = each(ctx.clone(), request.groups_names, Groups::delete);
-    Box::pin(async move {
-        let results = deleted.await.into_iter().map(|(id, outcome)| {
-            DeletableGroupResult::default()
-                .with_group_id(id)
-                .with_error_code(code(&outcome))
-        });
-        encode(
-            &DeleteGroupsResponse::default().with_results(results.collect()),
-            version,
-        )
-    })
+pub async fn delete(ctx: Arc<Context>, version: i16, request: DeleteGroupsRequest) -> Reply {
+    let deleted = each(ctx, request.groups_names, Groups::delete);
+    let results = deleted.await.into_iter().map(|(id, outcome)| {
+        DeletableGroupResult::default()
+            .with_group_id(id)
+            .with_error_code(code(&outcome))
+    });
+    encode(
+        &DeleteGroupsResponse::default().with_results(results.collect()),
+        version,
+    )
 }

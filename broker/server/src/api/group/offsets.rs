@@ -27,7 +27,7 @@ use kafka_protocol::messages::{
 };
 
 use super::{MAX_CONCURRENT, code, distinct};
-use crate::api::{Context, Pending, encode};
+use crate::api::{Context, Pending, Reply, encode};
 
 /// The name is copied for each partition, so an overlong one is truncated to a length that is still
 /// invalid.
@@ -90,50 +90,47 @@ pub fn commit(ctx: &Arc<Context>, version: i16, mut request: OffsetCommitRequest
 /// OffsetFetch. v2 can request all partitions and has a top-level error; v8 batches groups, v9 adds
 /// member epochs. With `require_stable` (v7), an offset that an open transaction may change gets
 /// UNSTABLE_OFFSET_COMMIT (KIP-447).
-pub fn fetch(ctx: &Arc<Context>, version: i16, mut request: OffsetFetchRequest) -> Pending {
-    let ctx = ctx.clone();
+pub async fn fetch(ctx: Arc<Context>, version: i16, mut request: OffsetFetchRequest) -> Reply {
     let stable = request.require_stable;
-    Box::pin(async move {
-        if version >= 8 {
-            let mut seen = BTreeSet::new();
-            request
-                .groups
-                .retain(|group| seen.insert(group.group_id.clone()));
-            let groups =
-                stream::iter(request.groups).map(|group| fetch_group(&ctx, version, stable, group));
-            let groups = groups.buffered(MAX_CONCURRENT).collect().await;
-            return encode(&OffsetFetchResponse::default().with_groups(groups), version);
-        }
-        let topics = request.topics.map(|topics| {
-            let topics = topics.into_iter().map(|topic| {
-                OffsetFetchRequestTopics::default()
-                    .with_name(topic.name)
-                    .with_partition_indexes(topic.partition_indexes)
-            });
-            topics.collect()
-        });
-        let group = OffsetFetchRequestGroup::default()
-            .with_group_id(request.group_id)
-            .with_topics(topics);
-        let group = fetch_group(&ctx, version, stable, group).await;
-        let topics = group.topics.into_iter().map(|topic| {
-            let partitions = topic.partitions.into_iter().map(|one| {
-                OffsetFetchResponsePartition::default()
-                    .with_partition_index(one.partition_index)
-                    .with_committed_offset(one.committed_offset)
-                    .with_committed_leader_epoch(one.committed_leader_epoch)
-                    .with_metadata(one.metadata)
-                    .with_error_code(one.error_code)
-            });
-            OffsetFetchResponseTopic::default()
+    if version >= 8 {
+        let mut seen = BTreeSet::new();
+        request
+            .groups
+            .retain(|group| seen.insert(group.group_id.clone()));
+        let groups =
+            stream::iter(request.groups).map(|group| fetch_group(&ctx, version, stable, group));
+        let groups = groups.buffered(MAX_CONCURRENT).collect().await;
+        return encode(&OffsetFetchResponse::default().with_groups(groups), version);
+    }
+    let topics = request.topics.map(|topics| {
+        let topics = topics.into_iter().map(|topic| {
+            OffsetFetchRequestTopics::default()
                 .with_name(topic.name)
-                .with_partitions(partitions.collect())
+                .with_partition_indexes(topic.partition_indexes)
         });
-        let response = OffsetFetchResponse::default()
-            .with_topics(topics.collect())
-            .with_error_code(group.error_code);
-        encode(&response, version)
-    })
+        topics.collect()
+    });
+    let group = OffsetFetchRequestGroup::default()
+        .with_group_id(request.group_id)
+        .with_topics(topics);
+    let group = fetch_group(&ctx, version, stable, group).await;
+    let topics = group.topics.into_iter().map(|topic| {
+        let partitions = topic.partitions.into_iter().map(|one| {
+            OffsetFetchResponsePartition::default()
+                .with_partition_index(one.partition_index)
+                .with_committed_offset(one.committed_offset)
+                .with_committed_leader_epoch(one.committed_leader_epoch)
+                .with_metadata(one.metadata)
+                .with_error_code(one.error_code)
+        });
+        OffsetFetchResponseTopic::default()
+            .with_name(topic.name)
+            .with_partitions(partitions.collect())
+    });
+    let response = OffsetFetchResponse::default()
+        .with_topics(topics.collect())
+        .with_error_code(group.error_code);
+    encode(&response, version)
 }
 
 async fn fetch_group(

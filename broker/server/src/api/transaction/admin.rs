@@ -29,35 +29,32 @@ use kafka_protocol::messages::{
 
 use super::writable;
 use crate::api::group::{MAX_CONCURRENT, code, distinct};
-use crate::api::{Context, Pending, encode};
+use crate::api::{Context, Pending, Reply, encode};
 
 /// DescribeProducers, for partitions that this broker leads.
-pub fn describe_producers(
-    ctx: &Arc<Context>,
+pub async fn describe_producers(
+    ctx: Arc<Context>,
     version: i16,
     request: DescribeProducersRequest,
-) -> Pending {
-    let ctx = ctx.clone();
-    Box::pin(async move {
-        let (mut response, mut seen) = (DescribeProducersResponse::default(), BTreeSet::new());
-        for topic in request.topics {
-            let mut partitions = Vec::new();
-            // Repeating a partition must not inflate the response.
-            for index in topic.partition_indexes {
-                if seen.insert((topic.name.clone(), index)) {
-                    let producers = producers_of(&ctx, &topic.name, index).await;
-                    let partition = PartitionResponse::default()
-                        .with_partition_index(index)
-                        .with_error_code(code(&producers))
-                        .with_active_producers(producers.unwrap_or_default());
-                    partitions.push(partition);
-                }
+) -> Reply {
+    let (mut response, mut seen) = (DescribeProducersResponse::default(), BTreeSet::new());
+    for topic in request.topics {
+        let mut partitions = Vec::new();
+        // Repeating a partition must not inflate the response.
+        for index in topic.partition_indexes {
+            if seen.insert((topic.name.clone(), index)) {
+                let producers = producers_of(&ctx, &topic.name, index).await;
+                let partition = PartitionResponse::default()
+                    .with_partition_index(index)
+                    .with_error_code(code(&producers))
+                    .with_active_producers(producers.unwrap_or_default());
+                partitions.push(partition);
             }
-            let topic = TopicResponse::default().with_name(topic.name);
-            response.topics.push(topic.with_partitions(partitions));
         }
-        encode(&response, version)
-    })
+        let topic = TopicResponse::default().with_name(topic.name);
+        response.topics.push(topic.with_partitions(partitions));
+    }
+    encode(&response, version)
 }
 
 async fn producers_of(ctx: &Context, topic: &str, index: i32) -> Outcome<Vec<ProducerState>> {
@@ -72,31 +69,32 @@ async fn producers_of(ctx: &Context, topic: &str, index: i32) -> Outcome<Vec<Pro
 }
 
 /// DescribeTransactions, for ids that this broker coordinates.
-pub fn describe(ctx: &Arc<Context>, version: i16, request: DescribeTransactionsRequest) -> Pending {
-    let ctx = ctx.clone();
-    Box::pin(async move {
-        let states = stream::iter(distinct(request.transactional_ids)).map(|id| {
-            let found = ctx.transactions.submit(&id, |state, id, _| {
-                state
-                    .get(id)
-                    .cloned()
-                    .ok_or(ResponseError::TransactionalIdNotFound)
-            });
-            let meta = &ctx.meta;
-            async move {
-                let state = match found.await {
-                    Ok(txn) => state_of(&txn, &meta.image()),
-                    Err(error) => TransactionState::default().with_error_code(error.code()),
-                };
-                state.with_transactional_id(id)
-            }
+pub async fn describe(
+    ctx: Arc<Context>,
+    version: i16,
+    request: DescribeTransactionsRequest,
+) -> Reply {
+    let states = stream::iter(distinct(request.transactional_ids)).map(|id| {
+        let found = ctx.transactions.submit(&id, |state, id, _| {
+            state
+                .get(id)
+                .cloned()
+                .ok_or(ResponseError::TransactionalIdNotFound)
         });
-        let states = states.buffered(MAX_CONCURRENT).collect().await;
-        encode(
-            &DescribeTransactionsResponse::default().with_transaction_states(states),
-            version,
-        )
-    })
+        let meta = &ctx.meta;
+        async move {
+            let state = match found.await {
+                Ok(txn) => state_of(&txn, &meta.image()),
+                Err(error) => TransactionState::default().with_error_code(error.code()),
+            };
+            state.with_transactional_id(id)
+        }
+    });
+    let states = states.buffered(MAX_CONCURRENT).collect().await;
+    encode(
+        &DescribeTransactionsResponse::default().with_transaction_states(states),
+        version,
+    )
 }
 
 fn state_of(txn: &Transaction, image: &MetadataImage) -> TransactionState {
@@ -160,28 +158,25 @@ pub fn list(ctx: &Arc<Context>, version: i16, request: ListTransactionsRequest) 
 
 /// WriteTxnMarkers from a client: aborts a producer's open transaction in single partitions. Only a
 /// coordinator may commit.
-pub fn abort(ctx: &Arc<Context>, version: i16, request: WriteTxnMarkersRequest) -> Pending {
-    let ctx = ctx.clone();
-    Box::pin(async move {
-        let mut response = WriteTxnMarkersResponse::default();
-        for entry in &request.markers {
-            let mut result = WritableTxnMarkerResult::default().with_producer_id(entry.producer_id);
-            for topic in &entry.topics {
-                let mut partitions = Vec::new();
-                for index in &topic.partition_indexes {
-                    let aborted = abort_one(&ctx, entry, &topic.name, *index).await;
-                    let partition = WritableTxnMarkerPartitionResult::default()
-                        .with_partition_index(*index)
-                        .with_error_code(code(&aborted));
-                    partitions.push(partition);
-                }
-                let topic = WritableTxnMarkerTopicResult::default().with_name(topic.name.clone());
-                result.topics.push(topic.with_partitions(partitions));
+pub async fn abort(ctx: Arc<Context>, version: i16, request: WriteTxnMarkersRequest) -> Reply {
+    let mut response = WriteTxnMarkersResponse::default();
+    for entry in &request.markers {
+        let mut result = WritableTxnMarkerResult::default().with_producer_id(entry.producer_id);
+        for topic in &entry.topics {
+            let mut partitions = Vec::new();
+            for index in &topic.partition_indexes {
+                let aborted = abort_one(&ctx, entry, &topic.name, *index).await;
+                let partition = WritableTxnMarkerPartitionResult::default()
+                    .with_partition_index(*index)
+                    .with_error_code(code(&aborted));
+                partitions.push(partition);
             }
-            response.markers.push(result);
+            let topic = WritableTxnMarkerTopicResult::default().with_name(topic.name.clone());
+            result.topics.push(topic.with_partitions(partitions));
         }
-        encode(&response, version)
-    })
+        response.markers.push(result);
+    }
+    encode(&response, version)
 }
 
 async fn abort_one(ctx: &Context, entry: &WritableTxnMarker, topic: &str, index: i32) -> Outcome {
