@@ -51,10 +51,8 @@ pub async fn handle(
                 .with_error_message(message),
         );
     }
-    encode(
-        &AlterUserScramCredentialsResponse::default().with_results(results),
-        version,
-    )
+    let response = AlterUserScramCredentialsResponse::default().with_results(results);
+    encode(&response, version)
 }
 
 async fn alter(

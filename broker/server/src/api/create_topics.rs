@@ -102,10 +102,8 @@ pub async fn handle(ctx: Arc<Context>, version: i16, request: CreateTopicsReques
         }
     });
     let topics = proposal::run_bounded(created.collect()).await;
-    encode(
-        &CreateTopicsResponse::default().with_topics(topics),
-        version,
-    )
+    let response = CreateTopicsResponse::default().with_topics(topics);
+    encode(&response, version)
 }
 
 /// Auto-creates topics with the broker's defaults. Topics that cannot be created are skipped, and

@@ -11,7 +11,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::replica::partition::Partition;
-use crate::replica::routing::Found;
 use crate::replica::view::PartitionView;
 use broker_base::types::Offset;
 use broker_rules::config::in_force::EffectiveConfig;
@@ -63,10 +62,8 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: DeleteRecordsRequest) -
                 ),
             }
         }
-        encode(
-            &DeleteRecordsResponse::default().with_topics(topics),
-            version,
-        )
+        let response = DeleteRecordsResponse::default().with_topics(topics);
+        encode(&response, version)
     })
 }
 
@@ -84,11 +81,7 @@ async fn delete(ctx: &Context, topic: &str, index: i32, offset: i64, deadline: I
         return Err(ResponseError::PolicyViolation);
     }
     let routing = ctx.replicas.routing();
-    let partition = match routing.by_name(topic, index) {
-        Found::Here(partition) => Arc::clone(partition),
-        Found::Elsewhere => return Err(ResponseError::NotLeaderOrFollower),
-        Found::Unknown => return Err(ResponseError::UnknownTopicOrPartition),
-    };
+    let partition = Arc::clone(routing.by_name(topic, index).here()?);
     drop(routing);
     let before = (offset != HIGH_WATERMARK).then_some(Offset(offset));
     let epoch = partition.view().epoch;

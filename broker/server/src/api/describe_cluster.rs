@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use broker_rules::group::turn::text;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
@@ -20,10 +21,10 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: DescribeClusterRequest)
     let response = DescribeClusterResponse::default()
         .with_cluster_id(StrBytes::from_string(image.cluster_id.clone()));
     if version >= 1 && request.endpoint_type != BROKERS {
-        let text = "only brokers can be asked for, on their client listener";
+        let why = "only brokers can be asked for, on their client listener";
         let response = response
             .with_error_code(ResponseError::MismatchedEndpointType.code())
-            .with_error_message(Some(StrBytes::from_static_str(text)))
+            .with_error_message(Some(StrBytes::from_static_str(why)))
             .with_controller_id((-1).into());
         return ready(encode(&response, version));
     }
@@ -37,11 +38,7 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: DescribeClusterRequest)
             .with_host(StrBytes::from_string(broker.client.host.clone()))
             .with_port(i32::from(broker.client.port))
             .with_is_fenced(broker.fenced)
-            .with_rack(
-                image
-                    .rack(broker.id)
-                    .map(|rack| StrBytes::from_string(rack.to_owned())),
-            )
+            .with_rack(image.rack(broker.id).map(text))
     });
     let response = response
         .with_controller_id(live_controller(ctx, &image).into())

@@ -63,11 +63,18 @@ impl ConfigEntry {
 
     fn alterable(name: &str, setting: &TopicSetting, layers: Vec<Layer>) -> Self {
         Self {
-            name: name.to_owned(),
-            kind: setting.kind,
-            help: setting.help,
-            layers,
             read_only: false,
+            ..Self::read_only(name, setting.kind, setting.help, layers)
+        }
+    }
+
+    fn read_only(name: &str, kind: Kind, help: &'static str, layers: Vec<Layer>) -> Self {
+        Self {
+            name: name.to_owned(),
+            kind,
+            help,
+            layers,
+            read_only: true,
             sensitive: false,
         }
     }
@@ -171,26 +178,13 @@ fn broker_settings(
     for setting in SETTINGS {
         let name = setting.kafka_name.unwrap_or(setting.name);
         let (value, default) = ((setting.get)(config), (setting.get)(defaults_of(config)));
-        let shown = ConfigEntry {
-            name: name.to_owned(),
-            kind: setting.kind,
-            help: setting.help,
-            layers: Layer::at_start(name, &value, &default).collect(),
-            read_only: true,
-            sensitive: false,
-        };
+        let layers = Layer::at_start(name, &value, &default).collect();
+        let shown = ConfigEntry::read_only(name, setting.kind, setting.help, layers);
         all.insert(name, shown);
     }
     for (name, kind, help, value) in in_kafkas_form(config) {
-        let shown = ConfigEntry {
-            name: name.to_owned(),
-            kind,
-            help,
-            layers: vec![Layer::new(name, &value, Source::Static)],
-            read_only: true,
-            sensitive: false,
-        };
-        all.insert(name, shown);
+        let layers = vec![Layer::new(name, &value, Source::Static)];
+        all.insert(name, ConfigEntry::read_only(name, kind, help, layers));
     }
     for setting in TOPIC_SETTINGS.iter().chain(CLEANER_SETTINGS) {
         if let Some(name) = setting.broker_name {
@@ -286,18 +280,12 @@ fn one(detail: Detail, shown: ConfigEntry) -> DescribeConfigsResourceResult {
         .layers
         .into_iter()
         .filter(|layer| layer.source != Source::Default || !NO_DEFAULT.contains(&&*layer.name))
-        .map(
-            |Layer {
-                 name,
-                 value,
-                 source,
-             }| {
-                DescribeConfigsSynonym::default()
-                    .with_name(StrBytes::from_string(name))
-                    .with_value((!shown.sensitive).then(|| value.into()))
-                    .with_source(source as i8)
-            },
-        );
+        .map(|layer| {
+            DescribeConfigsSynonym::default()
+                .with_name(StrBytes::from_string(layer.name))
+                .with_value((!shown.sensitive).then(|| layer.value.into()))
+                .with_source(layer.source as i8)
+        });
     let result = match detail.synonyms {
         true => result.with_synonyms(synonyms.collect()),
         false => result,

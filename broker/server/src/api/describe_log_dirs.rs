@@ -53,10 +53,8 @@ pub async fn handle(ctx: Arc<Context>, version: i16, request: DescribeLogDirsReq
         .with_topics(topics)
         .with_total_bytes(bytes(store.total_space()))
         .with_usable_bytes(bytes(store.free_space()));
-    encode(
-        &DescribeLogDirsResponse::default().with_results(vec![dir]),
-        version,
-    )
+    let response = DescribeLogDirsResponse::default().with_results(vec![dir]);
+    encode(&response, version)
 }
 
 /// Returns the directory's path as reported to clients.

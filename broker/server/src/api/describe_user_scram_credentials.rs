@@ -55,8 +55,6 @@ pub async fn handle(
                 .with_error_message(message)
                 .with_credential_infos(infos)
         });
-    encode(
-        &DescribeUserScramCredentialsResponse::default().with_results(results.collect()),
-        version,
-    )
+    let response = DescribeUserScramCredentialsResponse::default().with_results(results.collect());
+    encode(&response, version)
 }

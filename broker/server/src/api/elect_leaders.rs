@@ -57,10 +57,8 @@ pub async fn handle(ctx: Arc<Context>, version: i16, request: ElectLeadersReques
         0 => Election::Preferred,
         1 => Election::Unclean,
         _ => {
-            return encode(
-                &response.with_error_code(ResponseError::InvalidRequest.code()),
-                version,
-            );
+            response.error_code = ResponseError::InvalidRequest.code();
+            return encode(&response, version);
         }
     };
     let current = proposal::catch_up(&ctx, deadline).await;

@@ -12,7 +12,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::replica::routing::{Found, Routing};
+use crate::replica::routing::Routing;
 use crate::replica::view::Isolation;
 use broker_base::records::batch;
 use broker_base::records::codec::Codec;
@@ -102,11 +102,7 @@ fn resolve(
     fetch: &FetchPartition,
     isolation: Isolation,
 ) -> Result<PartitionFetch, ResponseError> {
-    let partition = match routing.by_name(topic, fetch.partition) {
-        Found::Here(partition) => Arc::clone(partition),
-        Found::Elsewhere => return Err(ResponseError::NotLeaderOrFollower),
-        Found::Unknown => return Err(ResponseError::UnknownTopicOrPartition),
-    };
+    let partition = Arc::clone(routing.by_name(topic, fetch.partition).here()?);
     let last = fetch.last_fetched_epoch;
     Ok(PartitionFetch {
         partition,
@@ -136,13 +132,7 @@ fn respond(
         .collect();
     for part in parts {
         let mut result = match part.refused {
-            Some(error) => FetchResult {
-                error: Some(error),
-                hw: Offset(-1),
-                lso: Offset(-1),
-                log_start: Offset(-1),
-                ..FetchResult::default()
-            },
+            Some(error) => FetchResult::refused(error),
             None => results.next().expect("one answer for each ask"),
         };
         if version < ZSTD_SINCE && has_zstd(&result.records) {

@@ -88,6 +88,19 @@ pub(super) struct FetchResult {
     pub aborted: Vec<AbortedTransaction>,
 }
 
+impl FetchResult {
+    /// The result for a partition whose offsets are not told.
+    pub fn refused(error: ResponseError) -> Self {
+        Self {
+            error: Some(error),
+            hw: Offset(-1),
+            lso: Offset(-1),
+            log_start: Offset(-1),
+            ..Self::default()
+        }
+    }
+}
+
 /// The wait and size limits of a fetch.
 pub(super) struct Limits {
     /// Respond as soon as this many bytes are available.

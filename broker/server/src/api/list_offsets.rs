@@ -13,7 +13,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::replica::routing::{Found, Routing};
+use crate::replica::routing::Routing;
 use crate::replica::view::{Isolation, PartitionView};
 use broker_base::types::{LeaderEpoch, Offset};
 use broker_log::TimestampOffset;
@@ -93,11 +93,7 @@ fn look_up(
     topic: &str,
     requested: &ListOffsetsPartition,
 ) -> Result<Option<FoundOffset>, ResponseError> {
-    let partition = match routing.by_name(topic, requested.partition_index) {
-        Found::Here(partition) => partition,
-        Found::Elsewhere => return Err(ResponseError::NotLeaderOrFollower),
-        Found::Unknown => return Err(ResponseError::UnknownTopicOrPartition),
-    };
+    let partition = routing.by_name(topic, requested.partition_index).here()?;
     let view = partition.view();
     let known_epoch = if version >= 4 {
         requested.current_leader_epoch

@@ -16,6 +16,7 @@ use broker_base::types::{BrokerId, TopicId};
 use broker_rules::controller::image::{
     BrokerImage, MetadataImage, PartitionImage, TopicImage, is_internal,
 };
+use broker_rules::group::turn::text;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
@@ -128,11 +129,7 @@ fn response<'i>(
             .with_node_id(broker.id.get().into())
             .with_host(StrBytes::from_string(broker.client.host.clone()))
             .with_port(i32::from(broker.client.port))
-            .with_rack(
-                image
-                    .rack(broker.id)
-                    .map(|rack| StrBytes::from_string(rack.to_owned())),
-            )
+            .with_rack(image.rack(broker.id).map(text))
     });
     let topics = match wanted {
         Wanted::All => {

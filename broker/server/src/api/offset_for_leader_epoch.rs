@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use crate::replica::routing::{Found, Routing};
+use crate::replica::routing::Routing;
 use crate::replica::view::PartitionView;
 use broker_base::types::{EpochEnd, LeaderEpoch};
 use kafka_protocol::ResponseError;
@@ -61,11 +61,7 @@ fn look_up(
     topic: &str,
     requested: &OffsetForLeaderPartition,
 ) -> Result<Option<EpochEnd>, ResponseError> {
-    let partition = match routing.by_name(topic, requested.partition) {
-        Found::Here(partition) => partition,
-        Found::Elsewhere => return Err(ResponseError::NotLeaderOrFollower),
-        Found::Unknown => return Err(ResponseError::UnknownTopicOrPartition),
-    };
+    let partition = routing.by_name(topic, requested.partition).here()?;
     let view = partition.view();
     view.check_leader(requested.current_leader_epoch)?;
     Ok(epoch_end(&view, LeaderEpoch(requested.leader_epoch)))

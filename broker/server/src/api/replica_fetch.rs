@@ -120,17 +120,7 @@ fn start(
 }
 
 fn refused(error: ResponseError) -> State {
-    State::Ended(Box::new(refusal_result(error)))
-}
-
-fn refusal_result(error: ResponseError) -> FetchResult {
-    FetchResult {
-        error: Some(error),
-        hw: Offset(-1),
-        lso: Offset(-1),
-        log_start: Offset(-1),
-        ..FetchResult::default()
-    }
+    State::Ended(Box::new(FetchResult::refused(error)))
 }
 
 /// The state after the actor's `outcome`; `None` if it has exited.
@@ -249,7 +239,7 @@ fn encode_results(
         let cached = &mut session.partitions[at];
         let result = match &mut state {
             State::Ended(it) if !it.producers.is_empty() && producers_bytes >= PRODUCERS_BYTES => {
-                refusal_result(ResponseError::OffsetNotAvailable)
+                FetchResult::refused(ResponseError::OffsetNotAvailable)
             }
             State::Ended(result) => std::mem::take(&mut **result),
             _ => results

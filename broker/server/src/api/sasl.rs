@@ -9,10 +9,8 @@ use crate::api::{Pending, encode, ready};
 
 pub fn unexpected_handshake(version: i16) -> Pending {
     let code = ResponseError::IllegalSaslState.code();
-    ready(encode(
-        &SaslHandshakeResponse::default().with_error_code(code),
-        version,
-    ))
+    let response = SaslHandshakeResponse::default().with_error_code(code);
+    ready(encode(&response, version))
 }
 
 pub fn unexpected_authenticate(version: i16) -> Pending {

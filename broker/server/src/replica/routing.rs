@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use broker_base::records::admission::Admission;
 use broker_base::types::{Compaction, Retention, TopicId, TopicPartition};
+use kafka_protocol::ResponseError;
 
 use crate::replica::partition::Partition;
 
@@ -34,6 +35,20 @@ pub enum Found<'a> {
     Elsewhere,
     /// There is no such topic or partition.
     Unknown,
+}
+
+impl<'a> Found<'a> {
+    /// This broker's replica.
+    ///
+    /// # Errors
+    /// The error for a client that has asked for it by name.
+    pub fn here(self) -> Result<&'a Arc<Partition>, ResponseError> {
+        match self {
+            Self::Here(partition) => Ok(partition),
+            Self::Elsewhere => Err(ResponseError::NotLeaderOrFollower),
+            Self::Unknown => Err(ResponseError::UnknownTopicOrPartition),
+        }
+    }
 }
 
 /// An immutable routing table of all topics.

@@ -88,10 +88,8 @@ pub async fn describe(ctx: Arc<Context>, version: i16, request: DescribeGroupsRe
         }
         group.with_group_id(id)
     });
-    encode(
-        &DescribeGroupsResponse::default().with_groups(groups.collect()),
-        version,
-    )
+    let response = DescribeGroupsResponse::default().with_groups(groups.collect());
+    encode(&response, version)
 }
 
 /// ConsumerGroupDescribe: groups of the consumer protocol. v1 marks classic members.
@@ -114,10 +112,8 @@ pub async fn describe_consumer(
         }
         group.with_group_id(id)
     });
-    encode(
-        &ConsumerGroupDescribeResponse::default().with_groups(groups.collect()),
-        version,
-    )
+    let response = ConsumerGroupDescribeResponse::default().with_groups(groups.collect());
+    encode(&response, version)
 }
 
 /// DeleteGroups: deletes empty groups and their offsets.
@@ -128,8 +124,6 @@ pub async fn delete(ctx: Arc<Context>, version: i16, request: DeleteGroupsReques
             .with_group_id(id)
             .with_error_code(code(&outcome))
     });
-    encode(
-        &DeleteGroupsResponse::default().with_results(results.collect()),
-        version,
-    )
+    let response = DeleteGroupsResponse::default().with_results(results.collect());
+    encode(&response, version)
 }

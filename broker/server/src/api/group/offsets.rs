@@ -80,10 +80,8 @@ pub fn commit(ctx: &Arc<Context>, version: i16, mut request: OffsetCommitRequest
                 .with_partitions(partitions.collect())
                 .with_name(topic.name)
         });
-        encode(
-            &OffsetCommitResponse::default().with_topics(topics.collect()),
-            version,
-        )
+        let response = OffsetCommitResponse::default().with_topics(topics.collect());
+        encode(&response, version)
     })
 }
 

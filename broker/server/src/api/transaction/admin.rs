@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::replica::routing::Found;
 use broker_base::records::marker::Marker;
 use broker_base::types::{LeaderEpoch, ProducerIdAndEpoch};
 use broker_rules::controller::image::MetadataImage;
@@ -58,11 +57,9 @@ pub async fn describe_producers(
 }
 
 async fn producers_of(ctx: &Context, topic: &str, index: i32) -> Outcome<Vec<ProducerState>> {
-    let described = match ctx.replicas.routing().by_name(topic, index) {
-        Found::Here(partition) => partition.describe_producers(),
-        Found::Elsewhere => return Err(ResponseError::NotLeaderOrFollower),
-        Found::Unknown => return Err(ResponseError::UnknownTopicOrPartition),
-    };
+    let routing = ctx.replicas.routing();
+    let described = routing.by_name(topic, index).here()?.describe_producers();
+    drop(routing);
     described
         .await
         .unwrap_or(Err(ResponseError::NotLeaderOrFollower))
@@ -91,10 +88,8 @@ pub async fn describe(
         }
     });
     let states = states.buffered(MAX_CONCURRENT).collect().await;
-    encode(
-        &DescribeTransactionsResponse::default().with_transaction_states(states),
-        version,
-    )
+    let response = DescribeTransactionsResponse::default().with_transaction_states(states);
+    encode(&response, version)
 }
 
 fn state_of(txn: &Transaction, image: &MetadataImage) -> TransactionState {

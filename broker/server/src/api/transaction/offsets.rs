@@ -52,10 +52,8 @@ pub fn commit(ctx: &Arc<Context>, version: i16, mut request: TxnOffsetCommitRequ
                 .with_partitions(partitions.collect())
                 .with_name(topic.name)
         });
-        encode(
-            &TxnOffsetCommitResponse::default().with_topics(topics.collect()),
-            version,
-        )
+        let response = TxnOffsetCommitResponse::default().with_topics(topics.collect());
+        encode(&response, version)
     })
 }
 

@@ -106,10 +106,8 @@ pub fn add_partitions(
                 .with_name(topic.name)
         });
         let response = AddPartitionsToTxnResponse::default();
-        encode(
-            &response.with_results_by_topic_v3_and_below(topics.collect()),
-            version,
-        )
+        let response = response.with_results_by_topic_v3_and_below(topics.collect());
+        encode(&response, version)
     })
 }
 
@@ -139,10 +137,8 @@ pub fn add_offsets(ctx: &Arc<Context>, version: i16, request: AddOffsetsToTxnReq
             Some(added) => added.await,
             None => Err(ResponseError::CoordinatorLoadInProgress),
         };
-        encode(
-            &AddOffsetsToTxnResponse::default().with_error_code(code(&added)),
-            version,
-        )
+        let response = AddOffsetsToTxnResponse::default().with_error_code(code(&added));
+        encode(&response, version)
     })
 }
 
