@@ -240,14 +240,9 @@ impl Context {
         replicas: Arc<ReplicaManager>,
     ) -> Self {
         let producer_ids = ProducerIds::new(config.id, meta.clone());
-        let groups = Router::new(config.clone(), meta.clone(), replicas.clone());
+        let groups = Router::new(replicas.clone());
         Self {
-            transactions: TransactionRouter::new(
-                config.clone(),
-                meta.clone(),
-                replicas.clone(),
-                groups.clone(),
-            ),
+            transactions: TransactionRouter::new(replicas.clone(), groups.clone()),
             groups,
             fetch_sessions: FetchSessions::new(config.voters.iter().map(|voter| voter.id)),
             config,

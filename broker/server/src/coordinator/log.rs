@@ -8,9 +8,8 @@ use crate::replica::partition::Partition;
 use crate::replica::routing::Found;
 use crate::replica::view::{Isolation, PartitionView};
 use broker_base::records::batch::ProducedBatch;
-use broker_base::types::{Acks, BrokerId, LeaderEpoch, Offset, TopicPartition};
+use broker_base::types::{Acks, LeaderEpoch, Offset, TopicPartition};
 use broker_log::ReadError;
-use broker_meta::handle::MetadataHandle;
 use broker_rules::controller::image::MetadataImage;
 use bytes::Bytes;
 
@@ -59,8 +58,6 @@ pub(crate) struct Leadership<R> {
 /// A partition of this broker.
 pub(crate) struct LocalLog {
     pub tp: TopicPartition,
-    pub me: BrokerId,
-    pub meta: MetadataHandle,
     pub replicas: Arc<ReplicaManager>,
 }
 
@@ -70,14 +67,14 @@ impl Log for LocalLog {
     type Replica = LocalReplica;
 
     fn is_leader(&self) -> bool {
-        let image = self.meta.image();
+        let image = self.replicas.meta.image();
         image
             .partition(self.tp)
-            .is_some_and(|known| known.leader == Some(self.me))
+            .is_some_and(|known| known.leader == Some(self.replicas.config.id))
     }
 
     fn leadership(&self) -> Option<Leadership<LocalReplica>> {
-        let (image, routing) = (self.meta.image(), self.replicas.routing());
+        let (image, routing) = (self.replicas.meta.image(), self.replicas.routing());
         let Found::Here(partition) = routing.by_id(self.tp.topic, self.tp.partition) else {
             return None;
         };

@@ -5,7 +5,6 @@ use std::sync::{Arc, OnceLock, Weak};
 use crate::replica::manager::ReplicaManager;
 use broker_base::types::{BrokerId, TopicPartition};
 use broker_meta::handle::MetadataHandle;
-use broker_rules::config::BrokerConfig;
 use broker_rules::controller::image::MetadataImage;
 use broker_runtime::exec;
 use kafka_protocol::ResponseError;
@@ -50,23 +49,14 @@ type Setup<M> = Box<
 
 /// The coordinators start once their topic exists, and stop when this is dropped.
 pub(crate) struct Mailboxes<M: StateMachine> {
-    config: Arc<BrokerConfig>,
-    meta: MetadataHandle,
     replicas: Arc<ReplicaManager>,
     setup: Setup<M>,
     mailboxes: OnceLock<Vec<mpsc::Sender<M::Job>>>,
 }
 
 impl<M: StateMachine> Mailboxes<M> {
-    pub fn new(
-        config: Arc<BrokerConfig>,
-        meta: MetadataHandle,
-        replicas: Arc<ReplicaManager>,
-        setup: Setup<M>,
-    ) -> Self {
+    pub fn new(replicas: Arc<ReplicaManager>, setup: Setup<M>) -> Self {
         Self {
-            config,
-            meta,
             replicas,
             setup,
             mailboxes: OnceLock::new(),
@@ -76,7 +66,10 @@ impl<M: StateMachine> Mailboxes<M> {
     /// Starts the coordinators of `owner` as soon as their topic exists, so that timeouts expire
     /// even if no request arrives.
     pub async fn start_when_needed<T>(owner: Weak<T>, of: fn(&T) -> &Self) {
-        let Some(mut images) = owner.upgrade().map(|owner| of(&owner).meta.watch_image()) else {
+        let Some(mut images) = owner
+            .upgrade()
+            .map(|owner| of(&owner).replicas.meta.watch_image())
+        else {
             return;
         };
         while owner
@@ -90,7 +83,7 @@ impl<M: StateMachine> Mailboxes<M> {
         if let Some(started) = self.mailboxes.get() {
             return started;
         }
-        let image = self.meta.image();
+        let image = self.replicas.meta.image();
         let Some(topic) = image
             .topic_by_name(M::TOPIC)
             .filter(|_| M::is_enabled(&image))
@@ -103,12 +96,10 @@ impl<M: StateMachine> Mailboxes<M> {
                 partition: tp.partition,
                 log: LocalLog {
                     tp,
-                    me: self.config.id,
-                    meta: self.meta.clone(),
                     replicas: self.replicas.clone(),
                 },
                 setup: (self.setup)(topic.partitions.len(), mailbox.downgrade()),
-                config: self.config.clone(),
+                config: self.replicas.config.clone(),
                 started: Instant::now(),
             };
             exec::spawn("coordinator", coordinator.run(jobs));
@@ -128,8 +119,9 @@ impl<M: StateMachine> Mailboxes<M> {
 
     /// Returns the partitions that this broker leads.
     pub fn led_partitions(&self) -> Vec<usize> {
+        let (meta, me) = (&self.replicas.meta, self.replicas.config.id);
         (0..self.all().len())
-            .filter(|index| leads(&self.meta, self.config.id, M::TOPIC, *index))
+            .filter(|index| leads(meta, me, M::TOPIC, *index))
             .collect()
     }
 
@@ -145,7 +137,7 @@ impl<M: StateMachine> Mailboxes<M> {
             .all()
             .get(index)
             .map(|mailbox| mailbox.try_send(job).is_ok());
-        let (meta, me) = (self.meta.clone(), self.config.id);
+        let (meta, me) = (self.replicas.meta.clone(), self.replicas.config.id);
         async move {
             response.await.map_err(|_| match sent {
                 Some(false) => ResponseError::CoordinatorLoadInProgress,

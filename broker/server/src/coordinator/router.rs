@@ -5,8 +5,6 @@ use std::sync::{Arc, Weak};
 
 use crate::replica::manager::ReplicaManager;
 use broker_base::types::{BrokerId, TopicPartition};
-use broker_meta::handle::MetadataHandle;
-use broker_rules::config::BrokerConfig;
 use broker_rules::controller::image::MetadataImage;
 pub use broker_rules::controller::image::OFFSETS_TOPIC;
 use broker_rules::group::groups::{Groups, Outcome};
@@ -35,16 +33,12 @@ pub struct Router {
 
 impl Router {
     /// Creates the router without starting any coordinator.
-    pub fn new(
-        config: Arc<BrokerConfig>,
-        meta: MetadataHandle,
-        replicas: Arc<ReplicaManager>,
-    ) -> Arc<Self> {
-        let max_bytes = config.groups.max_bytes;
+    pub fn new(replicas: Arc<ReplicaManager>) -> Arc<Self> {
+        let max_bytes = replicas.config.groups.max_bytes;
         // Everything is in memory twice: as state, and as records for compaction.
         let max_size = move |partitions: usize, _| max_bytes / 2 / partitions;
         Arc::new(Self {
-            mailboxes: Mailboxes::new(config, meta, replicas, Box::new(max_size)),
+            mailboxes: Mailboxes::new(replicas, Box::new(max_size)),
         })
     }
 

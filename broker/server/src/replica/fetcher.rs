@@ -16,9 +16,6 @@ use std::time::Duration;
 
 use broker_base::records::batch;
 use broker_base::types::{BrokerId, EpochEnd, LeaderEpoch, Offset, TopicPartition};
-use broker_log::LogStore;
-use broker_meta::handle::MetadataHandle;
-use broker_rules::config::BrokerConfig;
 use broker_rules::replication::core::Settings;
 use broker_rules::replication::follower::{FetchAnswer, FetchPosition, LeaderResponse};
 use broker_runtime::net::client::{CallError, Connection};
@@ -60,16 +57,10 @@ const CANCEL_DELAY: Duration = Duration::from_micros(100);
 pub(super) struct FetcherParts {
     /// The broker to fetch from.
     pub leader: BrokerId,
-    /// Provides the partitions.
+    /// Provides the partitions, the leader's address, and the store's backpressure.
     pub manager: Arc<ReplicaManager>,
     /// This broker's replication settings.
     pub settings: Settings,
-    /// Provides the maximum fetch wait.
-    pub config: Arc<BrokerConfig>,
-    /// Provides the leader's address.
-    pub meta: MetadataHandle,
-    /// Its queue provides backpressure.
-    pub store: LogStore,
     /// Changes when a partition starts following a leader.
     pub following: watch::Receiver<u64>,
     /// Set when this broker stops or registers again.
@@ -211,7 +202,7 @@ impl Fetcher {
                 self.wait_for_work().await;
                 continue;
             }
-            self.parts.store.wait_for_room().await;
+            self.parts.manager.store.wait_for_room().await;
             match self.round(fetches).await {
                 Ok(Some(response)) => {
                     self.reconnect_backoff = RECONNECT_BACKOFF.0;
@@ -251,7 +242,8 @@ impl Fetcher {
     /// Waits until a partition may be ready to fetch from this leader.
     async fn wait_for_work(&mut self) {
         let next = self.paused.values().min().copied();
-        let pause = next.map_or(self.parts.config.replica_fetch_wait_max, |until| {
+        let longest = self.parts.manager.config.replica_fetch_wait_max;
+        let pause = next.map_or(longest, |until| {
             until.saturating_duration_since(Instant::now())
         });
         tokio::select! {
@@ -316,7 +308,7 @@ impl Fetcher {
 
     /// The long poll's wait, capped at the earliest end of a partition's backoff.
     fn poll_wait(&self) -> Duration {
-        let longest = self.parts.config.replica_fetch_wait_max;
+        let longest = self.parts.manager.config.replica_fetch_wait_max;
         let next = self.paused.values().min();
         next.map_or(longest, |until| {
             until.saturating_duration_since(Instant::now()).min(longest)
@@ -324,13 +316,13 @@ impl Fetcher {
     }
 
     async fn connect(&self) -> Result<Connection, CallError> {
-        let image = self.parts.meta.image();
+        let image = self.parts.manager.meta.image();
         let Some(leader) = image.brokers.get(&self.parts.leader) else {
             return Err(CallError::Closed(format!("broker {}", self.parts.leader)));
         };
         let name = format!("replica-{}", self.parts.settings.me);
         let endpoint = &leader.replication;
-        let transport = self.parts.meta.transport();
+        let transport = self.parts.manager.meta.transport();
         Connection::open_over(transport, endpoint, &name, MAX_RESPONSE_BYTES, self.timeout).await
     }
 
@@ -347,23 +339,17 @@ impl Fetcher {
                 .with_partitions(topic.iter().map(|tp| tp.partition).collect())
         });
         let mut topics: Vec<FetchTopic> = Vec::new();
-        for PartitionFetch {
-            tp,
-            position,
-            hw,
-            log_start,
-            cleaned,
-        } in changed
-        {
+        for new in changed {
+            let (tp, position) = (new.tp, new.position);
             let fetch = FetchPartition::default()
                 .with_partition(tp.partition)
                 .with_current_leader_epoch(position.leader_epoch.get())
                 .with_fetch_offset(position.offset.get())
                 .with_last_fetched_epoch(position.last_epoch.map_or(-1, LeaderEpoch::get))
-                .with_log_start_offset(log_start.get())
+                .with_log_start_offset(new.log_start.get())
                 .with_partition_max_bytes(PARTITION_MAX_BYTES)
-                .with_high_watermark(hw.get())
-                .with_unknown_tagged_fields(cleaned.tagged());
+                .with_high_watermark(new.hw.get())
+                .with_unknown_tagged_fields(new.cleaned.tagged());
             match topics.last_mut() {
                 Some(topic) if topic.topic_id == tp.topic.0 => topic.partitions.push(fetch),
                 _ => topics.push(
@@ -379,7 +365,7 @@ impl Fetcher {
             .with_replica_epoch(settings.broker_epoch.get());
         let wait_ms = i32::try_from(wait.as_millis()).unwrap_or(i32::MAX);
         // Epoch -1 asks for no session.
-        let has_sessions = self.parts.meta.image().has_fetch_sessions();
+        let has_sessions = self.parts.manager.meta.image().has_fetch_sessions();
         FetchRequest::default()
             .with_session_id(self.session.id)
             .with_session_epoch(if has_sessions { self.session.epoch } else { -1 })
@@ -440,7 +426,7 @@ impl Fetcher {
         let cleaned = Cleaned::of(&data.unknown_tagged_fields);
         let producers = data.unknown_tagged_fields.get(&PRODUCERS_TAG).cloned();
         // The WAL record that stores them would prevent a downgrade.
-        let producers = producers.filter(|_| self.parts.meta.image().moves_replicas());
+        let producers = producers.filter(|_| self.parts.manager.meta.image().moves_replicas());
         let (said, records) = match parse_response(data) {
             Ok((said @ LeaderResponse::OutOfRange { .. }, _)) => {
                 (said, producers.unwrap_or_default())

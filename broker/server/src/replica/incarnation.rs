@@ -514,9 +514,6 @@ impl Incarnation {
                 leader: *id,
                 manager: Arc::clone(&self.manager),
                 settings: self.shared.settings.clone(),
-                config: Arc::clone(&self.manager.config),
-                meta: self.manager.meta.clone(),
-                store: self.manager.store.clone(),
                 following: self.shared.following.subscribe(),
                 ended: self.ended.subscribe(),
             };

@@ -9,8 +9,6 @@ use crate::replica::routing::Found;
 use broker_base::records::marker::Marker;
 use broker_base::seeded_bug::SeededBug;
 use broker_base::types::TopicPartition;
-use broker_meta::handle::MetadataHandle;
-use broker_rules::config::BrokerConfig;
 use broker_rules::controller::image::{OFFSETS_TOPIC, is_internal};
 use broker_rules::txn::Outcome;
 use broker_rules::txn::coordinator::Decision;
@@ -34,8 +32,6 @@ const BACKOFF: (Duration, Duration) = (Duration::from_millis(10), Duration::from
 const WARN_AFTER: Duration = Duration::from_secs(10);
 
 pub(crate) struct MarkerWriter {
-    config: Arc<BrokerConfig>,
-    meta: MetadataHandle,
     replicas: Arc<ReplicaManager>,
     groups: Arc<Router>,
     first_attempts: Peers<PartitionMarker>,
@@ -44,17 +40,10 @@ pub(crate) struct MarkerWriter {
 }
 
 impl MarkerWriter {
-    pub fn new(
-        config: Arc<BrokerConfig>,
-        meta: MetadataHandle,
-        replicas: Arc<ReplicaManager>,
-        groups: Arc<Router>,
-    ) -> Arc<Self> {
+    pub fn new(replicas: Arc<ReplicaManager>, groups: Arc<Router>) -> Arc<Self> {
         Arc::new(Self {
-            first_attempts: Peers::new(config.clone(), meta.clone()),
-            retries: Peers::new(config.clone(), meta.clone()),
-            config,
-            meta,
+            first_attempts: Peers::new(&replicas),
+            retries: Peers::new(&replicas),
             replicas,
             groups,
         })
@@ -93,14 +82,14 @@ impl MarkerWriter {
         partition: TopicPartition,
         marker: Marker,
     ) -> Outcome {
-        let image = self.meta.image();
+        let image = self.replicas.meta.image();
         if image.deleted_topics.contains(&partition.topic) {
             return Ok(());
         }
         let leader = image.partition(partition).and_then(|known| known.leader);
         drop(image);
         match leader.ok_or(ResponseError::LeaderNotAvailable)? {
-            id if id == self.config.id => self.write_here(partition, marker).await,
+            id if id == self.replicas.config.id => self.write_here(partition, marker).await,
             id => peers.call(id, PartitionMarker { partition, marker }).await,
         }
     }
@@ -144,7 +133,12 @@ impl MarkerWriter {
         let applied = self.groups.submit(index, move |groups, turn| {
             groups.end_transaction(marker.producer.id, number, marker.committed, turn);
         });
-        if self.config.bugs.has(SeededBug::MarkerAckedBeforeOffsets) {
+        if self
+            .replicas
+            .config
+            .bugs
+            .has(SeededBug::MarkerAckedBeforeOffsets)
+        {
             exec::spawn("apply-marker", applied);
             return ready(Ok(())).boxed();
         }

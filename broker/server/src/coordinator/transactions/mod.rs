@@ -13,7 +13,6 @@ use crate::replica::manager::ReplicaManager;
 use broker_base::records::marker::Marker;
 use broker_base::types::{BrokerId, TopicPartition, TransactionNumber};
 use broker_meta::handle::MetadataHandle;
-use broker_rules::config::BrokerConfig;
 use broker_rules::controller::image::{MetadataImage, TRANSACTION_STATE_TOPIC};
 use broker_rules::txn::Outcome;
 use broker_rules::txn::coordinator::{Coordinator, Turn};
@@ -48,14 +47,9 @@ pub struct TransactionRouter {
 
 impl TransactionRouter {
     /// Creates the router without starting any coordinator.
-    pub fn new(
-        config: Arc<BrokerConfig>,
-        meta: MetadataHandle,
-        replicas: Arc<ReplicaManager>,
-        groups: Arc<Router>,
-    ) -> Arc<Self> {
-        let markers = MarkerWriter::new(config.clone(), meta.clone(), replicas.clone(), groups);
-        let (writer, max_bytes) = (markers.clone(), config.transactions.max_bytes);
+    pub fn new(replicas: Arc<ReplicaManager>, groups: Arc<Router>) -> Arc<Self> {
+        let markers = MarkerWriter::new(replicas.clone(), groups);
+        let (writer, max_bytes) = (markers.clone(), replicas.config.transactions.max_bytes);
         let setup = move |partitions: usize, mailbox| Setup {
             // Everything is in memory twice: as state, and as records for compaction.
             max_size: max_bytes / 2 / partitions,
@@ -63,10 +57,10 @@ impl TransactionRouter {
             mailbox,
         };
         Arc::new(Self {
-            me: config.id,
-            verifications: Peers::new(config.clone(), meta.clone()),
-            mailboxes: Mailboxes::new(config, meta.clone(), replicas, Box::new(setup)),
-            meta,
+            me: replicas.config.id,
+            meta: replicas.meta.clone(),
+            verifications: Peers::new(&replicas),
+            mailboxes: Mailboxes::new(replicas, Box::new(setup)),
             markers,
         })
     }

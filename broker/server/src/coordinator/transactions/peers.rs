@@ -20,6 +20,7 @@ use tokio::sync::{mpsc, oneshot};
 use tracing::debug;
 
 use super::peer_requests::PeerRequest;
+use crate::replica::manager::ReplicaManager;
 
 /// Connections to one broker.
 const CONNECTIONS: usize = 4;
@@ -40,10 +41,10 @@ pub(super) struct Peers<R: PeerRequest> {
 }
 
 impl<R: PeerRequest> Peers<R> {
-    pub fn new(config: Arc<BrokerConfig>, meta: MetadataHandle) -> Self {
+    pub fn new(replicas: &ReplicaManager) -> Self {
         Self {
-            config,
-            meta,
+            config: replicas.config.clone(),
+            meta: replicas.meta.clone(),
             queues: OnceLock::new(),
         }
     }
