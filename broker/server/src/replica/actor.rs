@@ -126,25 +126,15 @@ enum Response {
     ),
 }
 
-/// The arguments of [`Actor::new`].
-pub(super) struct Parts {
-    pub shared: Arc<Shared>,
-    pub log: PartitionLog,
-    pub mailbox: mpsc::UnboundedReceiver<Message>,
-    pub own_mailbox: mpsc::WeakUnboundedSender<Message>,
-    pub held_pending: Arc<AtomicBool>,
-}
-
 impl Actor {
     /// Creates a replica that has no leader until the first image arrives.
-    pub(super) fn new(parts: Parts) -> Self {
-        let Parts {
-            shared,
-            log,
-            mailbox,
-            own_mailbox,
-            held_pending,
-        } = parts;
+    pub(super) fn new(
+        shared: Arc<Shared>,
+        log: PartitionLog,
+        mailbox: mpsc::UnboundedReceiver<Message>,
+        own_mailbox: mpsc::WeakUnboundedSender<Message>,
+        held_pending: Arc<AtomicBool>,
+    ) -> Self {
         let hw = log.checkpointed_high_watermark();
         let core = ReplicaCore::new(shared.settings.clone(), hw, &log);
         let mut visible_hw = VisibleHw::new(core.hw(), shared.started.elapsed());
@@ -577,23 +567,15 @@ impl Actor {
     }
 
     fn publish(&mut self) {
-        let repeated = self.repeated.clone();
-        let Self {
-            shared,
-            core,
-            log,
-            starts,
-            alarms,
-            visible_hw,
-            ..
-        } = self;
+        let (shared, core, log) = (&self.shared, &self.core, &self.log);
+        let (starts, alarms, visible_hw) = (&self.starts, &self.alarms, &mut self.visible_hw);
         let before = self.published.load();
         let transactions = self.producers.as_ref().map(Producers::transactions);
-        let view = view_of(shared, core, log, starts, alarms, visible_hw)
-            .with_transactions(transactions, &before)
-            .with_repeated_fetches(repeated)
-            .with_damage(log.is_damaged());
-        let view = view.with_cleaning(self.cleaning_view());
+        let view = view_of(shared, core, log, starts, alarms, visible_hw);
+        let mut view = view.with_transactions(transactions, &before);
+        view.repeated = self.repeated.clone();
+        view.is_damaged = log.is_damaged();
+        view.cleaning = Some(self.cleaning_view());
         let bugs = self.shared.settings.bugs;
         let same_leadership = before.is_leader() && view.is_leader() && before.epoch == view.epoch;
         let monotone = !same_leadership || before.hw <= view.hw;

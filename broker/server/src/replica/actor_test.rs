@@ -82,14 +82,15 @@ fn bench_of(broker: i32, store: LogStore, bugs: BugSet) -> Bench {
         inbox: Arc::new(Inbox::new(1 << 20)),
     };
     let (own, mailbox) = mpsc::unbounded_channel();
-    let parts = Parts {
-        shared: Arc::new(shared),
-        log: store.partition(tp, Arc::new(|| {})).expect("free"),
+    let log = store.partition(tp, Arc::new(|| {})).expect("free");
+    let held_pending = Arc::new(AtomicBool::new(false));
+    let actor = Actor::new(
+        Arc::new(shared),
+        log,
         mailbox,
-        own_mailbox: own.downgrade(),
-        held_pending: Arc::new(AtomicBool::new(false)),
-    };
-    let actor = Actor::new(parts);
+        own.downgrade(),
+        held_pending,
+    );
     Bench { actor, store }
 }
 

@@ -19,7 +19,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 use tracing::{error, info, warn};
 
-use crate::replica::actor::{Actor, Parts};
+use crate::replica::actor::Actor;
 use crate::replica::changes::Counters;
 use crate::replica::fetcher::FetcherParts;
 use crate::replica::manager::ReplicaManager;
@@ -145,29 +145,24 @@ impl Incarnation {
         let cleaner = cleaner::run(Arc::clone(&self.manager), self.ended.subscribe());
         let cleaner = exec::spawn("log-cleaner", cleaner);
         let again = loop {
-            let event = tokio::select! {
+            tokio::select! {
                 biased;
-                () = wait_until_set(stopping) => Event::Stop,
-                changed = epochs.changed() => changed.map_or(Event::Stop, |()| Event::Registered),
-                changed = images.changed() => changed.map_or(Event::Stop, |()| Event::Image),
-                _ = ticks.tick() => Event::Tick,
-                _ = checkpoints.tick() => Event::Checkpoint,
-                _ = retentions.tick() => Event::Retain,
-            };
-            match event {
-                Event::Stop => break None,
-                Event::Registered => break Some(()),
-                Event::Image => {
+                () = wait_until_set(stopping) => break None,
+                changed = epochs.changed() => break changed.ok(),
+                changed = images.changed() => {
+                    if changed.is_err() {
+                        break None;
+                    }
                     let image = images.borrow_and_update().clone();
                     self.apply(&image).await;
                 }
-                Event::Tick => {
+                _ = ticks.tick() => {
                     self.tick();
                     self.erase_deleted();
                     self.expire_producers();
                 }
-                Event::Checkpoint => self.checkpoint(),
-                Event::Retain => self.retain(),
+                _ = checkpoints.tick() => self.checkpoint(),
+                _ = retentions.tick() => self.retain(),
             }
         };
         self.end().await;
@@ -341,31 +336,23 @@ impl Incarnation {
                 return false;
             }
         };
-        let actor = Actor::new(Parts {
-            shared: Arc::clone(&self.shared),
-            log,
-            mailbox: receiver,
-            own_mailbox: mailbox.downgrade(),
-            held_pending,
-        });
-        let partition = Arc::new(Partition::new(
+        let shared = Arc::clone(&self.shared);
+        let actor = Actor::new(shared, log, receiver, mailbox.downgrade(), held_pending);
+        let partition = Arc::new(Partition {
             tp,
-            Arc::from(topic),
+            topic: Arc::from(topic),
             mailbox,
-            actor.published(),
-            actor.counter.clone(),
-            Arc::clone(&self.shared.inbox),
-        ));
+            view: actor.published(),
+            counter: actor.counter.clone(),
+            inbox: Arc::clone(&self.shared.inbox),
+        });
         exec::spawn("partition", actor.run());
-        let sent_meta = None;
-        self.held.insert(
-            tp,
-            Held {
-                partition,
-                assignment,
-                sent_meta,
-            },
-        );
+        let held = Held {
+            partition,
+            assignment,
+            sent_meta: None,
+        };
+        self.held.insert(tp, held);
         true
     }
 
@@ -538,16 +525,6 @@ impl Incarnation {
             warn!(%error, "high watermarks are not checkpointed");
         }
     }
-}
-
-/// The events that an incarnation handles.
-enum Event {
-    Stop,
-    Registered,
-    Image,
-    Tick,
-    Checkpoint,
-    Retain,
 }
 
 /// Waits until the flag is set or its sender is dropped.

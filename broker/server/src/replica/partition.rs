@@ -249,33 +249,15 @@ impl Drop for Share {
 
 /// A handle to one partition of this broker.
 pub struct Partition {
-    tp: TopicPartition,
-    topic: Arc<str>,
-    mailbox: mpsc::UnboundedSender<Message>,
-    view: Published,
-    counter: Counter,
-    inbox: Arc<Inbox>,
+    pub(super) tp: TopicPartition,
+    pub(super) topic: Arc<str>,
+    pub(super) mailbox: mpsc::UnboundedSender<Message>,
+    pub(super) view: Published,
+    pub(super) counter: Counter,
+    pub(super) inbox: Arc<Inbox>,
 }
 
 impl Partition {
-    pub(super) fn new(
-        tp: TopicPartition,
-        topic: Arc<str>,
-        mailbox: mpsc::UnboundedSender<Message>,
-        view: Published,
-        counter: Counter,
-        inbox: Arc<Inbox>,
-    ) -> Self {
-        Self {
-            tp,
-            topic,
-            mailbox,
-            view,
-            counter,
-            inbox,
-        }
-    }
-
     /// The topic id and partition number.
     pub fn tp(&self) -> TopicPartition {
         self.tp
@@ -309,15 +291,13 @@ impl Partition {
 
     /// Enqueues a producer's batch without waiting. One caller's batches keep their order.
     pub fn append(&self, batch: ProducedBatch, acks: Acks) -> oneshot::Receiver<ProduceOutcome> {
-        let (reply, response) = oneshot::channel();
         let share = self.inbox.share(batch.size());
-        self.send(Message::Append {
+        self.ask(|reply| Message::Append {
             batch,
             acks,
             reply,
             share,
-        });
-        response
+        })
     }
 
     /// Like [`Partition::append`], but fails unless the batch gets the offset `at`.
@@ -327,14 +307,12 @@ impl Partition {
         batch: ProducedBatch,
         acks: Acks,
     ) -> oneshot::Receiver<ProduceOutcome> {
-        let (reply, response) = oneshot::channel();
-        self.send(Message::AppendAt {
+        self.ask(|reply| Message::AppendAt {
             at,
             batch,
             acks,
             reply,
-        });
-        response
+        })
     }
 
     /// Rejects a batch, unless it duplicates one in the log. Clocks and settings can change between
@@ -345,14 +323,12 @@ impl Partition {
         failure: ProduceFailure,
         acks: Acks,
     ) -> oneshot::Receiver<ProduceOutcome> {
-        let (reply, response) = oneshot::channel();
-        self.send(Message::Inadmissible {
+        self.ask(|reply| Message::Inadmissible {
             header: Box::new(header),
             failure,
             acks,
             reply,
-        });
-        response
+        })
     }
 
     /// Enqueues a follower's fetch without waiting.
@@ -361,13 +337,11 @@ impl Partition {
         fetch: FollowerFetch,
         log_start: Offset,
     ) -> oneshot::Receiver<FetchOutcome> {
-        let (reply, response) = oneshot::channel();
-        self.send(Message::Fetch {
+        self.ask(|reply| Message::Fetch {
             fetch,
             log_start,
             reply,
-        });
-        response
+        })
     }
 
     /// Enqueues the deletion of records below `before` (`None`: all committed ones) without
@@ -376,14 +350,19 @@ impl Partition {
         &self,
         before: Option<Offset>,
     ) -> oneshot::Receiver<Result<Offset, ResponseError>> {
-        let (reply, response) = oneshot::channel();
-        self.send(Message::Delete { before, reply });
-        response
+        self.ask(|reply| Message::Delete { before, reply })
     }
 
     /// Reports that the records around `offset` are corrupt.
     pub fn damaged_at(&self, offset: Offset) {
         self.send(Message::Damaged(offset));
+    }
+
+    /// Sends a message with a response channel, and returns its other end.
+    fn ask<T>(&self, message: impl FnOnce(oneshot::Sender<T>) -> Message) -> oneshot::Receiver<T> {
+        let (reply, response) = oneshot::channel();
+        self.send(message(reply));
+        response
     }
 
     /// Sends a message. If the actor has exited, the message and its response channel are dropped.

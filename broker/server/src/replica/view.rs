@@ -89,11 +89,11 @@ pub struct PartitionView {
     aborted: Option<AbortedIndex>,
     /// From here on, damage hides which transactions were aborted.
     in_doubt: Option<Offset>,
-    is_damaged: bool,
-    cleaning: Option<CleaningView>,
+    pub(super) is_damaged: bool,
+    pub(super) cleaning: Option<CleaningView>,
     log: LogSnapshot,
     /// Set while this replica leads.
-    repeated: Option<Arc<RepeatedFetches>>,
+    pub(super) repeated: Option<Arc<RepeatedFetches>>,
     bugs: BugSet,
 }
 
@@ -163,17 +163,9 @@ impl PartitionView {
         self
     }
 
-    pub(crate) fn with_damage(self, is_damaged: bool) -> Self {
-        Self { is_damaged, ..self }
-    }
-
     /// Whether some of this replica's records cannot be read.
     pub fn is_damaged(&self) -> bool {
         self.is_damaged
-    }
-
-    pub(crate) fn with_repeated_fetches(self, repeated: Option<Arc<RepeatedFetches>>) -> Self {
-        Self { repeated, ..self }
     }
 
     /// Where to note a repetition of `fetch`, which the actor has accepted before. `None` unless
@@ -191,11 +183,6 @@ impl PartitionView {
             .as_ref()?
             .of(fetch.replica)
             .filter(|_| is_idle)
-    }
-
-    pub(crate) fn with_cleaning(mut self, cleaning: CleaningView) -> Self {
-        self.cleaning = Some(cleaning);
-        self
     }
 
     /// How far this replica has compacted its log.

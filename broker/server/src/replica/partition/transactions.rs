@@ -65,8 +65,6 @@ impl Partition {
         &self,
         request: impl FnOnce(oneshot::Sender<T>) -> Request,
     ) -> oneshot::Receiver<T> {
-        let (reply, response) = oneshot::channel();
-        self.send(Message::Transaction(TransactionRequest(request(reply))));
-        response
+        self.ask(|reply| Message::Transaction(TransactionRequest(request(reply))))
     }
 }
