@@ -12,10 +12,11 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use broker_base::types::{BrokerId, TopicId};
 use broker_meta::handle::MetadataHandle;
-use broker_meta::{MetaNode, MetaOptions, start_with};
+use broker_meta::{MetaNode, MetaOptions};
 use broker_rules::config::{BrokerConfig, Voter};
 use broker_rules::controller::command::Command;
 use broker_rules::controller::image::Endpoint;
+use broker_runtime::net::transport::Transport;
 use tokio::time::Instant;
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -103,7 +104,8 @@ fn configs(dir: &std::path::Path) -> BTreeMap<BrokerId, BrokerConfig> {
 impl Cluster {
     async fn start(&mut self, id: BrokerId) -> Result<()> {
         let config = Arc::new(self.configs[&id].clone());
-        let node = start_with(MetaOptions::new(config, true)).await?;
+        let options = MetaOptions::new(config, true);
+        let node = broker_meta::start(Transport::default(), options).await?;
         self.nodes.insert(id, node);
         Ok(())
     }

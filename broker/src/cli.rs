@@ -295,6 +295,7 @@ pub fn command() -> Command {
 }
 
 /// A value and its origin, for error messages.
+#[derive(Clone)]
 struct Given {
     value: String,
     origin: String,
@@ -362,10 +363,7 @@ fn find_value(
         let value = value.clone();
         return Some(Given { value, origin });
     }
-    file.get(setting.name).map(|given| Given {
-        value: given.value.clone(),
-        origin: given.origin.clone(),
-    })
+    file.get(setting.name).cloned()
 }
 
 /// Makes the controller listen on this broker's address in `--voters`. A host name does not

@@ -191,7 +191,7 @@ impl Node {
             ..MetaOptions::new(config.clone(), true)
         };
         let transport = secrets.inter_broker.clone().map(Transport::secured);
-        let meta = meta_node::start_over(transport.unwrap_or_default(), options).await?;
+        let meta = meta_node::start(transport.unwrap_or_default(), options).await?;
         Ok(Self::assemble(config, store, meta, sockets, secrets))
     }
 
@@ -204,21 +204,15 @@ impl Node {
         mut config: BrokerConfig,
         environment: Environment,
     ) -> Result<Self, NodeError> {
-        let Environment {
-            storage,
-            incarnation,
-            on_fatal,
-            sync_time,
-            snapshot_every,
-        } = environment;
+        let (storage, incarnation) = (environment.storage, environment.incarnation);
         if config.inter_broker_tls.is_enabled() {
             let why = "inter-broker-tls-*: a simulated broker has no TLS between brokers";
             return Err(NodeError::Security(why.to_owned()));
         }
         let secrets = Secrets::read(&config)?;
-        let store =
-            LogStore::open_manual(log_config(&config, incarnation), storage.clone(), on_fatal)?;
-        exec::spawn("wal-committer", store.driver(sync_time));
+        let log = log_config(&config, incarnation);
+        let store = LogStore::open_manual(log, storage.clone(), environment.on_fatal)?;
+        exec::spawn("wal-committer", store.driver(environment.sync_time));
         let sockets = listen(&mut config, &store).await?;
         let config = Arc::new(config);
         let options = MetaOptions {
@@ -227,7 +221,7 @@ impl Node {
             recovered: true,
             log: store.found(),
             incarnation,
-            snapshot_every,
+            snapshot_every: environment.snapshot_every,
         };
         let meta = meta_node::start_here(options).await?;
         Ok(Self::assemble(config, store, meta, sockets, secrets))
@@ -246,41 +240,34 @@ impl Node {
         let context = Arc::new(Context::new(config.clone(), handle, replicas.clone()));
         let named = context.named.clone().follow(context.meta.clone());
         exec::spawn("recently-live", named);
-        exec::spawn(
-            "groups",
-            Router::start_when_needed(Arc::downgrade(&context.groups)),
-        );
-        exec::spawn(
-            "transactions",
-            TransactionRouter::start_when_needed(Arc::downgrade(&context.transactions)),
-        );
+        let groups = Router::start_when_needed(Arc::downgrade(&context.groups));
+        exec::spawn("groups", groups);
+        let transactions = Arc::downgrade(&context.transactions);
+        let transactions = TransactionRouter::start_when_needed(transactions);
+        exec::spawn("transactions", transactions);
         let budget = Budget::new(config.max_queued_request_bytes);
         let stop_listeners = watch::Sender::new(false);
         let stop_admin = watch::Sender::new(false);
         let mut sources = BTreeMap::new();
         let mut listeners = Vec::new();
-        let replication_budget = Budget::new(REPLICATION_REQUEST_BYTES);
         let inter_broker = secrets.inter_broker.clone();
         let endpoints = [
-            (
-                ListenerKind::Client,
-                sockets.client,
-                budget.clone(),
-                Some(secrets),
-            ),
-            (
-                ListenerKind::Replication,
-                sockets.replication,
-                replication_budget,
-                None,
-            ),
+            (ListenerKind::Client, sockets.client, Some(secrets)),
+            (ListenerKind::Replication, sockets.replication, None),
         ];
-        for (kind, socket, budget, secrets) in endpoints {
+        for (kind, socket, secrets) in endpoints {
+            let (max_connections, budget) = match kind {
+                ListenerKind::Client => (config.max_connections, budget.clone()),
+                ListenerKind::Replication => (
+                    REPLICATION_CONNECTIONS,
+                    Budget::new(REPLICATION_REQUEST_BYTES),
+                ),
+            };
             let counts = Arc::new(ListenerCounts::default());
             let requests = Arc::new(RequestMetrics::new(kind));
             let listener = Listener {
                 kind,
-                max_connections: max_connections(&config, kind),
+                max_connections,
                 limits: limits(&config, budget),
                 service: Arc::new(Dispatcher::new(context.clone(), kind, requests.clone())),
                 counts: counts.clone(),
@@ -307,7 +294,7 @@ impl Node {
                     () = broker_runtime::net::stopped(&mut stop_early) => return,
                     () = known => {}
                 }
-                listener.run_behind(gate, socket, stop).await;
+                listener.run(gate, socket, stop).await;
             }));
         }
         let sources = Arc::new(Sources {
@@ -317,7 +304,7 @@ impl Node {
             listeners: sources,
             budget,
         });
-        let admin = admin::serve_with(inter_broker, sockets.admin, sources, stop_admin.subscribe());
+        let admin = admin::serve(inter_broker, sockets.admin, sources, stop_admin.subscribe());
         Self {
             config,
             store,
@@ -401,13 +388,6 @@ fn log_config(config: &BrokerConfig, new_log: Uuid) -> LogConfig {
         queue_bytes: config.log_queue_bytes,
         min_free_bytes: config.log_min_free_bytes,
         ..LogConfig::of(config, new_log)
-    }
-}
-
-fn max_connections(config: &BrokerConfig, kind: ListenerKind) -> usize {
-    match kind {
-        ListenerKind::Client => config.max_connections,
-        ListenerKind::Replication => REPLICATION_CONNECTIONS,
     }
 }
 

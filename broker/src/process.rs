@@ -83,7 +83,7 @@ fn elect_unclean(admin: &Endpoint, order: &Order, tls: &InterBrokerTlsConfig) ->
         Ok(tls) => tls.map(Transport::secured).unwrap_or_default(),
         Err(why) => return fail(&format!("broker elect-unclean: {why}"), cli::EXIT_CONFIG),
     };
-    match runtime.block_on(elect::send_over(&transport, admin, order)) {
+    match runtime.block_on(elect::send(&transport, admin, order)) {
         Ok(response) => {
             // A closed pipe is not an error.
             let _ = std::io::stdout().write_all(response.as_bytes());

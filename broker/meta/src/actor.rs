@@ -201,12 +201,8 @@ impl Actor {
             controller: set_controller,
             ended: set_ended,
         };
-        let member = Member {
-            core: core.clone(),
-            incarnation: options.incarnation,
-            log: (log, options.log.id),
-            epoch: set_epoch,
-        };
+        let logs = (log, options.log.id);
+        let member = lifecycle::run(core.clone(), options.incarnation, logs, set_epoch);
         let (quorum_sender, quorum_requests) = mpsc::channel(QUORUM_REQUESTS);
         let serving = rpc_server::serve(core.clone(), listener, transport.clone());
         let tasks = vec![
@@ -223,10 +219,10 @@ impl Actor {
             OwnedTask::spawn("member", publisher.run(member)),
         ];
         let image = core.images.clone();
-        let handle = MetadataHandle::new(proposals, image, epoch.clone(), controller)
-            .with_quorum(quorum_sender)
-            .with_transport(transport)
-            .with_log_claim(log);
+        let mut handle = MetadataHandle::new(proposals, image, epoch.clone(), controller);
+        handle.quorum = Some(quorum_sender);
+        handle.transport = transport;
+        handle.started_uncleanly = log == LogClaim::Unclean;
         let handles = ActorHandles {
             handle,
             metrics,
@@ -388,14 +384,6 @@ async fn recover(core: &Core) -> Result<(), MetaError> {
     Ok(())
 }
 
-/// This broker's identity as a cluster member.
-struct Member {
-    core: Arc<Core>,
-    incarnation: uuid::Uuid,
-    log: (LogClaim, uuid::Uuid),
-    epoch: latest::Publisher<Option<BrokerEpoch>>,
-}
-
 /// Publishes the actor's status to the rest of the broker.
 struct StatusPublisher {
     core: Arc<Core>,
@@ -408,17 +396,12 @@ struct StatusPublisher {
 }
 
 impl StatusPublisher {
-    async fn run(self, member: Member) {
-        let Member {
-            core,
-            incarnation,
-            log,
-            epoch,
-        } = member;
+    /// `member` keeps this broker registered, and returns why its membership ended.
+    async fn run(self, member: impl Future<Output = MetaError>) {
         let why = tokio::select! {
             biased;
             why = self.publish_status() => why,
-            why = lifecycle::run(core, incarnation, log, epoch) => why,
+            why = member => why,
         };
         if self.stopping.load(Ordering::Acquire) {
             tracing::debug!(%why, "metadata has ended, as it was told to");
@@ -447,7 +430,6 @@ impl StatusPublisher {
                     applied_index: index(now.last_applied),
                     snapshot_index: index(now.snapshot),
                     elections_started: self.elections.load(Ordering::Relaxed),
-                    since_quorum: now.millis_since_quorum_ack.map(Duration::from_millis),
                 };
                 (status, now.running_state.clone())
             };

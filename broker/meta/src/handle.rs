@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use broker_base::types::{BrokerEpoch, BrokerId};
-use broker_rules::controller::command::{Applied, Command, LogClaim, Rejected};
+use broker_rules::controller::command::{Applied, Command, Rejected};
 use broker_rules::controller::image::MetadataImage;
 use broker_runtime::net::transport::Transport;
 use serde::{Deserialize, Serialize};
@@ -59,9 +59,9 @@ pub struct MetadataHandle {
     /// The active controller (the Raft leader), as far as this broker knows.
     controller: Latest<Option<BrokerId>>,
     /// Sends quorum status requests to the actor.
-    quorum: Option<mpsc::Sender<oneshot::Sender<Quorum>>>,
-    started_uncleanly: bool,
-    transport: Transport,
+    pub(crate) quorum: Option<mpsc::Sender<oneshot::Sender<Quorum>>>,
+    pub(crate) started_uncleanly: bool,
+    pub(crate) transport: Transport,
 }
 
 impl MetadataHandle {
@@ -83,23 +83,9 @@ impl MetadataHandle {
         }
     }
 
-    pub(super) fn with_quorum(self, requests: mpsc::Sender<oneshot::Sender<Quorum>>) -> Self {
-        let quorum = Some(requests);
-        Self { quorum, ..self }
-    }
-
-    pub(super) fn with_transport(self, transport: Transport) -> Self {
-        Self { transport, ..self }
-    }
-
     /// How to connect to the brokers of the image.
     pub const fn transport(&self) -> &Transport {
         &self.transport
-    }
-
-    pub(super) fn with_log_claim(mut self, claim: LogClaim) -> Self {
-        self.started_uncleanly = claim == LogClaim::Unclean;
-        self
     }
 
     /// Whether this broker's logs may have lost an unsynced tail before it started.

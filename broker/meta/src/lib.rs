@@ -37,4 +37,4 @@ mod sessions;
 mod store_writer;
 pub mod voter_recovery;
 
-pub use node::{MetaError, MetaMetrics, MetaNode, MetaOptions, start, start_here, start_with};
+pub use node::{MetaError, MetaMetrics, MetaNode, MetaOptions, start, start_here};

@@ -1,7 +1,5 @@
 //! Metrics of a broker's metadata quorum member.
 
-use std::time::Duration;
-
 use broker_base::types::BrokerId;
 
 /// A snapshot of the metadata actor's status, republished on every change.
@@ -21,6 +19,4 @@ pub struct MetaMetrics {
     pub snapshot_index: u64,
     /// Elections that this broker started.
     pub elections_started: u64,
-    /// Time since a majority last acknowledged this broker as leader.
-    pub since_quorum: Option<Duration>,
 }

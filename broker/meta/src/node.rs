@@ -1,10 +1,8 @@
 //! The public interface of a broker's metadata actor: start, watch and stop.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use broker_base::types::BrokerId;
-use broker_rules::config::BrokerConfig;
 use broker_rules::controller::command::Command;
 use broker_runtime::exec;
 use broker_runtime::net::transport::Transport;
@@ -21,9 +19,7 @@ use crate::store_writer::{WriterMode, WriterThread};
 /// A running metadata actor. Dropping it without [`MetaNode::stop`] ends it immediately, like a
 /// crash.
 pub struct MetaNode {
-    handle: MetadataHandle,
-    metrics: watch::Receiver<MetaMetrics>,
-    ended: watch::Receiver<Option<MetaError>>,
+    handles: ActorHandles,
     stop: oneshot::Sender<Stop>,
     /// Completes when the actor has exited and its store is closed.
     closed: oneshot::Receiver<()>,
@@ -33,30 +29,30 @@ pub struct MetaNode {
 impl MetaNode {
     /// Returns a handle for the rest of the broker.
     pub fn handle(&self) -> MetadataHandle {
-        self.handle.clone()
+        self.handles.handle.clone()
     }
 
     /// The values for `/metrics`.
     pub fn metrics(&self) -> watch::Receiver<MetaMetrics> {
-        self.metrics.clone()
+        self.handles.metrics.clone()
     }
 
     /// Becomes `Some` on a fatal error, such as a failed store or another process with this
     /// broker's id. The process must then report it and stop.
     pub fn ended(&self) -> watch::Receiver<Option<MetaError>> {
-        self.ended.clone()
+        self.handles.ended.clone()
     }
 
     /// Requests a controlled shutdown, which moves this broker's leaderships and keeps it out of
     /// ISRs (KIP-841). Returns once the local image reflects it, or after `timeout`, in which case
     /// the controller relies on session expiry.
     pub async fn controlled_shutdown(&self, timeout: Duration) {
-        let Some(epoch) = self.handle.broker_epoch() else {
+        let Some(epoch) = self.handles.handle.broker_epoch() else {
             return;
         };
         let id = self.id;
         let command = Command::BeginControlledShutdown { id, epoch };
-        match tokio::time::timeout(timeout, self.handle.propose(command)).await {
+        match tokio::time::timeout(timeout, self.handles.handle.propose(command)).await {
             Ok(Ok(_)) => {}
             Ok(Err(error)) => tracing::warn!(broker = %id, %error, "no controlled shutdown"),
             Err(_) => {
@@ -86,27 +82,11 @@ impl MetaNode {
 /// sends heartbeats. Returns as soon as it listens; [`MetadataHandle::watch_broker_epoch`] reports
 /// when registration completes.
 ///
-/// `recovered` means that recovery found the partitions' logs intact, apart from a torn tail.
+/// Connections between brokers use `transport`.
 ///
 /// # Errors
 /// [`MetaError`].
-pub async fn start(config: Arc<BrokerConfig>, recovered: bool) -> Result<MetaNode, MetaError> {
-    start_with(MetaOptions::new(config, recovered)).await
-}
-
-/// Like [`start`], with explicit options.
-///
-/// # Errors
-/// [`MetaError`].
-pub async fn start_with(options: MetaOptions) -> Result<MetaNode, MetaError> {
-    start_over(Transport::default(), options).await
-}
-
-/// Like [`start_with`], but connections between brokers use `transport`.
-///
-/// # Errors
-/// [`MetaError`].
-pub async fn start_over(transport: Transport, options: MetaOptions) -> Result<MetaNode, MetaError> {
+pub async fn start(transport: Transport, options: MetaOptions) -> Result<MetaNode, MetaError> {
     let id = options.config.id;
     let (ready, started) = oneshot::channel();
     let (stop, stopped) = oneshot::channel();
@@ -123,7 +103,7 @@ pub async fn start_over(transport: Transport, options: MetaOptions) -> Result<Me
     node(id, started, stop, closed).await
 }
 
-/// Like [`start_with`], but runs the actor and its store on the current runtime, for
+/// Like [`start`], but runs the actor and its store on the current runtime, for
 /// single-threaded simulation.
 ///
 /// # Errors
@@ -134,14 +114,8 @@ pub async fn start_here(options: MetaOptions) -> Result<MetaNode, MetaError> {
     let (stop, stopped) = oneshot::channel();
     let (close, closed) = oneshot::channel();
     exec::spawn("meta", async move {
-        actor::run(
-            options,
-            Transport::default(),
-            WriterMode::Inline,
-            ready,
-            stopped,
-        )
-        .await;
+        let transport = Transport::default();
+        actor::run(options, transport, WriterMode::Inline, ready, stopped).await;
         // The node may have been dropped.
         let _ = close.send(());
     });
@@ -157,9 +131,7 @@ async fn node(
     let died = |_| Err(MetaError::Raft("it panicked at the start".to_owned()));
     let handles = started.await.unwrap_or_else(died)?;
     Ok(MetaNode {
-        handle: handles.handle,
-        metrics: handles.metrics,
-        ended: handles.ended,
+        handles,
         stop,
         closed,
         id,

@@ -27,7 +27,7 @@ enum Session {
 }
 
 /// The sessions of all brokers; empty while this broker is not the active controller.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Sessions {
     timeout: Duration,
     /// The term in which this broker is the active controller.
@@ -56,12 +56,7 @@ impl Sessions {
     pub fn new(timeout: Duration) -> Self {
         Self {
             timeout,
-            term: None,
-            last_check: Duration::ZERO,
-            brokers: BTreeMap::new(),
-            profiles: BTreeMap::new(),
-            versions: BTreeMap::new(),
-            bugs: BugSet::NONE,
+            ..Self::default()
         }
     }
 

@@ -206,12 +206,6 @@ impl Recovery {
     }
 }
 
-impl RecoveryState {
-    pub fn is_young(&self) -> bool {
-        self.is_recovering()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

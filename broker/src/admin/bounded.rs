@@ -43,17 +43,13 @@ pub struct BoundedListener {
 
 impl BoundedListener {
     /// Wraps `socket`.
-    pub fn new(socket: TcpListener) -> Self {
+    pub fn new(socket: TcpListener, tls: Option<InterBrokerTls>) -> Self {
         Self {
             socket,
             slots: Arc::new(Semaphore::new(MAX_CONNECTIONS)),
-            tls: None,
+            tls,
             handshakes: FuturesUnordered::new(),
         }
-    }
-
-    pub(super) fn with_tls(self, tls: Option<InterBrokerTls>) -> Self {
-        Self { tls, ..self }
     }
 }
 
@@ -82,21 +78,15 @@ async fn next(socket: &TcpListener, slots: Arc<Semaphore>) -> (BoundedStream, So
 
 async fn authenticate(
     tls: InterBrokerTls,
-    (bounded, peer): (BoundedStream, SocketAddr),
+    (mut bounded, peer): (BoundedStream, SocketAddr),
 ) -> Option<(BoundedStream, SocketAddr)> {
     let accepted = tls.accept_admin(bounded.stream).await;
     let failed =
         |why: &io::Error| tracing::debug!(listener = "admin", %peer, %why, "connection ended");
     let (stream, may_command) = accepted.inspect_err(failed).ok()?;
-    let caller = Caller { may_command };
-    Some((
-        BoundedStream {
-            stream,
-            caller,
-            ..bounded
-        },
-        peer,
-    ))
+    bounded.stream = stream;
+    bounded.caller = Caller { may_command };
+    Some((bounded, peer))
 }
 
 impl axum::serve::Listener for BoundedListener {

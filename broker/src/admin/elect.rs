@@ -75,11 +75,7 @@ pub(super) async fn handle(
 }
 
 fn lost(order: &Order) -> String {
-    let Order {
-        topic,
-        partition,
-        leader,
-    } = order;
+    let (topic, partition, leader) = (&order.topic, order.partition, order.leader);
     format!(
         "broker {leader} leads {topic}-{partition} from here on. Acknowledged records that are not \
          in its log are lost; their offsets will be given to others, and consumers that read them \
@@ -92,11 +88,7 @@ fn lost(order: &Order) -> String {
 ///
 /// # Errors
 /// A message for the operator, if no election was confirmed.
-pub async fn send(admin: &Endpoint, order: &Order) -> Result<String, String> {
-    send_over(&Transport::default(), admin, order).await
-}
-
-pub(crate) async fn send_over(
+pub(crate) async fn send(
     transport: &Transport,
     admin: &Endpoint,
     order: &Order,
@@ -111,11 +103,7 @@ pub(crate) async fn send_over(
 }
 
 async fn post(transport: &Transport, admin: &Endpoint, order: &Order) -> Result<String, BoxError> {
-    let Order {
-        topic,
-        partition,
-        leader,
-    } = order;
+    let (topic, partition, leader) = (&order.topic, order.partition, order.leader);
     let (reader, writer) = transport.connect(admin, TIMEOUT).await?;
     let stream = tokio::io::join(reader, writer);
     let request = Request::post(format!("/elect-unclean/{topic}/{partition}/{leader}"))

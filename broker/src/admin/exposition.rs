@@ -50,9 +50,7 @@ pub struct Sources {
 }
 
 /// The Prometheus collector.
-pub struct Exposition {
-    sources: Arc<Sources>,
-}
+pub struct Exposition(pub Arc<Sources>);
 
 type Labels = Vec<(&'static str, String)>;
 type Encoded = Result<(), fmt::Error>;
@@ -63,16 +61,9 @@ impl fmt::Debug for Exposition {
     }
 }
 
-impl Exposition {
-    /// Creates a collector that reads `sources`.
-    pub fn new(sources: Arc<Sources>) -> Self {
-        Self { sources }
-    }
-}
-
 impl Collector for Exposition {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Encoded {
-        let sources = &*self.sources;
+        let sources = &*self.0;
         partitions(sources, &mut encoder)?;
         alarms(sources, &mut encoder)?;
         locks(&mut encoder)?;
@@ -303,55 +294,32 @@ fn alarms(sources: &Sources, encoder: &mut DescriptorEncoder<'_>) -> Encoded {
 }
 
 fn locks(encoder: &mut DescriptorEncoder<'_>) -> Encoded {
-    type Figure = fn(&locks::LockStats) -> u64;
-    let of = |figure: &dyn Fn(&locks::LockStats) -> u64| {
-        let sample = |entry: &locks::Entry| {
-            let labels = vec![("lock", entry.name.to_owned())];
-            (labels, figure(&locks::lock_stats(entry.lock)))
-        };
-        locks::REGISTRY.iter().map(sample).collect::<Vec<_>>()
-    };
-    let counts: [(&str, &str, Figure); 2] = [
-        ("broker_lock_taken", "How often the lock was taken", |f| {
-            f.taken
-        }),
-        (
-            "broker_lock_contended",
-            "How often somebody had the lock when it was asked for",
-            |f| f.waited,
-        ),
-    ];
-    for (name, help, figure) in counts {
-        counters(encoder, name, help, of(&figure))?;
-    }
-    let seconds = |span: fn(&locks::LockStats) -> std::time::Duration| {
-        locks::REGISTRY.iter().map(move |entry| {
-            let labels = vec![("lock", entry.name.to_owned())];
-            (labels, span(&locks::lock_stats(entry.lock)).as_secs_f64())
-        })
-    };
+    let name = "broker_lock_taken";
+    let help = "How often the lock was taken";
+    counters(encoder, name, help, by_lock(|it| it.taken))?;
+    let name = "broker_lock_contended";
+    let help = "How often somebody had the lock when it was asked for";
+    counters(encoder, name, help, by_lock(|it| it.waited))?;
+    let name = "broker_lock_wait_seconds";
     let help = "Time spent waiting for the lock";
-    counters(
-        encoder,
-        "broker_lock_wait_seconds",
-        help,
-        seconds(|it| it.wait),
-    )?;
+    counters(encoder, name, help, by_lock(|it| it.wait.as_secs_f64()))?;
+    let name = "broker_lock_longest_wait_seconds";
     let help = "Longest wait for the lock since the start";
-    gauges(
-        encoder,
-        "broker_lock_longest_wait_seconds",
-        help,
-        seconds(|it| it.longest_wait),
-    )?;
+    let samples = by_lock(|it| it.longest_wait.as_secs_f64());
+    gauges(encoder, name, help, samples)?;
+    let name = "broker_lock_longest_hold_seconds";
     let help = "Longest time that the lock was held since the start";
-    gauges(
-        encoder,
-        "broker_lock_longest_hold_seconds",
-        help,
-        seconds(|it| it.longest_hold),
-    )?;
-    Ok(())
+    let samples = by_lock(|it| it.longest_hold.as_secs_f64());
+    gauges(encoder, name, help, samples)
+}
+
+/// One sample of `figure` for each lock.
+fn by_lock<T>(figure: fn(locks::LockStats) -> T) -> Vec<(Labels, T)> {
+    let sample = |entry: &locks::Entry| {
+        let labels = vec![("lock", entry.name.to_owned())];
+        (labels, figure(locks::lock_stats(entry.lock)))
+    };
+    locks::REGISTRY.iter().map(sample).collect()
 }
 
 fn wal(sources: &Sources, encoder: &mut DescriptorEncoder<'_>) -> Encoded {

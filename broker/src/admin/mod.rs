@@ -49,22 +49,14 @@ pub struct Health {
 }
 
 /// Serves until `stop` turns true.
-pub fn serve(
-    socket: TcpListener,
-    sources: Arc<Sources>,
-    stop: watch::Receiver<bool>,
-) -> impl Future<Output = ()> + Send {
-    serve_with(None, socket, sources, stop)
-}
-
-pub(crate) fn serve_with(
+pub(crate) fn serve(
     tls: Option<InterBrokerTls>,
     socket: TcpListener,
     sources: Arc<Sources>,
     mut stop: watch::Receiver<bool>,
 ) -> impl Future<Output = ()> + Send {
     let mut registry = Registry::default();
-    registry.register_collector(Box::new(Exposition::new(sources.clone())));
+    registry.register_collector(Box::new(Exposition(sources.clone())));
     let shared = Arc::new(Shared { sources, registry });
     let commands = Router::new()
         .route(
@@ -82,7 +74,7 @@ pub(crate) fn serve_with(
         broker_runtime::net::stopped(&mut stop).await;
     };
     async move {
-        let listener = BoundedListener::new(socket).with_tls(tls);
+        let listener = BoundedListener::new(socket, tls);
         let served = axum::serve(listener, router).with_graceful_shutdown(stopped);
         if let Err(error) = served.await {
             tracing::warn!(%error, "the admin listener ended");

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use broker_base::types::BrokerId;
 use broker_meta::{MetaOptions, start_here};
+use broker_runtime::net::transport::Transport;
 
 use super::cluster::{self, Cluster};
 use super::topics::create;
@@ -15,7 +16,8 @@ async fn contradictory_settings_and_a_taken_port_are_refused_with_the_reason() {
     let mut cluster = Cluster::new(1);
     let config = cluster.configs[&1].clone();
     let attempt = async |config: broker_rules::config::BrokerConfig| {
-        let started = broker_meta::start(Arc::new(config), true).await;
+        let options = MetaOptions::new(Arc::new(config), true);
+        let started = broker_meta::start(Transport::default(), options).await;
         started.err().expect("refused").to_string()
     };
     let mut stranger = config.clone();

@@ -10,8 +10,9 @@ pub use std::thread::sleep as pause;
 
 use broker::node::Node;
 use broker_log::{LogConfig, LogStore, OpenError};
-use broker_meta::{MetaNode, MetaOptions, start_with};
+use broker_meta::{MetaNode, MetaOptions};
 use broker_rules::config::BrokerConfig;
+use broker_runtime::net::transport::Transport;
 use broker_runtime::storage::Storage;
 use tokio::runtime::Builder;
 pub use tokio::runtime::Runtime;
@@ -134,7 +135,7 @@ impl QuorumMember {
             snapshot_every,
             ..MetaOptions::new(Arc::clone(&config), true)
         };
-        let node = until_released(|| start_with(options())).await;
+        let node = until_released(|| broker_meta::start(Transport::default(), options())).await;
         Self { node }
     }
 

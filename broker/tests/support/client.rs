@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use broker_rules::controller::image::Endpoint;
 use broker_runtime::net::client::Connection;
+use broker_runtime::net::transport::Transport;
 use bytes::Bytes;
 use kafka_protocol::messages::create_topics_request::{
     CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
@@ -51,7 +52,7 @@ impl Client {
         let done = self.runtime.block_on(async {
             let mut connection = match kept {
                 Some(connection) => connection,
-                None => Connection::open(endpoint, "test", 64 << 20, CALL)
+                None => Connection::open(&Transport::default(), endpoint, "test", 64 << 20, CALL)
                     .await
                     .ok()?,
             };

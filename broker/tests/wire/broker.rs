@@ -82,7 +82,7 @@ impl Single {
             counts: Arc::new(ListenerCounts::default()),
         };
         let (stop, stopped) = watch::channel(false);
-        runtime.spawn(listener.run(socket, stopped));
+        runtime.spawn(listener.run(None, socket, stopped));
         Self {
             address,
             controller,

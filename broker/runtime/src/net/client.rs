@@ -66,26 +66,12 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Connects to `endpoint` in plaintext. `client_id` appears in the peer's logs. A response
+    /// Connects to `endpoint` over `transport`. `client_id` appears in the peer's logs. A response
     /// larger than `max_response_bytes` is rejected.
     ///
     /// # Errors
     /// [`CallError::Connect`], also when `timeout` expires.
     pub async fn open(
-        endpoint: &Endpoint,
-        client_id: &str,
-        max_response_bytes: usize,
-        timeout: Duration,
-    ) -> Result<Self, CallError> {
-        let plaintext = Transport::default();
-        Self::open_over(&plaintext, endpoint, client_id, max_response_bytes, timeout).await
-    }
-
-    /// Like [`Self::open`], over the cluster's transport.
-    ///
-    /// # Errors
-    /// [`CallError::Connect`].
-    pub async fn open_over(
         transport: &Transport,
         endpoint: &Endpoint,
         client_id: &str,

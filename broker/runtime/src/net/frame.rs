@@ -52,27 +52,24 @@ pub(crate) fn checked_length(length: i32, limit: usize) -> Result<usize, FrameEr
 ///
 /// # Errors
 /// See [`FrameError`]; after any of them the stream is unusable.
-pub async fn read_frame<R>(reader: &mut R, limit: usize) -> Result<Option<Bytes>, FrameError>
-where
-    R: AsyncRead + Unpin,
-{
+pub async fn read_frame(
+    reader: &mut (impl AsyncRead + Unpin),
+    limit: usize,
+) -> Result<Option<Bytes>, FrameError> {
     let Some(length) = read_length(reader, limit).await? else {
         return Ok(None);
     };
-    read_body(reader, length).await.map(Some)
+    read_into(reader, BytesMut::new(), length).await.map(Some)
 }
 
 /// Reads a length field; `None` when the peer closed before its first byte.
 ///
 /// # Errors
 /// See [`FrameError`].
-pub(crate) async fn read_length<R>(
-    reader: &mut R,
+pub(crate) async fn read_length(
+    reader: &mut (impl AsyncRead + Unpin),
     limit: usize,
-) -> Result<Option<usize>, FrameError>
-where
-    R: AsyncRead + Unpin,
-{
+) -> Result<Option<usize>, FrameError> {
     let mut field = [0; 4];
     let mut received = 0;
     while received < field.len() {
@@ -88,26 +85,12 @@ where
     checked_length(i32::from_be_bytes(field), limit).map(Some)
 }
 
-/// Reads `length` bytes, which [`checked_length`] has allowed.
-///
-/// # Errors
-/// See [`FrameError`].
-pub(crate) async fn read_body<R>(reader: &mut R, length: usize) -> Result<Bytes, FrameError>
-where
-    R: AsyncRead + Unpin,
-{
-    read_into(reader, BytesMut::new(), length).await
-}
-
 /// Like [`read_frame`], for the response of another broker. Its announced length is trusted, so the
 /// buffer need not grow, which would copy every fetched batch once more.
-pub(crate) async fn read_response<R>(
-    reader: &mut R,
+pub(crate) async fn read_response(
+    reader: &mut (impl AsyncRead + Unpin),
     limit: usize,
-) -> Result<Option<Bytes>, FrameError>
-where
-    R: AsyncRead + Unpin,
-{
+) -> Result<Option<Bytes>, FrameError> {
     let Some(length) = read_length(reader, limit).await? else {
         return Ok(None);
     };
@@ -115,14 +98,11 @@ where
     read_into(reader, body, length).await.map(Some)
 }
 
-async fn read_into<R>(
-    reader: &mut R,
+async fn read_into(
+    reader: &mut (impl AsyncRead + Unpin),
     mut body: BytesMut,
     length: usize,
-) -> Result<Bytes, FrameError>
-where
-    R: AsyncRead + Unpin,
-{
+) -> Result<Bytes, FrameError> {
     while body.len() < length {
         if body.len() == body.capacity() {
             body.reserve(next_capacity(&body, length) - body.len());
@@ -142,14 +122,11 @@ pub(crate) fn next_capacity(body: &BytesMut, length: usize) -> usize {
 ///
 /// # Errors
 /// See [`FrameError`].
-pub(crate) async fn read_more<R>(
-    reader: &mut R,
+pub(crate) async fn read_more(
+    reader: &mut (impl AsyncRead + Unpin),
     body: &mut BytesMut,
     length: usize,
-) -> Result<(), FrameError>
-where
-    R: AsyncRead + Unpin,
-{
+) -> Result<(), FrameError> {
     let missing = (length - body.len()) as u64;
     if reader.take(missing).read_buf(body).await? == 0 {
         let received = body.len();

@@ -1,6 +1,5 @@
 //! A listener: accepts connections up to a limit and serves each on a task of its own.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -63,13 +62,8 @@ struct Shared<S> {
 
 impl<S: Service> Listener<S> {
     /// Accepts and serves connections until `stop` turns true, then briefly drains in-flight
-    /// requests.
-    pub async fn run(self, socket: TcpListener, stop: watch::Receiver<bool>) {
-        self.run_behind(None, socket, stop).await;
-    }
-
-    /// Like [`Self::run`], but each connection must first pass `gate`.
-    pub async fn run_behind(
+    /// requests. Each connection must first pass `gate`, if there is one.
+    pub async fn run(
         self,
         gate: Option<Box<dyn Gate>>,
         socket: TcpListener,
@@ -155,11 +149,8 @@ fn report<S: Service>(shared: &Shared<S>, peer: SocketAddr, end: &End) {
         tracing::debug!(listener, %peer, why = %end, "connection ended");
         return;
     }
-    shared
-        .listener
-        .counts
-        .faulty
-        .fetch_add(1, Ordering::Relaxed);
+    let counts = &shared.listener.counts;
+    counts.faulty.fetch_add(1, Ordering::Relaxed);
     if let Some(suppressed) = shared.warnings.pass(tokio::time::Instant::now()) {
         tracing::warn!(listener, %peer, why = %end, suppressed, "connection closed");
     }
@@ -196,9 +187,6 @@ impl WarningLimiter {
         Some(std::mem::take(suppressed))
     }
 }
-
-/// The counts of several listeners by kind.
-pub type CountsByListener = BTreeMap<ListenerKind, Arc<ListenerCounts>>;
 
 #[cfg(test)]
 mod tests {

@@ -323,7 +323,7 @@ impl Fetcher {
         let name = format!("replica-{}", self.parts.settings.me);
         let endpoint = &leader.replication;
         let transport = self.parts.manager.meta.transport();
-        Connection::open_over(transport, endpoint, &name, MAX_RESPONSE_BYTES, self.timeout).await
+        Connection::open(transport, endpoint, &name, MAX_RESPONSE_BYTES, self.timeout).await
     }
 
     /// Builds the request for `fetches`, which become the session's partitions.

@@ -153,7 +153,7 @@ impl Peer {
                 let broker = self.meta.image().brokers.get(&self.id).cloned();
                 let broker =
                     broker.ok_or_else(|| CallError::Closed(format!("broker {}", self.id)))?;
-                Connection::open_over(
+                Connection::open(
                     self.meta.transport(),
                     &broker.replication,
                     &self.client_id,
