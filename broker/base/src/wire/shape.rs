@@ -374,11 +374,6 @@ apis! {
     DeleteAcls: 1..=3, admin::CREATE_OR_DELETE_ACLS;
 }
 
-/// Whether a shape is known: every API in the table of versions has one.
-pub const fn is_known(key: ApiKey) -> bool {
-    shape(key).is_some()
-}
-
 /// Validates a request body. Returns the message's size; trailing bytes may follow.
 ///
 /// # Errors

@@ -319,7 +319,7 @@ fn every_version() -> Vec<(ApiKey, i16)> {
 #[test]
 fn the_walk_and_the_decoder_agree_on_every_version_that_is_served() {
     for (key, version) in every_version() {
-        assert!(is_known(key), "{key:?}");
+        assert!(shape(key).is_some(), "{key:?}");
         let body = sample(key, version);
         assert_eq!(
             check(key, version, &body),

@@ -151,23 +151,6 @@ pub fn find(table: &'static [TopicSetting], name: &str) -> Result<&'static Topic
         })
 }
 
-const fn only(
-    name: &'static str,
-    broker_name: Option<&'static str>,
-    kind: Kind,
-    kafka_default: &'static str,
-    help: &'static str,
-) -> TopicSetting {
-    TopicSetting {
-        name,
-        broker_name,
-        kind,
-        kafka_default,
-        help,
-        allowed: Allowed::Default,
-    }
-}
-
 /// Every setting that a topic can have.
 pub static TOPIC_SETTINGS: &[TopicSetting] = &[
     TopicSetting {
@@ -242,13 +225,14 @@ pub static TOPIC_SETTINGS: &[TopicSetting] = &[
         help: "Every record is synced before it is acknowledged, so any limit holds",
         allowed: Allowed::WhenSynced(0),
     },
-    only(
-        "follower.replication.throttled.replicas",
-        None,
-        Kind::List,
-        "",
-        NO_QUOTAS,
-    ),
+    TopicSetting {
+        name: "follower.replication.throttled.replicas",
+        broker_name: None,
+        kind: Kind::List,
+        kafka_default: "",
+        help: NO_QUOTAS,
+        allowed: Allowed::Default,
+    },
     TopicSetting {
         name: "index.interval.bytes",
         broker_name: Some("log.index.interval.bytes"),
@@ -257,13 +241,14 @@ pub static TOPIC_SETTINGS: &[TopicSetting] = &[
         help: NO_FILES,
         allowed: Allowed::Whole(0, INT_MAX),
     },
-    only(
-        "leader.replication.throttled.replicas",
-        None,
-        Kind::List,
-        "",
-        NO_QUOTAS,
-    ),
+    TopicSetting {
+        name: "leader.replication.throttled.replicas",
+        broker_name: None,
+        kind: Kind::List,
+        kafka_default: "",
+        help: NO_QUOTAS,
+        allowed: Allowed::Default,
+    },
     TopicSetting {
         name: "local.retention.bytes",
         broker_name: Some("log.local.retention.bytes"),
@@ -368,13 +353,14 @@ pub static TOPIC_SETTINGS: &[TopicSetting] = &[
         help: ONLY_TIERED,
         allowed: BOOLEAN,
     },
-    only(
-        "remote.storage.enable",
-        None,
-        Kind::Boolean,
-        "false",
-        NO_TIERS,
-    ),
+    TopicSetting {
+        name: "remote.storage.enable",
+        broker_name: None,
+        kind: Kind::Boolean,
+        kafka_default: "false",
+        help: NO_TIERS,
+        allowed: Allowed::Default,
+    },
     TopicSetting {
         name: "retention.bytes",
         broker_name: Some("log.retention.bytes"),
@@ -423,13 +409,14 @@ pub static TOPIC_SETTINGS: &[TopicSetting] = &[
         help: "Records of one segment are at most this far apart",
         allowed: Allowed::Whole(1, i64::MAX),
     },
-    only(
-        "unclean.leader.election.enable",
-        Some("unclean.leader.election.enable"),
-        Kind::Boolean,
-        "false",
-        ONLY_CLEAN,
-    ),
+    TopicSetting {
+        name: "unclean.leader.election.enable",
+        broker_name: Some("unclean.leader.election.enable"),
+        kind: Kind::Boolean,
+        kafka_default: "false",
+        help: ONLY_CLEAN,
+        allowed: Allowed::Default,
+    },
 ];
 
 /// Whether a broker of metadata format 1 would honor these topic settings.
