@@ -356,7 +356,7 @@ pub const TABLE: &[Entry] = &[
             link("rules/src/controller/state.rs", "Invariant::EpochsGrow"),
         ],
         checked: &[
-            link("rules/src/controller/state_proptest.rs", "proptest!"),
+            link("rules/src/controller/state_property_test.rs", "proptest!"),
             link(
                 "rules/src/controller/state_seeded_test.rs",
                 "fn m55_leaves_the_leadership_with_an_incarnation_that_is_gone",
@@ -377,7 +377,7 @@ pub const TABLE: &[Entry] = &[
                 "rules/src/controller/state_seeded_test.rs",
                 "fn m19_trips_the_rule_of_clean_elections",
             ),
-            link("rules/src/controller/state_proptest.rs", "proptest!"),
+            link("rules/src/controller/state_property_test.rs", "proptest!"),
         ],
         tripped_by: &[SeededBug::UncleanElection],
     },

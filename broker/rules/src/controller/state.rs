@@ -524,5 +524,5 @@ fn replace_partition(topic: &mut TopicImage, number: usize, new: PartitionImage,
 mod tests;
 
 #[cfg(test)]
-#[path = "state_proptest.rs"]
+#[path = "state_property_test.rs"]
 mod invariants;

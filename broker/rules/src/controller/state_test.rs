@@ -1,4 +1,4 @@
-//! Tests of the controller, one per rule. Property tests are in `state_proptest`.
+//! Tests of the controller, one per rule. Property tests are in `state_property_test`.
 
 use std::collections::BTreeMap;
 

@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::replication::follower::LeaderResponse;
 use crate::replication::log_facts::EpochEnd;
-use crate::replication::test_support::{Cluster, TestLog, meta, settings};
+use crate::replication::support_test::{Cluster, TestLog, meta, settings};
 
 /// Reconciles a follower's log with that of the leader of epoch 3. Returns the follower's first
 /// truncation offset, and its epochs once it has caught up.

@@ -3,7 +3,7 @@ use broker_base::types::Durability;
 
 use super::*;
 use crate::replication::core::ReplicaCore;
-use crate::replication::test_support::{LAG_MAX, TestLog, fetch, ids, meta, settings};
+use crate::replication::support_test::{LAG_MAX, TestLog, fetch, ids, meta, settings};
 
 const T0: Duration = Duration::from_secs(100);
 

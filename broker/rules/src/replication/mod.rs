@@ -19,4 +19,4 @@ pub mod watermark;
 pub use broker_base::log_facts;
 
 #[cfg(test)]
-mod test_support;
+mod support_test;

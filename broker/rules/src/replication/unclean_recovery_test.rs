@@ -3,7 +3,7 @@
 use broker_base::types::BrokerEpoch;
 
 use super::*;
-use crate::replication::test_support::{LAG_MAX, TestLog, fetch, ids, meta, settings};
+use crate::replication::support_test::{LAG_MAX, TestLog, fetch, ids, meta, settings};
 
 const A_DAY: Duration = Duration::from_secs(86_400);
 

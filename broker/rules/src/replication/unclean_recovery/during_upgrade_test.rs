@@ -2,7 +2,7 @@
 
 use super::RecoveryStep::{Expand, Lead, Resign, Wait};
 use super::*;
-use crate::replication::test_support::{LAG_MAX, TestLog, fetch, meta, settings};
+use crate::replication::support_test::{LAG_MAX, TestLog, fetch, meta, settings};
 
 const BROKER_2: RecoveryStep = Expand(BrokerId(2), BrokerEpoch(200));
 const BROKER_3: RecoveryStep = Expand(BrokerId(3), BrokerEpoch(300));
