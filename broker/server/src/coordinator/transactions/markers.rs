@@ -133,12 +133,8 @@ impl MarkerWriter {
         let applied = self.groups.submit(index, move |groups, turn| {
             groups.end_transaction(marker.producer.id, number, marker.committed, turn);
         });
-        if self
-            .replicas
-            .config
-            .bugs
-            .has(SeededBug::MarkerAckedBeforeOffsets)
-        {
+        let bugs = self.replicas.config.bugs;
+        if bugs.has(SeededBug::MarkerAckedBeforeOffsets) {
             exec::spawn("apply-marker", applied);
             return ready(Ok(())).boxed();
         }
