@@ -204,15 +204,21 @@ impl Node {
         mut config: BrokerConfig,
         environment: Environment,
     ) -> Result<Self, NodeError> {
-        let (storage, incarnation) = (environment.storage, environment.incarnation);
+        let Environment {
+            storage,
+            incarnation,
+            on_fatal,
+            sync_time,
+            snapshot_every,
+        } = environment;
         if config.inter_broker_tls.is_enabled() {
             let why = "inter-broker-tls-*: a simulated broker has no TLS between brokers";
             return Err(NodeError::Security(why.to_owned()));
         }
         let secrets = Secrets::read(&config)?;
         let log = log_config(&config, incarnation);
-        let store = LogStore::open_manual(log, storage.clone(), environment.on_fatal)?;
-        exec::spawn("wal-committer", store.driver(environment.sync_time));
+        let store = LogStore::open_manual(log, storage.clone(), on_fatal)?;
+        exec::spawn("wal-committer", store.driver(sync_time));
         let sockets = listen(&mut config, &store).await?;
         let config = Arc::new(config);
         let options = MetaOptions {
@@ -221,7 +227,7 @@ impl Node {
             recovered: true,
             log: store.found(),
             incarnation,
-            snapshot_every: environment.snapshot_every,
+            snapshot_every,
         };
         let meta = meta_node::start_here(options).await?;
         Ok(Self::assemble(config, store, meta, sockets, secrets))

@@ -75,7 +75,11 @@ pub(super) async fn handle(
 }
 
 fn lost(order: &Order) -> String {
-    let (topic, partition, leader) = (&order.topic, order.partition, order.leader);
+    let Order {
+        topic,
+        partition,
+        leader,
+    } = order;
     format!(
         "broker {leader} leads {topic}-{partition} from here on. Acknowledged records that are not \
          in its log are lost; their offsets will be given to others, and consumers that read them \
@@ -103,7 +107,11 @@ pub(crate) async fn send(
 }
 
 async fn post(transport: &Transport, admin: &Endpoint, order: &Order) -> Result<String, BoxError> {
-    let (topic, partition, leader) = (&order.topic, order.partition, order.leader);
+    let Order {
+        topic,
+        partition,
+        leader,
+    } = order;
     let (reader, writer) = transport.connect(admin, TIMEOUT).await?;
     let stream = tokio::io::join(reader, writer);
     let request = Request::post(format!("/elect-unclean/{topic}/{partition}/{leader}"))

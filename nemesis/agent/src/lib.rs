@@ -370,7 +370,8 @@ pub(crate) const TIMEOUT: &str = "timeout";
 fn write_line(mut to: impl Write, message: &impl Serialize) -> io::Result<()> {
     let mut line = serde_json::to_vec(message)?;
     line.push(b'\n');
-    to.write_all(&line)
+    to.write_all(&line)?;
+    to.flush()
 }
 
 impl AgentReply {

@@ -28,6 +28,7 @@ pub fn handle(ctx: &Arc<Context>, version: i16, request: OffsetForLeaderEpochReq
         return ready(Reply::Close(why.to_owned()));
     }
     let ctx = Arc::clone(ctx);
+    // Deferred, so that responses do not pile up for a client that does not read.
     Box::pin(async move { respond(&ctx, version, request) })
 }
 

@@ -567,8 +567,15 @@ impl Actor {
     }
 
     fn publish(&mut self) {
-        let (shared, core, log) = (&self.shared, &self.core, &self.log);
-        let (starts, alarms, visible_hw) = (&self.starts, &self.alarms, &mut self.visible_hw);
+        let Self {
+            shared,
+            core,
+            log,
+            starts,
+            alarms,
+            visible_hw,
+            ..
+        } = self;
         let before = self.published.load();
         let transactions = self.producers.as_ref().map(Producers::transactions);
         let view = view_of(shared, core, log, starts, alarms, visible_hw);

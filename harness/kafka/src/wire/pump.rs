@@ -71,7 +71,13 @@ enum Ending {
     /// The proxy resets it.
     Reset,
     /// The proxy resets it, and sends this request to the broker later.
-    Late(Bytes, String, Duration),
+    Late(Late),
+}
+
+struct Late {
+    frame: Bytes,
+    tag: String,
+    delay: Duration,
 }
 
 /// The duplicate of a request, waiting for other requests to overtake it.
@@ -163,8 +169,7 @@ impl<'a> Pump<'a> {
         // The client sees the reset only once both halves are dropped.
         reset(to_client);
         drop(requests);
-        if let Ending::Late(frame, tag, delay) = ending {
-            let late = (frame, tag, delay);
+        if let Ending::Late(late) = ending {
             self.late(late, expected, &mut responses, &mut to_broker)
                 .await;
         }
@@ -215,7 +220,7 @@ impl<'a> Pump<'a> {
             let has_response = !is_produce || response::expects_response(head, &frame);
             let action = self.wire.action(head, &frame);
             if let Action::Late { tag, delay } = action {
-                return Ending::Late(frame, tag, delay);
+                return Ending::Late(Late { frame, tag, delay });
             }
             self.tap
                 .request(&frame, action.interference(), has_response);
@@ -518,7 +523,7 @@ impl<'a> Pump<'a> {
     /// Sends a request to the broker after its client has been disconnected.
     async fn late(
         &self,
-        (frame, tag, delay): (Bytes, String, Duration),
+        Late { frame, tag, delay }: Late,
         mut expected: mpsc::Receiver<Due>,
         responses: &mut Responses,
         broker: &mut ToBroker,
