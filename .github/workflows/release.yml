@@ -38,6 +38,8 @@ jobs:
               -t "harness:$architecture" -f packaging/harness.Dockerfile .
             docker run --rm --platform "linux/$architecture" "harness:$architecture" \
               --runtime sim --nemesis partition --seed 1
+            docker run --rm --platform "linux/$architecture" --entrypoint docker \
+              "harness:$architecture" compose version
           done
           docker tag harness:amd64 harness
           sudo ci/container-image first target compose refusals

@@ -46,6 +46,14 @@ pub struct ComposeService {
     pub listed_in: Vec<String>,
 }
 
+impl ComposeService {
+    /// The services that must start, whatever their profiles are.
+    pub fn needed(&self) -> Vec<&String> {
+        let named = [&self.durable, &self.listed_in, &self.starts];
+        named.into_iter().flatten().chain([&self.name]).collect()
+    }
+}
+
 impl Description {
     pub fn is_durable(&self, service: &str) -> bool {
         match &self.source {

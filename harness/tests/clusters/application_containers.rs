@@ -180,7 +180,9 @@ fn a_restart_policy_does_not_hide_a_container_that_always_exits_at_once() {
         compose = "compose.yaml"
         service = "sink"
         command = ["sh", "-c", "echo no licence; exit 3"]"#;
-    let output = user.exec(file, "--nemesis none --time 60");
+    // The fault begins before the harness gives the container up.
+    let faults = user.schedule(&["kind = 'pause'\ntarget = { role = 'service', name = 'store' }"]);
+    let output = user.exec(file, &format!("--schedule {} --time 60", faults.display()));
     assert_exit(&output, 5, "no licence");
 }
 
@@ -370,7 +372,7 @@ secrets:
     let variables = "DB_URL=pg://shop:PLANTEDurl2@store/x\nAPI_KEY=PLANTEDkey3\n";
     fs::write(user.dir().join("compose.yaml"), project).unwrap();
     fs::write(user.dir().join("sink.env"), variables).unwrap();
-    let of_compose = format!("IMAGE={}\nTOKEN=PLANTEDtoken5\n", user.name);
+    let of_compose = format!("IMAGE={}\nPART=token5\nTOKEN=PLANTED${{PART}}\n", user.name);
     fs::write(user.dir().join(".env"), of_compose).unwrap();
     fs::write(user.dir().join("login.txt"), "PLANTEDfile4\n").unwrap();
     let file = r#"container = { compose = "compose.yaml", service = "sink" }"#;

@@ -19,6 +19,7 @@ mod selection;
 pub(super) mod session;
 pub(super) mod storage;
 mod survival;
+mod variables;
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;

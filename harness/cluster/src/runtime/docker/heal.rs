@@ -223,11 +223,30 @@ pub async fn remove_container(docker: &Docker, name: &str) -> Result<(), bollard
     }
 }
 
+/// The containers of `pre_start` hooks in the run's copy of a Compose project. They have only
+/// Compose's labels, and hold the copy's volumes.
+async fn hooks_of(docker: &Docker, left: &Resources) -> Vec<String> {
+    let run = left.labels.get(engine::RUN).map_or("", String::as_str);
+    let project = format!("com.docker.compose.project=harness-{run}");
+    let filters = HashMap::from([("label", vec![project])]);
+    let options = ListContainersOptionsBuilder::default().filters(&filters);
+    // If the engine does not respond, the removal of the others says so.
+    let listed = docker
+        .list_containers(Some(options.all(true).build()))
+        .await;
+    let names = listed.iter().flatten().map(engine::name_of);
+    names
+        .filter(|name| !left.containers.contains(name))
+        .collect()
+}
+
 async fn remove_all(docker: &Docker, left: &Resources) -> Result<Vec<String>, RuntimeError> {
     let failed = |what: &str, name: &str| engine::failed(format!("removing the {what} {name}"));
     // Podman refuses to remove a sidecar while a broker shares its network.
     let is_sidecar = |name: &&String| name.ends_with(network::SIDECAR_SUFFIX);
-    let (sidecars, brokers): (Vec<_>, Vec<_>) = left.containers.iter().partition(is_sidecar);
+    let hooks = hooks_of(docker, left).await;
+    let containers = left.containers.iter().chain(&hooks);
+    let (sidecars, brokers): (Vec<_>, Vec<_>) = containers.partition(is_sidecar);
     for names in [brokers, sidecars] {
         let containers = names.into_iter().map(|name| async move {
             // A frozen process cannot exit, and a stopped one does not handle Podman's SIGTERM.

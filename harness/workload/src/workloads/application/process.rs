@@ -72,6 +72,8 @@ pub(super) struct Application {
     restarts: bool,
     /// It has once run for [`NOT_AT_ONCE`] before it exited.
     has_lasted: AtomicBool,
+    /// A container without a trial has failed before any fault, and no start has lasted since.
+    has_never_worked: AtomicBool,
     restart_count: AtomicU32,
     /// When an instance was last started.
     last_start: Mutex<Instant>,
@@ -172,6 +174,7 @@ impl Application {
                 ends,
                 restarts: context.spec.application.restarts,
                 has_lasted: AtomicBool::new(false),
+                has_never_worked: AtomicBool::new(false),
                 restart_count: AtomicU32::new(0),
                 last_start: Mutex::new(Instant::now()),
                 trial: Mutex::new(resumption.is_some().then_some(None)),
@@ -240,6 +243,10 @@ impl Application {
         if has_finished && !self.slots.iter().all(Slot::has_finished) {
             return;
         }
+        let is_unharmed = !has_finished && self.is_unharmed_copy();
+        if is_unharmed && self.resumption.is_none() {
+            self.has_never_worked.store(true, Ordering::Release);
+        }
         let is_zombie = slot.may_have_been_fenced();
         if !has_finished && (self.restarts || is_zombie || self.has_policy_for(slot, code)) {
             let when = if is_zombie { " as a zombie" } else { "" };
@@ -247,7 +254,8 @@ impl Application {
             return self.restart(slot, &capitalised(&what)).await;
         }
         let is_on_trial = lock(&self.trial).is_some();
-        if !has_finished && !is_on_trial && self.is_unharmed_copy() {
+        let has_never_worked = !has_finished && self.has_never_worked.load(Ordering::Acquire);
+        if !is_on_trial && (is_unharmed || has_never_worked) {
             let what = format!("{subject} exited{how} before any fault");
             return self.fail_in_copy(&what).await;
         }
@@ -377,6 +385,9 @@ impl Application {
     }
 
     async fn end(&self, instance: Instance, grace: Duration) {
+        if self.last_start().elapsed() >= NOT_AT_ONCE {
+            self.has_never_worked.store(false, Ordering::Release);
+        }
         match instance.stop(grace).await {
             Ok(false) if !grace.is_zero() => {
                 let what =

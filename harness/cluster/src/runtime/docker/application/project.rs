@@ -54,13 +54,17 @@ impl Project {
             }
         }
         warn_of_override(&wanted.files);
-        let mut definition = Definition::read(&wanted.files, &[]).await?;
-        name_as_for_user(&mut definition.config, &wanted.files[0]);
+        let needed = wanted.needed();
+        let mut definition = Definition::of_files(&wanted.files, None, &needed).await?;
+        if let Some(name) = name_for_user(&definition.config, &wanted.files[0]) {
+            definition = Definition::of_files(&wanted.files, Some(&name), &needed).await?;
+        }
         let project = Self::of(definition, wanted)?;
         let config = &project.definition.config;
         let mut copy = rewrite::copy(config.clone(), &project.changes())?;
         rewrite::translate_paths(&mut copy, own_container::path_for_engine)?;
         check_images(&copy, config, &wanted.files).await?;
+        project.definition.check_variables()?;
         storage::check_originals(config, &project.definition.contents).await?;
         Ok(project)
     }
@@ -101,9 +105,15 @@ impl Project {
         let stored = |content| self.definition.contents.named(content);
         let mut published = names(&self.cast.started);
         published.retain(|name| self.service(name)["ports"].is_array());
+        let mut replaced = names(&self.cast.replaced);
+        if replaced.is_empty() {
+            replaced.push(
+                "no service, so only $KAFKA_BOOTSTRAP_SERVERS leads to the cluster".to_owned(),
+            );
+        }
         let parts = [
             ("starts", names(&self.cast.started)),
-            ("replaces", names(&self.cast.replaced)),
+            ("replaces", replaced),
             ("omits", names(&self.cast.omitted)),
             ("empties", stored(Content::Empty)),
             ("keeps a private copy of", stored(Content::Copied)),
@@ -178,7 +188,11 @@ impl Project {
                 network["internal"] = json!(true);
             }
         }
-        let mut original = self.service(&self.application).clone();
+        // The images exist, and a build may name a service that the copy lacks.
+        for (_, service) in document::entries(&mut definition.config["services"]) {
+            remove(service, "build");
+        }
+        let mut original = definition.config["services"][&self.application].clone();
         if original["image"].is_null() {
             let project = definition.config["name"].as_str().unwrap_or_default();
             original["image"] = json!(format!("{project}-{}", self.application));
@@ -244,9 +258,9 @@ fn as_instance(mut service: Json, instance: &InstanceSettings) -> Json {
     service
 }
 
-/// A project is named after its folder by default, and so are the images that it builds. In the
+/// A project is named after its folder by default, and so are its images and volumes. In the
 /// harness's own container, that folder has another name.
-fn name_as_for_user(config: &mut Json, file: &Path) {
+fn name_for_user(config: &Json, file: &Path) -> Option<String> {
     let name_of = |file: &Path| {
         let folder = file.parent()?.file_name()?.to_string_lossy().to_lowercase();
         let is_allowed = |letter: &char| letter.is_ascii_alphanumeric() || "_-".contains(*letter);
@@ -254,16 +268,18 @@ fn name_as_for_user(config: &mut Json, file: &Path) {
         Some(name.trim_start_matches(['_', '-']).to_owned())
     };
     let for_user = own_container::path_for_user(file).and_then(|file| name_of(&file));
-    if let Some(name) = for_user.filter(|_| config["name"] == json!(name_of(file))) {
-        config["name"] = json!(name);
-    }
+    for_user.filter(|_| config["name"] == json!(name_of(file)))
 }
 
 /// The harness neither pulls nor builds an image, so that a run changes nothing of the user's.
 async fn check_images(copy: &Json, original: &Json, files: &[PathBuf]) -> Result<(), String> {
     let docker = engine::connect().await?;
+    let mut images = Vec::new();
     for (name, service) in document::services(copy) {
-        let image = service["image"].as_str().unwrap_or_default();
+        let users = document::items(&service["pre_start"]).chain([service]);
+        images.extend(users.filter_map(|user| Some((name, user["image"].as_str()?))));
+    }
+    for (name, image) in images {
         match docker.inspect_image(image).await {
             Ok(_) => {}
             Err(error) if engine::is_missing(&error) => {

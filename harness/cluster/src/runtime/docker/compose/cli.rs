@@ -8,6 +8,7 @@ use harness_base::interrupt::{self, ChildKind};
 use harness_base::secrets;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
+use serde_json::Value as Json;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
@@ -43,6 +44,12 @@ impl Cli {
             self.options.extend([option.into(), value.into()]);
         }
         self
+    }
+
+    /// The resolved project. `input` is the file `-`.
+    pub async fn config(&self, input: &[u8]) -> Result<Json, String> {
+        let document = self.run(&["config", "--format=json"], input).await?;
+        serde_json::from_slice(&document).map_err(|error| format!("`compose config`: {error}"))
     }
 
     pub async fn run(&self, words: &[&str], input: &[u8]) -> Result<Vec<u8>, String> {

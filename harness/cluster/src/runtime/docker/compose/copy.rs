@@ -12,8 +12,6 @@ use bollard::Docker;
 use bollard::models::{ContainerUpdateBody, RestartPolicy, RestartPolicyNameEnum};
 use bollard::query_parameters::ListNetworksOptions;
 use harness_base::limits::Limits;
-use harness_base::secrets;
-use harness_base::source;
 use harness_kafka::security::Connector;
 use serde_json::Value as Json;
 use tokio::time::sleep;
@@ -21,12 +19,12 @@ use tokio::time::sleep;
 use super::cli::{Cli, last_lines};
 use super::containers::{self, Container, FILES, FOLDER, PROJECT, SERVICE};
 use super::discovery::{self, RETRY_BACKOFF};
-use super::document::{entries, fields, remove};
+use super::document::{entries, remove};
 use super::isolation;
 use super::project::Project;
 use super::rewrite::{self, Changes};
-use super::selection;
 use super::storage::{self, Contents, DataDirs};
+use super::variables::{self, Variables};
 use crate::runtime::docker::launcher::Launcher;
 use crate::runtime::docker::subnets::{Subnet, routes, subnet};
 use crate::runtime::docker::{engine, own_container};
@@ -47,6 +45,7 @@ pub struct Definition {
     /// Only the services of inactive profiles have `profiles`.
     pub config: Json,
     pub contents: Contents,
+    variables: Variables,
     /// Its copies may reach systems outside themselves.
     pub may_reach_outside: bool,
 }
@@ -77,29 +76,58 @@ impl Definition {
         };
         let files = Some(paths(FILES)).filter(|it| !it.is_empty());
         let files = files.unwrap_or(given.to_vec());
-        let first = std::path::absolute(&files[0]).map_err(|error| error.to_string())?;
-        let folder = paths(FOLDER).pop().or(first.parent().map(Path::to_owned));
+        let folder = paths(FOLDER).pop().or(folder_of(&files[0]));
         let cli = Cli::find().await?;
         let cli = cli.with("--env-file", paths(ENV_FILE));
         let cli = cli.with("--project-directory", folder);
+        let needed = Vec::from_iter(running.iter().map(|container| &container.service));
+        Self::resolve(cli, &files, label(PROJECT), &needed).await
+    }
+
+    /// Reads a project that need not be running. It must have the `needed` services.
+    pub async fn of_files(
+        files: &[PathBuf],
+        name: Option<&String>,
+        needed: &[&String],
+    ) -> Result<Self, String> {
+        let cli = Cli::find().await?;
+        let cli = cli.with("--project-directory", folder_of(&files[0]));
+        Self::resolve(cli, files, name, needed).await
+    }
+
+    async fn resolve(
+        cli: Cli,
+        files: &[PathBuf],
+        name: Option<&String>,
+        needed: &[&String],
+    ) -> Result<Self, String> {
         let original = cli.clone().with("--file", files);
-        let original = original.with("--project-name", label(PROJECT));
-        let active = resolve(&original).await?;
-        // A service of an inactive profile may lack its files, and Compose does without it.
-        let whole = resolve(&original.with("--profile", ["*"])).await;
-        let mut config = whole.unwrap_or_else(|_| active.clone());
-        for (name, service) in entries(&mut config["services"]) {
-            if active["services"].get(name).is_some() {
-                remove(service, "profiles");
-            }
+        let original = original.with("--project-name", name);
+        let active = original.config(&[]).await?;
+        let is_active = |name: &String| active["services"].get(name).is_some();
+        let mut config = match original.with("--profile", ["*"]).config(&[]).await {
+            Ok(whole) => whole,
+            // A service of an inactive profile may lack its files, and Compose does without it.
+            Err(_) if needed.iter().all(|name| is_active(name)) => active.clone(),
+            Err(why) => return Err(why),
+        };
+        for (_, service) in entries(&mut config["services"]).filter(|(name, _)| is_active(name)) {
+            remove(service, "profiles");
         }
-        remember_secrets(&config, &first);
+        let variables = variables::of_secrets_and_configs(&cli, &config).await?;
+        variables::remember_secrets(&config, &variables);
         Ok(Self {
             cli,
             contents: Contents::of(&config),
             config,
+            variables,
             may_reach_outside: false,
         })
+    }
+
+    /// Fails if a copy would lack the variable behind a secret or a config.
+    pub fn check_variables(&self) -> Result<(), String> {
+        variables::check(&self.config, &self.variables)
     }
 
     /// Fails if the project has a setting that cannot be copied.
@@ -236,23 +264,8 @@ impl ProjectCopy {
     }
 }
 
-async fn resolve(project: &Cli) -> Result<Json, String> {
-    let document = project.run(&["config", "--format=json"], &[]).await?;
-    serde_json::from_slice(&document).map_err(|error| format!("`compose config`: {error}"))
-}
-
-/// Registers the secrets of the project in `file`: those in its settings, and its `secrets`.
-fn remember_secrets(config: &Json, file: &Path) {
-    secrets::remember_document(config);
-    for (_, secret) in fields(&config["secrets"]) {
-        let of_file = secret["file"]
-            .as_str()
-            .map(|path| source::read(path.as_ref()).ok());
-        let of_variable = || selection::variable(secret["environment"].as_str()?, file).ok()?;
-        if let Some(text) = of_file.unwrap_or_else(of_variable) {
-            secrets::remember(text.trim());
-        }
-    }
+fn folder_of(file: &Path) -> Option<PathBuf> {
+    Some(std::path::absolute(file).ok()?.parent()?.to_owned())
 }
 
 async fn subnets(docker: &Docker) -> Result<Vec<Subnet>, String> {

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use nemesis_core::agent::disk::PRELOAD;
 use serde_json::{Map, Value as Json, json};
 
-use super::document::{TEXTS, entries, items, remove, services};
+use super::document::{TEXTS, entries, fields, items, remove, services};
 use super::isolation;
 use super::storage::is_for_data;
 use crate::runtime::docker::interceptor::{Interceptor, Overrides};
@@ -32,6 +32,8 @@ const OUTSIDE: [(&str, bool); 10] = [
     ("network_mode", true),
     ("volumes_from", true),
 ];
+
+const HOOKS: [&str; 3] = ["pre_start", "post_start", "pre_stop"];
 
 /// How the copy differs from the original.
 #[derive(Default)]
@@ -167,7 +169,6 @@ pub fn copy(mut config: Json, changes: &Changes) -> Result<Json, String> {
         }
         // The original's image is used as it is.
         remove(service, "pull_policy");
-        remove(service, "build");
         if service["image"].is_null() {
             service["image"] = json!(format!("{original}-{name}"));
         }
@@ -224,13 +225,22 @@ pub fn check_contained(name: &str, service: &Json) -> Result<(), String> {
             unescaped(&mount["source"])
         ));
     }
+    let mut networks = fields(&service["networks"]);
+    if networks.any(|(_, network)| network["ipv6_address"].is_string()) {
+        return Err(format!(
+            "`ipv6_address` of service {name} needs IPv6, which a copy's networks lack; remove it"
+        ));
+    }
+    let has_privileged_hook = |key: &&str| items(&service[key]).any(|it| it["privileged"] == true);
+    let of_hook = HOOKS.into_iter().find(has_privileged_hook);
     let is_outside = |(key, if_container): &(&str, bool)| match &service[key] {
         Json::Null | Json::Bool(false) => false,
         value if *if_container => *value == "host" || value.to_string().contains("\"container:"),
         _ => true,
     };
-    match OUTSIDE.into_iter().find(is_outside) {
-        Some((key, _)) => Err(format!(
+    let of_service = OUTSIDE.into_iter().find(is_outside).map(|(key, _)| key);
+    match of_service.or(of_hook) {
+        Some(key) => Err(format!(
             "`{key}` of service {name} reaches outside the project, so a copy could damage the \
              original; remove it"
         )),
@@ -506,6 +516,7 @@ mod tests {
             ("privileged", json!(true)),
             ("use_api_socket", json!(true)),
             ("pid", json!("host")),
+            ("post_start", json!([{"privileged": true}])),
             ("ipc", json!("container:db")),
             ("volumes", bind("/var/run/docker.sock")),
             ("volumes", bind("/run")),

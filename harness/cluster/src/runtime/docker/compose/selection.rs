@@ -11,8 +11,8 @@ use super::containers::{self, Container, FOLDER, PROJECT};
 
 const NAME: &str = "COMPOSE_PROJECT_NAME";
 
-/// A variable as Compose sees it: from the environment, or else from the `.env` beside `file`.
-pub fn variable(name: &str, file: &Path) -> Result<Option<String>, String> {
+/// One of Compose's own variables: from the environment, or else from the `.env` beside `file`.
+fn variable(name: &str, file: &Path) -> Result<Option<String>, String> {
     if let Some(value) = std::env::var(name).ok().filter(|it| !it.is_empty()) {
         return Ok(Some(value));
     }

@@ -28,35 +28,48 @@ pub struct Cast {
 impl Cast {
     /// What `compose up` would start, apart from the brokers and from the user's corrections.
     pub fn of(config: &Json, wanted: &ComposeService) -> Result<Self, String> {
-        let needed = [&wanted.durable, &wanted.listed_in, &wanted.starts];
-        let needed = Vec::from_iter(needed.into_iter().flatten().chain([&wanted.name]));
-        let unwanted = Vec::from_iter(wanted.replaces.iter().flatten().chain(&wanted.omits));
-        for name in needed.iter().chain(&unwanted) {
+        let needed = wanted.needed();
+        let unwanted = wanted.replaces.iter().flatten().chain(&wanted.omits);
+        for name in unwanted.chain(needed.iter().copied()) {
             check_known(config, name, wanted)?;
         }
-        if let Some(name) = needed.iter().find(|name| unwanted.contains(name)) {
-            return Err(format!(
-                "service {name} is in `replaces` or `omits`, so it does not run; remove it there, \
-                 or from `service`, `starts`, `durable` and `list-in`"
-            ));
-        }
-        let mut replaced = match &wanted.replaces {
+        let replaced = match &wanted.replaces {
             Some(names) => BTreeSet::from_iter(names.iter().cloned()),
-            None => brokers::find(config),
+            None => {
+                let mut found = brokers::find(config);
+                for name in wanted
+                    .starts
+                    .iter()
+                    .chain(&wanted.omits)
+                    .chain([&wanted.name])
+                {
+                    found.remove(name);
+                }
+                found
+            }
         };
-        replaced.retain(|name| !needed.contains(&name) && !wanted.omits.contains(name));
+        let successors = successors(config, &wanted.name);
+        let why_left_out = |name: &String| match () {
+            () if replaced.contains(name) => Some("the cluster takes its place (see `replaces`)"),
+            () if wanted.omits.contains(name) => Some("it is in `omits`"),
+            () if successors.contains(name) => Some("it waits until the application has completed"),
+            () => None,
+        };
+        for name in &needed {
+            if let Some(why) = why_left_out(name) {
+                return Err(format!(
+                    "service {name} does not run, because {why}; remove it from `service`, \
+                     `starts`, `durable` and `list-in`"
+                ));
+            }
+        }
 
-        let is_left_out = |name: &String| {
-            // The run ends when the application has completed.
-            let awaits_end = dependencies(config, name)[&wanted.name]["condition"] == COMPLETED;
-            replaced.contains(name) || wanted.omits.contains(name) || awaits_end
-        };
         let active = services(config).filter(|(_, service)| service["profiles"].is_null());
         let mut open = Vec::from_iter(active.map(|(name, _)| name));
         open.extend(&needed);
         let mut started = BTreeSet::new();
         while let Some(name) = open.pop() {
-            if !is_left_out(name) && started.insert(name.clone()) {
+            if why_left_out(name).is_none() && started.insert(name.clone()) {
                 let all = fields(dependencies(config, name));
                 let required = all.filter(|(_, how)| how["required"] != false);
                 open.extend(required.map(|(name, _)| name));
@@ -134,6 +147,18 @@ pub fn dependents(config: &Json, application: &str) -> BTreeSet<String> {
             if service["depends_on"].get(needed).is_some() && found.insert(name.clone()) {
                 open.push(name);
             }
+        }
+    }
+    found
+}
+
+/// The services that would start only after the application has completed, which ends the run.
+fn successors(config: &Json, application: &str) -> BTreeSet<String> {
+    let mut found = BTreeSet::new();
+    for (name, service) in services(config) {
+        if service["depends_on"][application]["condition"] == COMPLETED {
+            found.insert(name.clone());
+            found.extend(dependents(config, name));
         }
     }
     found
@@ -220,6 +245,7 @@ mod tests {
             "proxy": {"depends_on": {"sink": healthy, "cache": healthy}},
             "tests": {"depends_on": {"proxy": started}},
             "report": {"depends_on": {"sink": {"condition": COMPLETED}}},
+            "upload": {"depends_on": {"report": started}},
             "tracing": {"profiles": ["debug"]},
             "metrics": {"profiles": ["debug"]},
         }})
@@ -240,7 +266,7 @@ mod tests {
         let cast = Cast::of(&config, &sink()).unwrap();
         assert_eq!(Vec::from_iter(&cast.replaced), ["kafka"]);
         let omitted = Vec::from_iter(&cast.omitted);
-        assert_eq!(omitted, ["metrics", "report", "tracing"]);
+        assert_eq!(omitted, ["metrics", "report", "tracing", "upload"]);
         assert_eq!(Vec::from_iter(&cast.jobs), ["migrate", "topics"]);
         cast.apply(&mut config).unwrap();
         let needs = fields(dependencies(&config, "sink")).map(|(name, _)| name);
@@ -267,13 +293,15 @@ mod tests {
         wanted.omits = vec!["ui".to_owned()];
         let cast = Cast::of(&shop(), &wanted).unwrap();
         assert!(cast.replaced.is_empty());
-        assert_eq!(Vec::from_iter(&cast.omitted), ["report", "ui"]);
-        wanted.omits.push("db".to_owned());
+        assert_eq!(Vec::from_iter(&cast.omitted), ["report", "ui", "upload"]);
+    }
+
+    #[test]
+    fn a_broker_is_not_started_for_being_durable() {
+        let mut wanted = sink();
+        wanted.durable = vec!["kafka".to_owned()];
         let why = Cast::of(&shop(), &wanted).err().unwrap();
-        assert!(
-            why.starts_with("service db is in `replaces` or `omits`"),
-            "{why}"
-        );
+        assert!(why.contains("the cluster takes its place"), "{why}");
     }
 
     #[test]
