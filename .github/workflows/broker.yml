@@ -140,9 +140,11 @@ jobs:
           # On a shared cluster, each shard would suffer faults that its history does not record.
           SHARDS: ${{ (inputs.driver != '' || secrets.kubeconfig != '') && 1 || inputs.shards }}
         run: |
-          echo "seed=$((GITHUB_RUN_NUMBER * SEEDS))" >> "$GITHUB_OUTPUT"
-          echo "shards=[$(seq -s, "$SHARDS")]" >> "$GITHUB_OUTPUT"
-          echo "shard-count=$SHARDS" >> "$GITHUB_OUTPUT"
+          {
+            echo "seed=$((GITHUB_RUN_NUMBER * SEEDS))"
+            echo "shards=[$(seq -s, "$SHARDS")]"
+            echo "shard-count=$SHARDS"
+          } >> "$GITHUB_OUTPUT"
   shard:
     needs: build
     runs-on: ubuntu-24.04
