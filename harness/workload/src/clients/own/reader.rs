@@ -447,6 +447,14 @@ impl OwnReader {
 
     /// Handles OFFSET_OUT_OF_RANGE.
     fn reset(&mut self, partition: i32, received: &mut Received) {
+        // After a seek by time, the missing offset may be one that was delivered already. Only the
+        // next fetch shows whether the consumer's own position is out of range.
+        if let Some(position) = self.positions.get_mut(&partition)
+            && position.at < position.next
+        {
+            position.at = position.next;
+            return;
+        }
         let lookup = match self.options.reset {
             // librdkafka's error for `auto.offset.reset=error`.
             OffsetReset::Error => return self.end(partition, Code::AutoOffsetReset, received),
@@ -531,4 +539,38 @@ fn deliver(
     }
     position.at = position.next;
     true
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::clients::{Acks, ClientIdentity, Library};
+
+    #[test]
+    fn only_the_position_itself_being_out_of_range_resets_it() {
+        let settings = ClientSettings {
+            bootstrap: "127.0.0.1:1".to_owned(),
+            acks: Acks::All,
+            idempotence: true,
+            delivery_timeout: Duration::ZERO,
+            tuning: Vec::new(),
+            library: Library::default(),
+            options: ClientOptions {
+                reset: OffsetReset::Earliest,
+                ..ClientOptions::default()
+            },
+            identity: ClientIdentity::default(),
+        };
+        let mut reader = OwnReader::start(&settings, "orders", 0, &[(0, 577)]);
+        // A seek by time has led back to records that were delivered, and then deleted.
+        reader.positions.get_mut(&0).unwrap().at = 551;
+        reader.reset(0, &mut Received::default());
+        let position = &reader.positions[&0];
+        assert_eq!(position.at, 577);
+        assert!(position.lookup.is_none());
+
+        reader.reset(0, &mut Received::default());
+        let lookup = reader.positions[&0].lookup;
+        assert!(matches!(lookup, Some(OffsetSpec::Earliest)));
+    }
 }
