@@ -222,7 +222,13 @@ impl Deployed {
                     names.push(found.ok_or(missing)?.name.clone());
                 }
                 self.instances.get_or_init(|| names);
-                Ok(Controls::of_project(docker, project, copy, created))
+                Ok(Controls::of_project(
+                    docker,
+                    project,
+                    instances.len(),
+                    copy,
+                    created,
+                ))
             }
         }
     }
@@ -367,7 +373,10 @@ impl Deployment for Deployed {
             clauses.push("reaches no outside system without --allow-outside-access".to_owned());
         }
         let account = format!("The copy {}", clauses.join("; "));
-        let is_unwatched = |it: &containers::Container| self.is_service(it) && !self.is_watched(it);
+        let is_unwatched = |it: &containers::Container| {
+            let is_hook = !it.labels.contains_key(engine::RUN);
+            is_hook || self.is_service(it) && !self.is_watched(it)
+        };
         match copy::check_alive(&self.launcher, is_unwatched).await {
             Ok(()) => account,
             Err(failure) => format!("{account}. There, {failure}"),

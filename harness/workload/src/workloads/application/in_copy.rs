@@ -10,7 +10,7 @@ const LINE_LENGTH_MAX: usize = 200;
 
 /// A clause with what went wrong, the application's last lines, and what the copy has changed.
 pub(super) async fn failure(what: &str, deployment: &dyn Deployment, log: Option<&Log>) -> String {
-    let mut text = format!("it did not work in the copy: {what}");
+    let mut text = format!("it did not work in the copy: {what}.");
     let lines = log.map(|log| log.last_lines(LINES_SHOWN));
     let lines = lines.unwrap_or_default();
     if !lines.is_empty() {

@@ -1,7 +1,7 @@
 //! Starts and stops an application's containers. Compose does that for those of a project, because
 //! only Compose delivers their secrets and configs, and runs their hooks.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 
 use bollard::Docker;
@@ -21,9 +21,8 @@ pub struct Controls {
 struct Composed {
     copy: ProjectCopy,
     containers: Vec<Container>,
-    application: String,
-    /// The application's dependents, until they have started together with it.
-    waiting: Mutex<BTreeSet<String>>,
+    /// By each instance that has not started yet, the services that start together with it.
+    first_starts: Mutex<BTreeMap<String, BTreeSet<String>>>,
 }
 
 impl Composed {
@@ -36,11 +35,12 @@ impl Composed {
     }
 
     async fn start(&self, service: &str) -> Result<(), String> {
-        let dependents = match service == self.application {
-            true => std::mem::take(&mut *lock(&self.waiting)),
-            false => BTreeSet::new(),
-        };
         let mut words = vec!["up", "--detach", "--no-recreate", "--no-deps", service];
+        let first_start = lock(&self.first_starts).remove(service);
+        let Some(dependents) = &first_start else {
+            // Like a job, such a hook need not be repeatable, and no restart policy repeats it.
+            return self.copy.without("pre_start").run(&words).await;
+        };
         words.extend(dependents.iter().map(String::as_str));
         self.copy.run(&words).await
     }
@@ -57,14 +57,16 @@ impl Controls {
     pub fn of_project(
         docker: Docker,
         project: &Project,
+        instances: usize,
         copy: ProjectCopy,
         containers: Vec<Container>,
     ) -> Self {
+        let further = (2..=instances).map(|number| (project.instance(number), BTreeSet::new()));
+        let first = (project.instance(1), project.dependents.clone());
         let composed = Composed {
             copy,
             containers,
-            application: project.application.clone(),
-            waiting: Mutex::new(project.dependents.clone()),
+            first_starts: Mutex::new(further.chain([first]).collect()),
         };
         Self {
             docker,

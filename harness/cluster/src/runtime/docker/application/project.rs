@@ -32,7 +32,7 @@ pub const STARTER: &str = "harness-starter";
 pub struct Project {
     /// It has only the services that start.
     definition: Definition,
-    pub application: String,
+    application: String,
     cast: Cast,
     /// The services that start after the application.
     pub dependents: BTreeSet<String>,
@@ -111,6 +111,10 @@ impl Project {
                 "no service, so only $KAFKA_BOOTSTRAP_SERVERS leads to the cluster".to_owned(),
             );
         }
+        let own = self.service(&self.application);
+        let counts = [&own["scale"], &own["deploy"]["replicas"]];
+        let is_scaled = counts.iter().any(|count| count.as_u64() > Some(1));
+        let scaled = Vec::from_iter(is_scaled.then(|| self.application.clone()));
         let parts = [
             ("starts", names(&self.cast.started)),
             ("replaces", replaced),
@@ -119,6 +123,7 @@ impl Project {
             ("keeps a private copy of", stored(Content::Copied)),
             ("makes read-only", stored(Content::ReadOnly)),
             ("publishes no port of", published),
+            ("takes from `instances` the number of replicas of", scaled),
         ];
         let present = parts.into_iter().filter(|(_, names)| !names.is_empty());
         present

@@ -17,7 +17,7 @@ use serde_json::Value as Json;
 use tokio::time::sleep;
 
 use super::cli::{Cli, last_lines};
-use super::containers::{self, Container, FILES, FOLDER, PROJECT, SERVICE};
+use super::containers::{self, Container, FILES, FOLDER, PROJECT};
 use super::discovery::{self, RETRY_BACKOFF};
 use super::document::{entries, remove};
 use super::isolation;
@@ -257,6 +257,16 @@ impl Definition {
 }
 
 impl ProjectCopy {
+    /// The same copy, whose services lack this key.
+    pub fn without(&self, key: &str) -> Self {
+        let mut config = self.config.clone();
+        for (_, service) in entries(&mut config["services"]) {
+            remove(service, key);
+        }
+        let cli = self.cli.clone();
+        Self { cli, config }
+    }
+
     /// Runs a command of Compose on it.
     pub async fn run(&self, words: &[&str]) -> Result<(), String> {
         let document = self.config.to_string();
@@ -281,8 +291,9 @@ async fn subnets(docker: &Docker) -> Result<Vec<Subnet>, String> {
 /// The copy's containers, without agents. With `all`, stopped ones too.
 pub async fn list(launcher: &Launcher, all: bool) -> Result<Vec<Container>, String> {
     let run = launcher.labels.get(engine::RUN).map_or("", String::as_str);
-    let label = format!("{}={run}", engine::RUN);
-    containers::list(&launcher.docker, &[&label, SERVICE], all).await
+    // The containers of hooks lack the run's labels.
+    let label = format!("{PROJECT}=harness-{run}");
+    containers::list(&launcher.docker, &[&label], all).await
 }
 
 /// Fails with the end of its log if a watched container of the copy has failed for good.

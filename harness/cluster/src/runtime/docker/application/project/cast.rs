@@ -58,8 +58,8 @@ impl Cast {
         for name in &needed {
             if let Some(why) = why_left_out(name) {
                 return Err(format!(
-                    "service {name} does not run, because {why}; remove it from `service`, \
-                     `starts`, `durable` and `list-in`"
+                    "service {name} does not run, because {why}; change that, or the \
+                     `service`, `starts`, `durable` or `list-in` that names it"
                 ));
             }
         }

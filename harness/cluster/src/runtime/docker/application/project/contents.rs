@@ -23,27 +23,42 @@ pub fn decide(config: &mut Json, wanted: &ComposeService) -> Result<Contents, St
             contents.volumes.insert(name.clone(), Content::Copied);
         }
     }
-    if let Some(name) = wanted.keeps.iter().find(|it| wanted.empties.contains(it)) {
-        return Err(format!(
-            "`{name}` is in both `keeps` and `empties` of [container]; remove one"
-        ));
-    }
+    let candidates = [Content::Empty, Content::Copied].map(|content| contents.named(content));
+    let mut folders = Vec::new();
     let kept = wanted.keeps.iter().map(|name| (name, Content::Copied));
     let emptied = wanted.empties.iter().map(|name| (name, Content::Empty));
     for (name, content) in kept.chain(emptied) {
+        let refuse = |why: &str| {
+            Err(format!(
+                "`{name}` in `keeps` or `empties` of [container] {why}"
+            ))
+        };
         let of_volume = bound_folder(&original["volumes"][name]);
         let folder = of_volume.unwrap_or_else(|| wanted.folder.join(name));
+        if folders
+            .iter()
+            .any(|other: &PathBuf| is_same(other, &folder))
+        {
+            return refuse("is named twice; remove one");
+        }
         let mut binds = contents.binds.iter_mut();
         if let Some(choice) = contents.volumes.get_mut(name) {
             *choice = content;
         } else if let Some((source, choice)) = binds.find(|(source, _)| is_same(source, &folder)) {
             *choice = content.if_possible(source);
+            if *choice == Content::ReadOnly {
+                return refuse(
+                    "can only be mounted read-only; mount a readable folder of up to 64 MiB instead",
+                );
+            }
         } else {
-            return Err(format!(
-                "`{name}` in `keeps` or `empties` of [container] is neither a volume nor a \
-                 writable folder of the services that start; `--dry-run` lists those without it"
+            return refuse(&format!(
+                "is neither a volume nor a writable folder of the services that start; they have \
+                 [{}]",
+                candidates.concat().join(", ")
             ));
         }
+        folders.push(folder);
     }
     Ok(contents)
 }
@@ -143,6 +158,8 @@ mod tests {
         let opposite = [Content::Copied, Content::Empty];
         let corrected = decided(&["./seeds", "rows"], &["bound", "keys"]);
         assert_eq!(corrected, Ok([opposite; 2]));
+        let why = decided(&["./seeds"], &["seeds"]).unwrap_err();
+        assert!(why.contains("is named twice"), "{why}");
         let why = decided(&["of-kafka"], &[]).unwrap_err();
         assert!(why.contains("neither a volume nor"), "{why}");
     }
