@@ -13,7 +13,6 @@ use serde_json::{Map, Value as Json, json};
 
 use super::document::{TEXTS, entries, fields, items, remove, services};
 use super::isolation;
-use super::storage::is_for_data;
 use crate::runtime::docker::interceptor::{Interceptor, Overrides};
 use crate::runtime::docker::subnets::{Subnet, overlap, subnet};
 
@@ -66,6 +65,16 @@ pub fn escaped(text: &str) -> String {
 
 pub fn unescaped(value: &Json) -> String {
     value.as_str().unwrap_or_default().replace("$$", "$")
+}
+
+/// Whether a path in a container is for data, as opposed to configuration or scripts.
+pub fn is_for_data(path: &str) -> bool {
+    let last = path.trim_end_matches('/').rsplit('/').next();
+    let mut words = last.unwrap_or_default().split(['-', '_', '.']);
+    let is_data = |word: &str| {
+        word.starts_with("data") || ["log", "logs", "wal", "store", "storage"].contains(&word)
+    };
+    words.any(is_data) || path.starts_with("/var/lib/") || path.starts_with("/bitnami")
 }
 
 /// The source and target of each writable bind mount.

@@ -19,7 +19,7 @@ use serde_json::Value as Json;
 use super::containers::inspect;
 use super::document::fields;
 use super::project::Project;
-use super::rewrite::{self, Changes};
+use super::rewrite::{self, Changes, is_for_data};
 use crate::runtime::docker::launcher::Launcher;
 use crate::runtime::docker::{engine, heal};
 
@@ -31,16 +31,6 @@ const ANYBODY: u32 = 0o777;
 
 /// The data directories in each broker's container.
 pub type DataDirs = BTreeMap<NodeId, Vec<String>>;
-
-/// Whether a path in a container is for data, as opposed to configuration or scripts.
-pub fn is_for_data(path: &str) -> bool {
-    let last = path.trim_end_matches('/').rsplit('/').next();
-    let mut words = last.unwrap_or_default().split(['-', '_', '.']);
-    let is_data = |word: &str| {
-        word.starts_with("data") || ["log", "logs", "wal", "store", "storage"].contains(&word)
-    };
-    words.any(is_data) || path.starts_with("/var/lib/") || path.starts_with("/bitnami")
-}
 
 /// The path of a broker's own mount, if it gets a disk. A bind mount often holds configuration.
 fn data_dir(mount: &MountPoint) -> Option<String> {
