@@ -9,6 +9,9 @@ use crate::conform::{Scripted, early_tag, set};
 use crate::support::{assert_exit, stored, stored_text};
 use crate::verdicts::SMALL;
 
+const ONE_PLAN: &str =
+    "hunt --runs 1 --seed 1 --workloads-per-run 1 --nemesis none --time 2 --json";
+
 #[test]
 fn a_run_does_without_what_the_broker_lacks_and_says_so() {
     let it = Scripted::start(|api, _, request, response| {
@@ -92,7 +95,7 @@ fn a_hunt_reports_failed_cases_and_draws_around_them() {
         }
         early_tag(api, version, request, response)
     });
-    let output = it.run("hunt --runs 1 --seed 1 --workloads-per-run 1 --nemesis none --json");
+    let output = it.run(ONE_PLAN);
     assert_exit(&output, 1, "every run has --max-versions=Produce=8");
     let summary: Json = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!(
@@ -127,8 +130,7 @@ fn a_wrong_latest_offset_hides_no_loss_from_a_hunt() {
         }
         None
     });
-    let output =
-        it.run("hunt --runs 1 --seed 1 --workloads-per-run 1 --nemesis none --no-shrink --json");
+    let output = it.run(&format!("{ONE_PLAN} --no-shrink"));
     assert_exit(&output, 1, "are no new findings");
     let summary: Json = serde_json::from_slice(&output.stdout).unwrap();
     let anomalies = summary["groups"][1]["anomalies"].to_string();

@@ -226,7 +226,7 @@ fn elections_find_a_seeded_bug_that_kills_miss() {
     let dir = tempfile::tempdir().expect("a folder");
     let hunt = |kinds: &str| {
         let line = format!(
-            "hunt --runtime sim --for 1h --seed 1 --runs 10 --fail-fast --no-shrink --no-conform \
+            "hunt --runtime sim --for 1h --seed 1 --runs 4 --fail-fast --no-shrink --no-conform \
              --seeded-bug waiters-outlive-epoch --nemesis {kinds}"
         );
         step(dir.path(), &line).0

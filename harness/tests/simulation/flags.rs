@@ -43,7 +43,7 @@ fn a_simulation_applies_the_settings_of_brokers() {
     let dir = tempfile::tempdir().expect("temp dir");
     let (code, said) = harness(
         dir.path(),
-        &format!("{SHORT} --size 2000 --broker-config max-message-bytes=1024"),
+        &format!("{SHORT} --size 2000 --broker-config max-message-bytes=1024 --recovery-limit 5"),
     );
     assert!(
         code != Some(0) && said.contains("was not acknowledged"),

@@ -5,7 +5,7 @@ use std::path::Path;
 use serde_json::{Value as Json, json};
 
 use crate::ci::{read, step};
-use crate::search::SMALL;
+use crate::search::{BRIEF, CALM, SMALL};
 
 pub const BUG: &str = "--seeded-bug=hw-sync-5s";
 pub const RUN: &str = "--runtime sim --nemesis none --seed 1 --time 1 --messages 1 --rate 80 \
@@ -66,8 +66,8 @@ fn the_finding_of_a_hunt_is_the_one_that_it_reported() {
     let dir = tempfile::tempdir().expect("a folder");
     let dir = dir.path();
     let hunt = format!(
-        "hunt --runtime sim --seed 1 --runs 1 --no-shrink --no-conform --nemesis none {SMALL} \
-         --no-restart --compare-replicas off {BUG} --out bad"
+        "hunt --runtime sim --seed 1 --runs 1 --no-shrink --no-conform {SMALL} {CALM} {BRIEF} \
+         {BUG} --out bad"
     );
     let group = &ok(dir, &hunt, 1)["groups"][0];
     let path = "bad/latest/finding.json";

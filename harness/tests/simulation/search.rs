@@ -14,6 +14,8 @@ const HUNT: &str = "hunt --runtime sim --for 1h --seed 1";
 pub const SMALL: &str = "--brokers 3 --partitions 1 --producers 1 --consumers 1 --members 0 \
                          --transactions=false --size 100 --rate 20";
 pub const CALM: &str = "--nemesis none --no-restart --compare-replicas off";
+/// Long enough for a bug that needs no fault.
+pub const BRIEF: &str = "--time 3 --messages 1";
 
 fn ok(dir: &Path, line: &str, code: i32) -> Json {
     let (actual, result, errors) = step(dir, line);
@@ -127,7 +129,8 @@ fn the_index_has_the_groups_of_its_hunt() {
 fn a_hunt_groups_its_failures_and_passes_once_they_are_accepted() {
     let dir = tempfile::tempdir().expect("a folder");
     let dir = dir.path();
-    let hunt = format!("{HUNT} {SMALL} {CALM} --runs 2 --no-shrink --seeded-bug hw-sync-5s");
+    let hunt =
+        format!("{HUNT} {SMALL} {CALM} {BRIEF} --runs 2 --no-shrink --seeded-bug hw-sync-5s");
     let found = ok(dir, &format!("{hunt} --out new"), 1);
     assert_eq!(found["groups"].as_array().map(Vec::len), Some(1), "{found}");
     let group = &found["groups"][0];
@@ -177,7 +180,7 @@ fn a_hunt_groups_its_failures_and_passes_once_they_are_accepted() {
 fn the_entry_that_check_prints_is_accepted_wherever_runs_are_judged() {
     let dir = tempfile::tempdir().expect("a folder");
     let dir = dir.path();
-    let run = format!("--runtime sim --seed 1 {SMALL} {CALM} --seeded-bug hw-sync-5s");
+    let run = format!("--runtime sim --seed 1 {SMALL} {CALM} {BRIEF} --seeded-bug hw-sync-5s");
     ok(dir, &format!("{run} --out old"), 1);
     std::fs::write(dir.join("known.toml"), "").expect("a file");
     let checked = run_in(dir, "check old/latest --accepted known.toml");
@@ -340,7 +343,8 @@ fn the_conformance_cases_run_in_simulation_and_repeat_from_their_seed() {
 fn a_simulated_hunt_reports_a_bug_that_only_a_conformance_case_meets() {
     let dir = tempfile::tempdir().expect("a folder");
     // Without faults, no producer retries.
-    let hunt = format!("{HUNT} {SMALL} {CALM} --runs 11 --fail-fast --seeded-bug dedupe-window-1");
+    let hunt =
+        format!("{HUNT} {SMALL} {CALM} {BRIEF} --runs 11 --fail-fast --seeded-bug dedupe-window-1");
     let found = ok(dir.path(), &hunt, 1);
     let cases = found["groups"][0]["cases"].as_array().expect("cases");
     assert!(
