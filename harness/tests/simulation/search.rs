@@ -177,6 +177,14 @@ fn a_hunt_groups_its_failures_and_passes_once_they_are_accepted() {
 }
 
 #[test]
+fn fail_fast_ends_a_hunt_that_does_not_shrink() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let flags = "--runs 5 --fail-fast --no-shrink --seeded-bug hw-sync-5s";
+    let hunt = format!("{HUNT} {SMALL} {CALM} {BRIEF} {flags}");
+    assert_eq!(ok(dir.path(), &hunt, 1)["runs"], 1);
+}
+
+#[test]
 fn the_entry_that_check_prints_is_accepted_wherever_runs_are_judged() {
     let dir = tempfile::tempdir().expect("a folder");
     let dir = dir.path();

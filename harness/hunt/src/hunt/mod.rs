@@ -358,7 +358,8 @@ impl Hunt {
             self.take_in_plan(ran)?;
             let draws_less = self.capabilities.excluded != capabilities.excluded;
             let has_tried_points = self.capabilities.ledger != capabilities.ledger;
-            match self.has_failure_to_investigate() || draws_less || has_tried_points {
+            let has_failure = self.has_failure_to_stop_at() || self.has_failure_to_investigate();
+            match has_failure || draws_less || has_tried_points {
                 true => Ok(ControlFlow::Break(())),
                 false => Ok(ControlFlow::Continue(())),
             }
