@@ -220,7 +220,7 @@ impl Terminal {
             let words: Vec<_> = words.map(|word| quoted(&word)).collect();
             warning!(
                 Advice,
-                "this build is not optimised, and simulates about ten times slower; use: cargo run \
+                "this build is not optimised, and simulates several times slower; use: cargo run \
                  --release -p harness -- {}",
                 words.join(" ")
             );
