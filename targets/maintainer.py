@@ -61,10 +61,17 @@ def tests(arguments: argparse.Namespace) -> None:
     print_table([*columns, "time of a run", f"fails within {QUICK_SECONDS} s"], rows)
 
 
+def undecided(symptoms: list[dict[str, Any]]) -> str:
+    """Each plan with a symptom is a finding, and one regression decides all of that symptom."""
+    still_open = [one for one in symptoms if one["standing"] == "undecided"]
+    count = sum(one["plans"] - one["plans-of-baseline"] for one in still_open)
+    return f"{count} of {sum(one['plans'] for one in symptoms)}"
+
+
 def nights(arguments: argparse.Namespace) -> None:
     rows = []
     for series, (name, count, build) in enumerate(arguments.builds):
-        standings: list[list[str]] = []
+        results: list[list[dict[str, Any]]] = []
         for night in range(int(count)):
             folder = arguments.out / f"{series}-{night}"
             seed = arguments.seed + (series * 1_000 + night) * SEEDS_OF_NIGHT
@@ -74,12 +81,10 @@ def nights(arguments: argparse.Namespace) -> None:
                 shutil.copytree(arguments.out / "state-0", state)
             flags = [*shlex.split(build), f"--seed={seed}", f"--state={state}", f"--out={folder}"]
             hunt = harness(folder.with_suffix(".json"), "hunt", *shlex.split(arguments.flags), *flags)
-            standings.append([finding["standing"] for finding in hunt["comparison"]])
-        red = sum("regression" in night for night in standings)
-        every = [standing for night in standings for standing in night]
-        undecided = f"{every.count('undecided')} of {len(every)}"
-        last = f"{standings[-1].count('undecided')} of {len(standings[-1])}"
-        rows.append([name, count, red, undecided, last])
+            results.append(hunt["comparison"])
+        red = sum(any(one["standing"] == "regression" for one in night) for night in results)
+        every = [symptom for night in results for symptom in night]
+        rows.append([name, count, red, undecided(every), undecided(results[-1])])
     print_table(["new build", "nights", "red", "undecided findings", "in the last night"], rows)
 
 

@@ -1,8 +1,8 @@
 //! Divides a night between drawn plans and trials, and chooses the next trials.
 //!
-//! The urgent questions of earlier nights come first, for at most a third of the time. The next
-//! third belongs to drawn plans. After that, urgent questions go before drawn plans, and so does
-//! routine, until it has had its share.
+//! The questions of earlier nights come first, for at most a third of the time. The next third
+//! belongs to drawn plans. After that, tonight's questions go before drawn plans too. Routine, which
+//! is every trial that is not urgent, ends when it has had its share.
 
 use std::time::{Duration, Instant};
 
@@ -56,7 +56,7 @@ impl Agenda {
         if is_early && self.spent >= self.time / THIRD {
             return None;
         }
-        let allows_routine = !is_early && self.spent_on_routine < self.time / SHARE_OF_ROUTINE;
+        let allows_routine = self.spent_on_routine < self.time / SHARE_OF_ROUTINE;
         let worth = |(position, question): (usize, &Question)| {
             let is_urgent = question.is_urgent(known);
             let promise = question.promise(known);

@@ -1,5 +1,6 @@
 //! Whether one plan fails more often on the tested build than on a baseline.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
@@ -136,6 +137,17 @@ impl Suspect {
         self.standing() == Standing::Old
     }
 
+    /// Of the plans with one symptom, the one with the highest gives the standing. So an old plan
+    /// says nothing for another, whose failure may be a new bug that looks like the old one.
+    pub fn precedence(&self) -> impl Ord {
+        (
+            Reverse(self.standing()),
+            self.is_regression() && self.folder.is_some(),
+            self.is_in_doubt(),
+            self.trials.count,
+        )
+    }
+
     pub fn is_in_doubt(&self) -> bool {
         self.trials.e_value() >= DOUBT
     }
@@ -235,17 +247,9 @@ impl Question {
         self.running > 0 && !self.suspects.iter().any(Suspect::is_in_doubt)
     }
 
+    /// Whether a newer baseline would hide a finding that is not decided, or a regression.
     pub fn is_open(&self) -> bool {
         !self.suspects.iter().all(Suspect::is_old)
-    }
-
-    /// Whether a newer baseline would hide a finding that is not decided, or a regression.
-    pub fn needs_its_baseline(&self, known: &Knowledge) -> bool {
-        self.suspects.iter().any(|suspect| {
-            let is_effect = matches!(suspect.symptom, Symptom::Effect(_));
-            let is_new = !is_effect && !known.is_familiar(&suspect.symptom, &self.baseline);
-            is_new || suspect.is_untried() || suspect.is_in_doubt() || suspect.proven_on.is_some()
-        })
     }
 
     /// An old question gets one trial in a night, and an open one as many as there is time for.

@@ -56,12 +56,12 @@ impl Compared {
                 drawn.tested.failed, drawn.tested.runs, drawn.baseline.failed, drawn.baseline.runs
             );
         }
+        let old_plans = self.plans_of_baseline;
         let plans = plural(self.plans, "plan", "plans");
-        match (self.standing, self.trials.count) {
-            (Standing::Old, _) => format!(
-                "It also showed on {baseline}, so far with {} of its {plans}.",
-                self.plans_of_baseline
-            ),
+        let of_trials = match (self.standing, self.trials.count) {
+            (Standing::Old, _) => {
+                return format!("It also showed on {baseline}, with each plan that had it.");
+            }
             (_, 0) => format!("A plan with it has had no trial against {baseline} yet."),
             (_, count) => format!(
                 "In {} of one plan, it showed {} on {tested}, and {} on {baseline}.",
@@ -69,6 +69,10 @@ impl Compared {
                 plural(self.trials.failures, "time", "times"),
                 plural(self.trials.baseline_failures, "time", "times"),
             ),
+        };
+        match old_plans {
+            0 => of_trials,
+            _ => format!("{of_trials} It is old in {old_plans} of its {plans}."),
         }
     }
 
@@ -116,24 +120,7 @@ impl Comparison {
     }
 
     fn result_of(&self, all: &[(&Question, &Suspect)]) -> Option<Compared> {
-        // A failure of a later baseline says nothing about an earlier one.
-        let has_old_plan = |question: &Question| {
-            let mut old = all.iter().filter(|(_, suspect)| suspect.is_old());
-            old.any(|(other, _)| other.baseline.identity == question.baseline.identity)
-        };
-        // Beside an old plan, one that has been tried without a sign of a regression says nothing.
-        let rank = |(question, suspect): &&(&Question, &Suspect)| {
-            let is_doubtful =
-                suspect.is_untried() || suspect.is_in_doubt() || suspect.proven_on.is_some();
-            (
-                suspect.is_regression(),
-                !suspect.is_old() && (is_doubtful || !has_old_plan(question)),
-                suspect.is_old(),
-                suspect.is_regression() && suspect.folder.is_some(),
-                suspect.trials.count,
-            )
-        };
-        let &(question, suspect) = all.iter().max_by_key(rank)?;
+        let &(question, suspect) = all.iter().max_by_key(|(_, one)| one.precedence())?;
         if suspect.is_old() && !all.iter().any(|(_, one)| one.is_seen_tonight) {
             return None;
         }

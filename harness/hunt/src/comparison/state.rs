@@ -118,13 +118,16 @@ impl State {
     pub fn keep_questions(&mut self, baseline: &Baseline, known: &Knowledge) {
         let questions = &mut self.questions;
         questions.iter_mut().for_each(Question::end_night);
-        questions.sort_by(|a, b| b.promise(known).total_cmp(&a.promise(known)));
+        questions.sort_by(|a, b| {
+            let by_promise = b.promise(known).total_cmp(&a.promise(known));
+            b.is_open().cmp(&a.is_open()).then(by_promise)
+        });
         let mut kept: BTreeMap<String, usize> = BTreeMap::new();
         questions.retain(|question| {
-            if question.baseline.identity != baseline.identity {
-                return question.needs_its_baseline(known);
-            }
             let mut is_needed = question.is_open();
+            if question.baseline.identity != baseline.identity {
+                return is_needed;
+            }
             for old in question.suspects.iter().filter(|one| one.is_old()) {
                 let count = kept.entry(old.symptom.to_string()).or_default();
                 *count += 1;
@@ -132,6 +135,64 @@ impl State {
             }
             is_needed
         });
+        let surplus = questions.iter().skip(QUESTIONS_KEPT);
+        let given_up = surplus.filter(|question| question.is_open()).count();
+        if given_up > 0 {
+            warning!(
+                MeasuredAgain,
+                "a shard keeps {QUESTIONS_KEPT} plans, so the least suspicious undecided ones \
+                 ({given_up}) get no further trial; give the nights more time or more shards"
+            );
+        }
         questions.truncate(QUESTIONS_KEPT);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use checker_report::digest::Standing;
+    use checker_verdict::Conclusion;
+
+    use super::super::question::Suspect;
+    use super::super::symptom::Symptom;
+    use super::*;
+    use crate::Plan;
+
+    fn baseline(name: &str) -> Baseline {
+        Baseline {
+            differences: Vec::new(),
+            build: name.to_owned(),
+            identity: name.to_owned(),
+            name: name.to_owned(),
+        }
+    }
+
+    /// A plan that lost a write, and then had one trial against Monday's build.
+    fn tried(time_ms: u64, have_both_failed: bool) -> Question {
+        let plan = Plan {
+            time_ms,
+            ..Plan::default()
+        };
+        let mut question = Question::new(plan, baseline("monday"), 1.0);
+        let symptom = Symptom::Effect("lost-write".to_owned());
+        question.add(Suspect::new(symptom, Conclusion::Invalid, String::new()));
+        question.take_risk(0.001);
+        question.suspects[0].add_trial(have_both_failed, have_both_failed, "tuesday");
+        question
+    }
+
+    #[test]
+    fn a_rare_failure_stays_undecided_beside_an_old_plan_with_its_symptom() {
+        let mut state = State::default();
+        state.add(tried(1, true));
+        state.add(tried(2, false));
+        let suspects = state.questions.iter().flat_map(|one| &one.suspects);
+        let deciding = suspects.max_by_key(|one| one.precedence());
+        assert_eq!(deciding.map(Suspect::standing), Some(Standing::Undecided));
+
+        state.keep_questions(&baseline("tuesday"), &state.knowledge());
+        let kept = state.questions.iter();
+        let kept = Vec::from_iter(kept.map(|one| (one.plan.time_ms, one.baseline.name.as_str())));
+        assert_eq!(kept, [(2, "monday")]);
     }
 }
