@@ -222,6 +222,13 @@ class Postgres(Server):
 
         return write
 
+    def kill(self) -> None:
+        # A power loss takes shared memory too. The other servers probe this segment when they
+        # start, and this one would then refuse to, because the segment seems to be in use.
+        key_and_id = (self.data / "postmaster.pid").read_text().splitlines()[6]
+        super().kill()
+        subprocess.run(["ipcrm", "--shmem-id", key_and_id.split()[1]], check=True)
+
 
 def _two_free_ports() -> tuple[int, int]:
     address = ("127.0.0.1", 0)
