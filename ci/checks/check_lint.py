@@ -11,7 +11,7 @@ print("workflows: actionlint, and GitHub's schema")
 
 GROOVY = ["npm-groovy-lint", "--noserver", "--no-insight", "--config=recommended-jenkinsfile", "--failon=error"]
 for name, linter, spoil in [
-    ("github.yml", ["actionlint"], ("flags:", "flag:")),
+    ("github.yml", ["actionlint"], ("target:", "targets:")),
     ("github-secrets.yml", ["actionlint"], ("kubeconfig:", "kube-config:")),
     ("github-application.yml", ["actionlint"], ("runs-on:", "run-on:")),
     ("gitlab-ci.yml", ["check-jsonschema", "--builtin-schema=vendor.gitlab-ci"], ("junit:", "unit:")),
