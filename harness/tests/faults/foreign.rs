@@ -139,7 +139,9 @@ pub async fn one_port_and_a_service(kind: RuntimeKind) {
             let execution = run.await;
             assert!(execution.error.is_none(), "{name}, {aim}: {execution:?}");
             let fault = &execution.faults[0];
-            assert!(fault.skipped.is_none(), "{name}, {aim}: {fault:?}");
+            // This stage has no client, and a rule that meets no packet has had no effect.
+            let is_idle = action.kind() == FaultKind::ClientPartition;
+            assert_eq!(fault.skipped.is_some(), is_idle, "{name}, {aim}: {fault:?}");
             on_service.extend((fault.targets == [SERVICE]).then(|| action.kind()));
         }
     }
