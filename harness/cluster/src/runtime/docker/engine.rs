@@ -171,10 +171,11 @@ pub fn on(node: NodeId, what: &str) -> impl Fn(Error) -> ClusterError + use<> {
 pub fn message(error: &Error) -> String {
     match error {
         Error::DockerResponseServerError { message, .. } => message.clone(),
-Error::JsonDataError { message, .. } if message.contains("`initialized`") => {
-"Podman has a container that was attached to and never started; `podman ps -a` shows it \
-             as Initialized, `podman rm -f` removes it".to_owned()
-}
+        Error::JsonDataError { message, .. } if message.contains("`initialized`") => {
+            "Podman has a container that was attached to and never started; `podman ps -a` shows \
+             it as Initialized, `podman rm -f` removes it"
+                .to_owned()
+        }
         other => other.to_string(),
     }
 }

@@ -207,6 +207,9 @@ pub async fn remove_containers(docker: &Docker, run: &str) -> Result<(), Runtime
 
 /// Removes a container and its anonymous volumes, or waits for a concurrent removal to finish.
 pub async fn remove_container(docker: &Docker, name: &str) -> Result<(), bollard::errors::Error> {
+    // Podman says so if the container exits by itself just before it is killed.
+    let has_just_exited = |error: &_| engine::message(error).contains("container state improper");
+    let is_going = |error: &_| engine::is_already_in_state(error) || has_just_exited(error);
     let deadline = Instant::now() + REMOVAL_TIMEOUT;
     loop {
         let options = RemoveContainerOptionsBuilder::default()
@@ -215,9 +218,7 @@ pub async fn remove_container(docker: &Docker, name: &str) -> Result<(), bollard
             .build();
         match docker.remove_container(name, Some(options)).await {
             Err(error) if engine::is_missing(&error) => return Ok(()),
-            Err(error) if engine::is_already_in_state(&error) && Instant::now() < deadline => {
-                sleep(PAUSE).await;
-            }
+            Err(error) if is_going(&error) && Instant::now() < deadline => sleep(PAUSE).await,
             done => return done,
         }
     }

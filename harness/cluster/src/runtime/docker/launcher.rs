@@ -18,6 +18,7 @@ use futures_util::StreamExt as _;
 use nemesis_core::agent::counters::{Listeners, ProcessCounters};
 use nemesis_core::agent::sidecar::{READY, Survey, WrittenFile};
 use nemesis_core::agent::{AgentCommand, AgentReply};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
@@ -92,20 +93,14 @@ impl Launcher {
     /// Lists a container's sockets. With `kafka`, each listener is sent ApiVersions.
     pub async fn survey(&self, container: &str, kafka: bool) -> Result<Survey, String> {
         let command = if kafka { "survey-kafka" } else { "survey" };
-        let (sidecar, line) = self
-            .run(vec![command.to_owned()], Network::Of(container))
-            .await?;
-        self.remove(sidecar).await?;
-        serde_json::from_str(&line).map_err(|_| format!("the agent printed {line:?}"))
+        let network = Network::Of(container);
+        self.ask(vec![command.to_owned()], network).await
     }
 
     /// Lists the files that the processes of a container have open for writing, or on a tmpfs.
     pub async fn written_files(&self, container: &str) -> Result<Vec<WrittenFile>, String> {
-        let command = vec!["written-files".to_owned()];
         let network = Network::WithProcessesOf(container);
-        let (sidecar, line) = self.run(command, network).await?;
-        self.remove(sidecar).await?;
-        serde_json::from_str(&line).map_err(|_| format!("the agent printed {line:?}"))
+        self.ask(vec!["written-files".to_owned()], network).await
     }
 
     /// Reads the counters of the processes that listen on a port in a running container. No agent
@@ -113,11 +108,19 @@ impl Launcher {
     pub async fn counters(&self, container: &str, port: u16) -> Result<ProcessCounters, String> {
         let request = AgentCommand::ProcessCounters(Listeners::new(port));
         let network = Network::WithProcessesOf(container);
-        let (sidecar, line) = self.run(request.arguments(), network).await?;
-        self.remove(sidecar).await?;
-        let reply = serde_json::from_str::<AgentReply>(&line);
-        let reply: AgentReply = reply.map_err(|_| format!("the agent printed {line:?}"))?;
+        let reply: AgentReply = self.ask(request.arguments(), network).await?;
         reply.report()
+    }
+
+    /// Runs an agent that prints one line of JSON, and exits.
+    async fn ask<T: DeserializeOwned>(
+        &self,
+        command: Vec<String>,
+        network: Network<'_>,
+    ) -> Result<T, String> {
+        let (sidecar, line) = self.run(command, network).await?;
+        self.remove(sidecar).await?;
+        serde_json::from_str(&line).map_err(|_| format!("the agent printed {line:?}"))
     }
 
     /// Starts an agent that accepts commands. It removes any rules that an earlier one left.
