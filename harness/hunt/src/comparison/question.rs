@@ -162,7 +162,11 @@ impl Suspect {
             count: self.trials.count - self.absences,
             ..self.trials
         };
-        let needed = earlier.rate().clean_runs_to_reject();
+        // The rate of a few trials overstates that of a rare failure.
+        let needed = match self.proven_on {
+            Some(_) => earlier.rate().clean_runs_to_reject(),
+            None => TRIALS_UNTIL_GONE,
+        };
         self.absences >= needed.min(TRIALS_UNTIL_GONE) && !self.is_seen_tonight
     }
 
@@ -247,9 +251,19 @@ impl Question {
         self.running > 0 && !self.suspects.iter().any(Suspect::is_in_doubt)
     }
 
-    /// Whether a newer baseline would hide a finding that is not decided, or a regression.
     pub fn is_open(&self) -> bool {
         !self.suspects.iter().all(Suspect::is_old)
+    }
+
+    /// False if all that is open is a symptom of the baseline that no trial has repeated.
+    pub fn is_suspicious(&self, known: &Knowledge) -> bool {
+        let mut open = self.suspects.iter().filter(|suspect| !suspect.is_old());
+        open.any(|suspect| {
+            let is_effect = matches!(suspect.symptom, Symptom::Effect(_));
+            let is_new = !is_effect && !known.is_familiar(&suspect.symptom, &self.baseline);
+            let has_recurred = suspect.trials.failures > 0;
+            is_new || has_recurred || suspect.is_untried() || suspect.proven_on.is_some()
+        })
     }
 
     /// An old question gets one trial in a night, and an open one as many as there is time for.
@@ -267,7 +281,6 @@ impl Question {
             !(suspect.is_gone() || has_regression && is_effect)
         });
         self.attempts = 0;
-        self.is_suspended = false;
         for suspect in &mut self.suspects {
             suspect.is_seen_tonight = false;
         }

@@ -100,11 +100,15 @@ impl Comparison {
         for question in &self.state.questions {
             // Further symptoms of a regression's plan are probably its effects.
             let regression = question.suspects.iter().position(Suspect::is_regression);
+            let is_effect = |one: &Suspect| matches!(one.symptom, Symptom::Effect(_));
+            let mut incidents = question.suspects.iter().filter(|one| !is_effect(one));
+            let are_incidents_old = incidents.all(Suspect::is_old);
             for (position, suspect) in question.suspects.iter().enumerate() {
                 let is_listed = match suspect.symptom {
                     Symptom::Case(_) => true,
                     _ if regression.is_some() => regression == Some(position),
                     Symptom::Incident(_) => true,
+                    Symptom::Effect(_) if are_incidents_old && !suspect.is_old() => true,
                     Symptom::Effect(_) => suspect.is_in_doubt() || position == 0,
                 };
                 if is_listed && !suspect.is_gone() {

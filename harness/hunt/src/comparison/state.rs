@@ -1,13 +1,15 @@
 //! What a shard keeps from night to night, in `comparison-K.json` of the folder of `--state`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
+use checker_base::text::plural;
 use harness_base::secrets;
 use serde::{Deserialize, Serialize};
 
+use super::MOST_BASELINES;
 use super::baseline::Baseline;
 use super::plans::Draws;
 use super::question::{Knowledge, Question};
@@ -118,33 +120,50 @@ impl State {
     pub fn keep_questions(&mut self, baseline: &Baseline, known: &Knowledge) {
         let questions = &mut self.questions;
         questions.iter_mut().for_each(Question::end_night);
+        let class = |question: &Question| (question.is_suspicious(known), question.is_open());
         questions.sort_by(|a, b| {
             let by_promise = b.promise(known).total_cmp(&a.promise(known));
-            b.is_open().cmp(&a.is_open()).then(by_promise)
+            class(b).cmp(&class(a)).then(by_promise)
         });
+        let open = |all: &[Question]| all.iter().filter(|one| one.is_open()).count();
+        let open_before = open(questions);
+
+        let mut baselines = BTreeSet::from([baseline.identity.clone()]);
         let mut kept: BTreeMap<String, usize> = BTreeMap::new();
         questions.retain(|question| {
-            let mut is_needed = question.is_open();
-            if question.baseline.identity != baseline.identity {
-                return is_needed;
+            let identity = &question.baseline.identity;
+            if question.is_open() {
+                // Plans that never fail again would soon hold every place, and a baseline that
+                // stays calls a bug old that was fixed and has returned.
+                if question.is_suspicious(known) || baselines.len() + 1 < MOST_BASELINES {
+                    baselines.insert(identity.clone());
+                }
+                return baselines.contains(identity);
             }
-            for old in question.suspects.iter().filter(|one| one.is_old()) {
+            let mut is_needed = false;
+            let is_current = *identity == baseline.identity;
+            for old in question.suspects.iter().filter(|_| is_current) {
                 let count = kept.entry(old.symptom.to_string()).or_default();
                 *count += 1;
                 is_needed |= *count <= OLD_QUESTIONS_KEPT;
             }
             is_needed
         });
-        let surplus = questions.iter().skip(QUESTIONS_KEPT);
-        let given_up = surplus.filter(|question| question.is_open()).count();
+        questions.truncate(QUESTIONS_KEPT);
+
+        let given_up = open_before - open(questions);
         if given_up > 0 {
             warning!(
                 MeasuredAgain,
-                "a shard keeps {QUESTIONS_KEPT} plans, so the least suspicious undecided ones \
-                 ({given_up}) get no further trial; give the nights more time or more shards"
+                "{} no further trial, because a shard keeps few builds and {QUESTIONS_KEPT} plans \
+                 (docs/baselines.md#nights-add-up)",
+                plural(
+                    given_up as u64,
+                    "undecided plan gets",
+                    "undecided plans get"
+                )
             );
         }
-        questions.truncate(QUESTIONS_KEPT);
     }
 }
 
@@ -167,32 +186,48 @@ mod tests {
         }
     }
 
-    /// A plan that lost a write, and then had one trial against Monday's build.
-    fn tried(time_ms: u64, have_both_failed: bool) -> Question {
+    /// A plan that lost a write, with the results of its trials on the tested build and the baseline.
+    fn tried(time_ms: u64, against: &str, results: &[(bool, bool)]) -> Question {
         let plan = Plan {
             time_ms,
             ..Plan::default()
         };
-        let mut question = Question::new(plan, baseline("monday"), 1.0);
+        let mut question = Question::new(plan, baseline(against), 1.0);
         let symptom = Symptom::Effect("lost-write".to_owned());
         question.add(Suspect::new(symptom, Conclusion::Invalid, String::new()));
         question.take_risk(0.001);
-        question.suspects[0].add_trial(have_both_failed, have_both_failed, "tuesday");
+        for &(has_failed, has_baseline_failed) in results {
+            question.suspects[0].add_trial(has_failed, has_baseline_failed, "tested");
+        }
         question
     }
+
+    fn plans_after_night(mut state: State, against: &str) -> Vec<u64> {
+        state.keep_questions(&baseline(against), &state.knowledge());
+        Vec::from_iter(state.questions.iter().map(|one| one.plan.time_ms))
+    }
+
+    const PASS: (bool, bool) = (false, false);
 
     #[test]
     fn a_rare_failure_stays_undecided_beside_an_old_plan_with_its_symptom() {
         let mut state = State::default();
-        state.add(tried(1, true));
-        state.add(tried(2, false));
+        state.add(tried(1, "monday", &[(true, true)]));
+        state.add(tried(2, "monday", &[PASS]));
         let suspects = state.questions.iter().flat_map(|one| &one.suspects);
         let deciding = suspects.max_by_key(|one| one.precedence());
         assert_eq!(deciding.map(Suspect::standing), Some(Standing::Undecided));
+        assert_eq!(plans_after_night(state, "tuesday"), [2]);
+    }
 
-        state.keep_questions(&baseline("tuesday"), &state.knowledge());
-        let kept = state.questions.iter();
-        let kept = Vec::from_iter(kept.map(|one| (one.plan.time_ms, one.baseline.name.as_str())));
-        assert_eq!(kept, [(2, "monday")]);
+    #[test]
+    fn only_a_plan_that_never_failed_again_makes_room_for_a_newer_baseline() {
+        let mut state = State::default();
+        let recurred = [&[(true, false)][..], &[PASS; 30]].concat();
+        state.add(tried(1, "monday", &recurred));
+        state.add(tried(2, "tuesday", &[PASS; 20]));
+        state.add(tried(3, "wednesday", &[PASS; 10]));
+        state.add(tried(4, "thursday", &[PASS]));
+        assert_eq!(plans_after_night(state, "thursday"), [1, 4, 3]);
     }
 }

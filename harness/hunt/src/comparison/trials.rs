@@ -76,6 +76,11 @@ impl Comparison {
         mut runs: Vec<Ran>,
         jobs: usize,
     ) -> anyhow::Result<Option<(Place, Ran)>> {
+        // No drawn plan runs beside simulated trials, so those have the whole machine.
+        let jobs = match self.tested.is_simulated() {
+            true => (self.state.questions.iter().map(|one| one.running as usize)).sum(),
+            false => jobs,
+        };
         let question = &mut self.state.questions[ticket.question];
         question.running -= 1;
         if runs.len() < ticket.runs || runs.iter().any(|ran| ran.outcome.summary.interrupted) {
