@@ -1,8 +1,8 @@
 //! Divides a night between drawn plans and trials, and chooses the next trials.
 //!
 //! The questions of earlier nights come first, for at most a third of the time. The next third
-//! belongs to drawn plans. After that, tonight's questions go before drawn plans too. Routine, which
-//! is every trial that is not urgent, ends when it has had its share.
+//! belongs to drawn plans. After that, tonight's questions go before drawn plans too. Routine,
+//! which is every trial that is not urgent, ends when it has had its share.
 
 use std::time::{Duration, Instant};
 

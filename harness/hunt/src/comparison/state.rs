@@ -186,7 +186,7 @@ mod tests {
         }
     }
 
-    /// A plan that lost a write, with the results of its trials on the tested build and the baseline.
+    /// A plan that lost a write, with its trials on the tested build and on the baseline.
     fn tried(time_ms: u64, against: &str, results: &[(bool, bool)]) -> Question {
         let plan = Plan {
             time_ms,
