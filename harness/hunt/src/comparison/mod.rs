@@ -157,7 +157,7 @@ impl Comparison {
                     Err(error) => warning!(
                         MeasuredAgain,
                         "{error:#}, so the findings that were first seen against it get no trials; \
-                         give each baseline a name of its own, and keep it while the files of --state name it"
+                         give each baseline a name of its own, and keep it while the state names it"
                     ),
                 }
             }

@@ -152,6 +152,10 @@ impl Suspect {
         self.trials.e_value() >= DOUBT
     }
 
+    pub fn is_effect(&self) -> bool {
+        matches!(self.symptom, Symptom::Effect(_))
+    }
+
     pub fn is_untried(&self) -> bool {
         self.risk.is_none()
     }
@@ -259,8 +263,8 @@ impl Question {
     pub fn is_suspicious(&self, known: &Knowledge) -> bool {
         let mut open = self.suspects.iter().filter(|suspect| !suspect.is_old());
         open.any(|suspect| {
-            let is_effect = matches!(suspect.symptom, Symptom::Effect(_));
-            let is_new = !is_effect && !known.is_familiar(&suspect.symptom, &self.baseline);
+            let is_new =
+                !suspect.is_effect() && !known.is_familiar(&suspect.symptom, &self.baseline);
             let has_recurred = suspect.trials.failures > 0;
             is_new || has_recurred || suspect.is_untried() || suspect.proven_on.is_some()
         })
@@ -276,8 +280,7 @@ impl Question {
         // Further symptoms of a regression's plan are probably its effects.
         let has_regression = self.suspects.iter().any(Suspect::is_regression);
         self.suspects.retain(|suspect| {
-            let is_effect =
-                matches!(suspect.symptom, Symptom::Effect(_)) && !suspect.is_regression();
+            let is_effect = suspect.is_effect() && !suspect.is_regression();
             !(suspect.is_gone() || has_regression && is_effect)
         });
         self.attempts = 0;

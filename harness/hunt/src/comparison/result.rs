@@ -100,8 +100,7 @@ impl Comparison {
         for question in &self.state.questions {
             // Further symptoms of a regression's plan are probably its effects.
             let regression = question.suspects.iter().position(Suspect::is_regression);
-            let is_effect = |one: &Suspect| matches!(one.symptom, Symptom::Effect(_));
-            let mut incidents = question.suspects.iter().filter(|one| !is_effect(one));
+            let mut incidents = question.suspects.iter().filter(|one| !one.is_effect());
             let are_incidents_old = incidents.all(Suspect::is_old);
             for (position, suspect) in question.suspects.iter().enumerate() {
                 let is_listed = match suspect.symptom {
